@@ -117,7 +117,7 @@ class Manifest:
     window in `past_window`, and its number stays in `redo` of all later manifests. A batch run that
     overwrites commits in the job's manifests, with `run`. The highest window id of such runs stays
     in `last_run`. `file` stays too, until a manifest has another, and so does `by_copy`, which says
-    that a pipeline without a transform began the folder.
+    that a pipeline without a transform began the folder, and so do the pipeline's `claims`.
     """
 
     number: int
@@ -135,6 +135,7 @@ class Manifest:
     last_run: int = 0
     file: WholeFile | None = None
     by_copy: bool = False
+    claims: Json = None
 
     @property
     def writer(self) -> Held:
@@ -242,7 +243,8 @@ class Manifests:
             moved = replace(moved, last_run=newest.last_run)
         if newest is not None:
             by_copy = moved.by_copy or newest.by_copy
-            moved = replace(moved, file=moved.file or newest.file, by_copy=by_copy)
+            claims = newest.claims if moved.claims is None else moved.claims
+            moved = replace(moved, file=moved.file or newest.file, by_copy=by_copy, claims=claims)
         data = codec.encode(KIND, number, _to_json(moved, previous))
         if not create_exclusively(self._records, records.record_name(number), data):
             raise self._fenced(f"it has created {records.record_name(number)} in {self.describe()}")
@@ -337,6 +339,8 @@ def _lasting_to_json(manifest: Manifest) -> dict[str, Json]:
         body["file"] = list(astuple(manifest.file))
     if manifest.by_copy:
         body["by_copy"] = True
+    if manifest.claims is not None:
+        body["claims"] = manifest.claims
     return body
 
 
@@ -373,6 +377,7 @@ def _from_bytes(number: int, data: bytes) -> Manifest:
         body.get("last_run", 0),
         WholeFile(*body["file"]) if "file" in body else None,
         body.get("by_copy", False),
+        body.get("claims"),
     )
 
 

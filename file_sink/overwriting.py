@@ -63,10 +63,14 @@ def contents_of(tree: Tree, folder: str, settings: Settings) -> Contents:
     found, waiting = Contents(), [("", True)]
     while waiting:
         below, has_data = waiting.pop()
-        for entry in tree.list(join_path(folder, below)):
+        entries = tree.list(join_path(folder, below))
+        names = {entry.name for entry in entries} if settings.spares_other_files else set()
+        for entry in entries:
             path = join_path(below, entry.name)
             if entry.kind == "folder":
                 is_partition = has_data and "=" in entry.name and is_read(entry.name)
+                # A partition with a staging folder of its own is the target of another job.
+                is_partition &= f".{entry.name}.staging" not in names
                 (found.partitions if is_partition else found.other_folders).append(path)
                 waiting.append((path, is_partition))
             elif has_data and _is_replaced(entry.name, settings):
@@ -79,7 +83,9 @@ def contents_of(tree: Tree, folder: str, settings: Settings) -> Contents:
 def _is_replaced(name: str, settings: Settings) -> bool:
     if name.startswith(".") and name.endswith(".crc"):
         name = name[1:].removesuffix(".crc")
-    return name in _SUMMARIES or bool(_OF_A_TASK.fullmatch(name)) or is_data(name, settings)
+    if name in _SUMMARIES or _OF_A_TASK.fullmatch(name):
+        return True
+    return is_data(name, settings) and not settings.spares_other_files
 
 
 def replaced_folders(files: Iterable[StagedFile], depth: int) -> dict[str, list[StagedFile]]:

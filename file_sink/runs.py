@@ -34,6 +34,7 @@ from file_sink.overwriting import (
     other_spellings,
     replaced_folders,
 )
+from file_sink.owners import Owners
 from file_sink.publishing import (
     Committing,
     Proposed,
@@ -62,6 +63,7 @@ from windowlog.errors import (
     warn,
 )
 from windowlog.findings import Findings
+from windowlog.ownership.targets import Target
 from windowlog.rows.conversion import lacks_type, normalized
 from windowlog.rows.declared import tell_of_decimals_as_text, without_declarations
 from windowlog.spark.sessions import session_setting
@@ -112,6 +114,7 @@ class SinkRun:
         self._identity = identity
         self._context = context
         self._reads = reads
+        self.starts_over = context.starts_over
         self._check_path()
         if context.spark is not None:  # Before a ledger records the mode.
             self._refuse_dynamic(context.spark)
@@ -135,6 +138,7 @@ class SinkRun:
             self._staging,
             self._rolling,
         )
+        self.owners = Owners(tree, places, settings, context)
         self._conforming = Conforming(settings, context.sink, places.path)
         # The folder's columns, from this run's first window on.
         self._columns: FolderColumns | None = None
@@ -174,6 +178,8 @@ class SinkRun:
         """Implement `Sink.target_columns`."""
         import pyarrow
 
+        if self.starts_over:
+            return TargetColumns()
         newest, settings = self._newest(), self._settings
         found = self._find_columns({} if newest is None else newest.columns, pyarrow.schema([]))
         schema = found.schema or (None if settings.replaces_all else found.foreign)
@@ -182,6 +188,13 @@ class SinkRun:
         adds = by_copy if settings.evolve == WARN else settings.evolve != FAIL
         is_free = settings.replaces_all or settings.format in ("csv", "json")
         return TargetColumns(types, follows=adds and is_free, adds=adds)
+
+    def survey(self) -> Target:
+        """Describe the folder or file for the guard."""
+        newest = None
+        with suppress(ManifestDamaged):  # A start-over needs no ledger, and a run has stopped.
+            newest = self._newest()
+        return self.owners.survey(newest)
 
     def clearing(self) -> Proposed:
         """Implement `Sink.clearing`, for a caller that does not keep the rows."""
@@ -197,7 +210,10 @@ class SinkRun:
         path = self._places.path
         names = set(own_files(self._tree, path, self._settings, self._context.sink)) - {SUCCESS}
         count = "1 data file" if len(names) == 1 else f"{len(names):,} data files"
-        return [f"delete {count} in the folder {path}"] if names else []
+        lines = [f"delete {count} in the folder {path}"] if names else []
+        if self._settings.replaces_all and (others := self.owners.foreign_files()):
+            lines.append(f"replace {len(others):,} file(s) of other programs, such as {others[0]}")
+        return lines
 
     def _clear(self) -> None:
         """Drop all unpublished work first, or a later start would still carry it out."""
@@ -210,6 +226,7 @@ class SinkRun:
             self._manifests.close()  # It is opened again, without what it has cached.
         if newest is not None:
             moved = replace(newest.follower(newest.sink), columns={}, by_copy=self._context.is_copy)
+            moved = replace(moved, claims=[])
             self._manifests.published(self._manifests.move(newest, moved).number)
         if self._has_overwritten:
             self._overwriting.sweep()  # It returns other programs' files to their place.
@@ -284,12 +301,16 @@ class SinkRun:
             self._rolling.probe(held.window_id if held is not None else 0)
         self._prepared = schema
 
-    def _check_schema(self, schema: pyarrow.Schema) -> None:
+    def check_format(self, schema: pyarrow.Schema) -> None:
+        """Raise FrameUnsuitable if the format or layout cannot hold these columns."""
         findings = schema_findings(self._settings, schema)
         if findings:
             raise FrameUnsuitable(
                 sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
             ).fixed_by(*schema_fixes(self._settings, schema))
+
+    def _check_schema(self, schema: pyarrow.Schema) -> None:
+        self.check_format(schema)
         self._check_path()
         if not self._settings.single_file:
             refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
@@ -351,6 +372,7 @@ class SinkRun:
         if self._settings.overwrites:
             try:
                 staged = self._as_overwrite(window, staged)
+                self.owners.judge(self._newest(), staged)
             except BaseException:
                 self._staging.drop(staged)
                 raise
@@ -418,9 +440,11 @@ class SinkRun:
             kept = contents_of(self._tree, folder, self._settings).other_files
             if names := [name for name in kept if all(map(is_read, name.split("/")))]:
                 more = f" and {len(names) - 1:,} more" if names[1:] else ""
+                is_spared = self._settings.spares_other_files
+                deleted = "its own and Spark's files" if is_spared else "the folder's data files"
                 text = (
                     f"Sink {self._context.sink}: the overwrite keeps {folder}/{names[0]}{more},"
-                    " because it deletes only the folder's data files. Readers may take such files"
+                    f" because it deletes only {deleted}. Readers may take such files"
                     " for rows, or fail. Move them away, or begin their names with '_'."
                 )
                 warn(ReadersMayDiffer(text))
@@ -491,6 +515,7 @@ class SinkRun:
             raise
         self._staged, self._columns, self.row_count = None, columns, staged.rows
         self._seen_columns = columns.to_json()
+        self.owners.window_held()
 
     def abandon(self) -> None:
         """Remove what was staged, if anything was."""
@@ -578,6 +603,8 @@ class SinkRun:
         replaces: bool = False,
     ) -> None:
         moved = replace(self._manifest(newest, after, columns), staged=staged, replaces=replaces)
+        if staged.rows or staged.overwrite:
+            moved = replace(moved, claims=self.owners.claim_window(newest))
         self._manifests.move_past_roll_ups(newest, moved)
 
     def _manifest(self, newest: Manifest | None, after: Held, columns: Json) -> Manifest:
@@ -585,7 +612,13 @@ class SinkRun:
         ledgers = {**({} if newest is None else newest.ledgers), context.sink: after}
         by_copy = newest is None and context.is_copy
         return Manifest(
-            0, context.pipeline, context.sink, ledgers, columns=columns, by_copy=by_copy
+            0,
+            context.pipeline,
+            context.sink,
+            ledgers,
+            columns=columns,
+            by_copy=by_copy,
+            claims=self.owners.keep_claim(newest),
         )
 
     def _resolve(self, window: Window, before: int, error: Exception) -> None:

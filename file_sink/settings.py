@@ -80,6 +80,8 @@ class Settings:
     evolve: str = WARN
     mode: WriteMode = _APPEND
     single_file: bool = False
+    # An overwrite deletes only the files of the kit's sinks and of Spark's tasks.
+    spares_other_files: bool = False
 
     @property
     def overwrites(self) -> bool:

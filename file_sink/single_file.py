@@ -163,7 +163,7 @@ class SingleFileRun(SinkRun):
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Check the schema, and create the staging folder."""
         self._usable()
-        self._check_schema(self._flat(schema.empty_table()).schema)
+        self._check_schema(schema)
         self._tree.make(self._places.staged())
 
     def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
@@ -174,6 +174,10 @@ class SingleFileRun(SinkRun):
         if rows is not None:
             self._check_schema((rows := self._flat(rows)).schema)
             self._try_rows(rows)
+
+    def check_format(self, schema: pyarrow.Schema) -> None:
+        """Check the columns as they are written."""
+        super().check_format(self._flat(schema.empty_table()).schema)
 
     def _flat(self, rows: pyarrow.Table) -> pyarrow.Table:
         return nested_as_json(rows) if self._settings.format == "csv" else rows

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from os import PathLike, fspath
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -19,6 +20,7 @@ from file_sink.hdfs_tree import HdfsTree
 from file_sink.layout import Places
 from file_sink.object_tree import BucketTree
 from file_sink.own_reads import OwnReads
+from file_sink.owners import spares_other_files
 from file_sink.publishing import (
     newest_window,
 )
@@ -40,11 +42,15 @@ from windowlog.contracts import (
     SinkContext,
     StartsOver,
 )
+from windowlog.contracts.abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     SinkUsedAlone,
 )
 from windowlog.findings import Findings
+from windowlog.location import Location, locate_path
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.targets import Target
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
@@ -105,7 +111,7 @@ def check_not_shared(sink: object) -> None:
 
 
 @known_arguments
-class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsOver):
+class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsOver, KnowsOwners):
     """Writes each window as files into a folder that any reader can read at any time.
 
     In a pipeline with one sink, each window is published exactly once, whatever the input and the
@@ -272,7 +278,8 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
         batch = OverwritingRun if self._settings.overwrites else BatchRun
         kind = batch if context.batch_run else RedoRun if context.redo else SinkRun
         run: type[SinkRun] = SingleFileRun if is_single else kind
-        self._run = run(self._tree, places, self._settings, self.identity(), context, self._reads)
+        settings = replace(self._settings, spares_other_files=spares_other_files(places, context))
+        self._run = run(self._tree, places, settings, self.identity(), context, self._reads)
         remember_open(self, places, context)
 
     def held(self) -> Held | None:
@@ -301,6 +308,24 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the types of the published files, and whether they may change."""
         return self._opened().target_columns()
+
+    def locate_target(self) -> Location:
+        """Return the folder or file."""
+        return locate_path(self._places().path)
+
+    def survey_targets(self) -> Sequence[Target]:
+        """Describe the folder or file. No other pipeline can write it."""
+        return [self._opened().survey()]
+
+    def store_claim(self, table: str | None, claim: Claim) -> None:
+        """Raise, since only another job's delete changes a claim outside a window."""
+        raise NotImplementedError(f"{self!r} shares its folder with no other job.")
+
+    def read_target(
+        self, table: str | None, schema: pyarrow.Schema
+    ) -> Iterator[pyarrow.Table] | None:
+        """Offer the rows that an overwrite would delete, if pyarrow reads their files."""
+        return self._opened().owners.read_rows(schema)
 
     def clearing(self, *, keeps_rows: bool) -> RollUp:
         """Propose deleting the files that the sink has written. All others stay."""
@@ -360,7 +385,11 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
 
     def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
         """Check the folder, and the rows against its published columns, without writing a file."""
-        self._opened().preflight(findings, window, rows)
+        run = self._opened()
+        if not run.starts_over:
+            run.preflight(findings, window, rows)
+        elif rows is not None:
+            run.check_format(rows.schema)
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

@@ -82,6 +82,11 @@ class Connections:
         return redacted(self._engine.url.database or ":memory:")
 
     @property
+    def engine(self) -> Engine:
+        """The engine that makes the connections."""
+        return self._engine
+
+    @property
     def missing(self) -> bool:
         """Whether the database is a file that connecting would create."""
         return not self._keep and self._database.is_missing(self._engine)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Any
@@ -12,8 +12,9 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import LedgerUnsuitable
-from jdbc_sink.ledger_notes import Notes, joined_positions, notes_in, split_positions
+from jdbc_sink.ledger_notes import Notes, joined_positions, split_positions
 from jdbc_sink.ledger_site import RUN, Site
+from windowlog.stored_modes import modes_by_table
 from windowlog.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:
@@ -83,6 +84,38 @@ def row_name(sink: str, batch_run: str | None) -> str:
     if len(sink) > _SINK_OF_RUN_MAX:
         sink = hashlib.sha256(sink.encode()).hexdigest()
     return f"{sink}{RUN}{batch_run}"
+
+
+@dataclass(frozen=True, slots=True)
+class LedgerRow:
+    """The row of any job's sink."""
+
+    pipeline: str
+    sink: str
+    held: Held
+    notes: Notes
+
+    def tables(self) -> Iterator[tuple[str, TableName]]:
+        """Yield each table with its name in the identity. No schema means that of the ledger."""
+        for label in modes_by_table(self.held.identity):
+            schema, _, bare = label.rpartition(".")
+            for name in self.notes.tables.values() or [bare]:
+                yield label, TableName(name, schema or self.notes.schemas.get(label))
+
+
+def read_sink_rows(connection: Connection, database: Database, name: TableName) -> list[LedgerRow]:
+    """Return the rows of a ledger table, without those of batch runs and redos."""
+    table = _table(name, database)
+    columns = [column for column in table.c if column.name != "updated_at"]
+    query = sql.select(*columns).where(table.c.sink.not_like(f"%{RUN}%"))
+    rows = []
+    for row in connection.execute(query.order_by(table.c.pipeline, table.c.sink)).mappings().all():
+        try:
+            held, notes = _held(row)
+        except ValueError:  # Its own sink reports that. To others, it still owns its tables.
+            held, notes = _held({**row, "positions": "{}", "window_id": 1, "skips": 0})
+        rows.append(LedgerRow(row["pipeline"], row["sink"], held, notes or Notes()))
+    return rows
 
 
 class Ledger:
@@ -213,7 +246,7 @@ class Ledger:
         job = found
         if self._is_run:
             self.written = found[1].written if found and found[1] else None
-            job = self._one(connection, self._select, {**self._key, "of_sink": self._sink})
+            job = self._job_row(connection)
         if job is not None:
             self._use(job[1] or self._first_notes())
         if found is None:
@@ -267,13 +300,27 @@ class Ledger:
 
     def note(self, connection: Connection, **changes: Any) -> None:
         """Change the notes in the sink's row, or the job's, as this transaction creates tables."""
-        key, table = {**self._key, "of_sink": self._sink}, self.table
-        found = self.exists(connection) and self._one(connection, self._select, key)
-        if found:
+        if self.exists(connection) and (found := self._job_row(connection)):
             self._use(replace(self.notes, **changes))
-            same = {"pipeline": key["of_pipeline"], "sink": self._sink, "digest": found[0].digest}
-            positions = joined_positions(found[0].positions, self.notes)
-            connection.execute(sql.update(table).filter_by(**same).values(positions=positions))
+            self._write_notes(connection, found[0], self.notes)
+
+    def note_claims(self, connection: Connection, claims: list[Any]) -> None:
+        """Change the claims in that row, but not in `notes`, since a rollback may follow."""
+        if self.exists(connection) and (found := self._job_row(connection)):
+            notes = found[1] or self._first_notes()
+            self._write_notes(connection, found[0], replace(notes, claims=claims))
+
+    def has_emptied_tables(self) -> bool:
+        """Tell whether a start-over has emptied a table that has got no rows since."""
+        return any(entry["claim"].get("is_emptied") for entry in self.notes.claims or ())
+
+    def _job_row(self, connection: Connection) -> tuple[Held, Notes | None] | None:
+        return self._one(connection, self._select, {**self._key, "of_sink": self._sink})
+
+    def _write_notes(self, connection: Connection, held: Held, notes: Notes) -> None:
+        same = {"pipeline": self._key["of_pipeline"], "sink": self._sink, "digest": held.digest}
+        positions = joined_positions(held.positions, notes)
+        connection.execute(sql.update(self.table).filter_by(**same).values(positions=positions))
 
     def later_runs(self, connection: Connection, window_id: int) -> int:
         """Return how many runs of this job began after this one and have been committed."""
@@ -328,7 +375,7 @@ class Ledger:
         """Yield each other sink that writes a table of this name, its window, and that table."""
         for row, found in self._others(connection):
             if fold(found.name) == fold(name):
-                yield f"sink {row.sink} of pipeline {row.pipeline}", row.window_id, found
+                yield f"sink {row.sink} of pipeline {row.pipeline}", row.held.window_id, found
 
     def tables_beside(self, connection: Connection) -> list[tuple[TableName, str]]:
         """Return the tables of this pipeline's sinks that have another target, with the sink."""
@@ -336,23 +383,26 @@ class Ledger:
         return [
             (table, f"sink {row.sink}")
             for row, table in self._others(connection)
-            if own and row.log_id == own[0].log_id and row.target != own[0].identity.target
+            if own
+            and row.held.log_id == own[0].log_id
+            and row.held.identity.target != own[0].identity.target
         ]
 
-    def _others(self, connection: Connection) -> Iterator[tuple[sql.Row[Any], TableName]]:
+    def _others(self, connection: Connection) -> Iterator[tuple[LedgerRow, TableName]]:
         """Yield the row of every other sink with each of its tables."""
-        table = self.table
-        query = sql.select(table).where(self._no_run).order_by(table.c.pipeline, table.c.sink)
-        for row in connection.execute(query).all() if self.exists(connection) else ():
-            if (row.pipeline, row.sink) == (self._key["of_pipeline"], self._sink):
-                continue
-            notes = notes_in(row.positions) or Notes()
-            for each in row.target.partition(" ")[2].split(", "):
-                schema, _, bare = each.rpartition(".")
-                schema = schema or notes.schemas.get(each, self.name.schema)
-                yield from (
-                    (row, TableName(one, schema)) for one in notes.tables.values() or [bare]
-                )
+        if not self.exists(connection):
+            return
+        for row in read_sink_rows(connection, self._database, self.name):
+            for _, table in () if self.is_own(row) else row.tables():
+                yield row, TableName(table.name, table.schema or self.name.schema)
+
+    def is_own(self, row: LedgerRow) -> bool:
+        """Tell whether this is the sink's row, or for a batch run the job's."""
+        return (row.pipeline, row.sink) == (self._key["of_pipeline"], self._sink)
+
+    def has_same_columns(self, connection: Connection, other: TableName) -> bool:
+        """Tell whether another table is a ledger too."""
+        return set(self.table.columns.keys()) <= self._database.columns(connection, other).keys()
 
     def insert(self, connection: Connection, held: Held) -> int:
         """Insert this sink's row and return 1. If it exists, return 0; the caller rolls back."""
@@ -372,7 +422,7 @@ class Ledger:
 
     def _inherited(self, connection: Connection, held: Held) -> Notes:
         """Keep the notes of a sink that has written the same target under another name."""
-        own = Notes(self._schemas)
+        own = Notes(self._schemas, claims=[])
         for sink in self.others_at(connection, held.identity.target, held.log_id):
             found = self._one(connection, self._select, {**self._key, "of_sink": sink})
             notes = (found and found[1]) or self._first_notes()
@@ -394,11 +444,12 @@ class Ledger:
         rows_are_gone: bool,
         forgets: bool = False,
         tables: Mapping[str, str] | None = None,
+        claims: list[Any] | None = None,
     ) -> int:
         """Replace `before` with `after` for `adopt`. Return the number of rows changed.
 
         `forgets` drops the notes on how earlier rows were written, since none is left. `tables`
-        replaces the note of that name.
+        replaces the note of that name, and so does `claims` unless it is None.
         """
         self.read(connection)
         target = self._targets.get(before.identity.target, before.identity.target)
@@ -408,6 +459,8 @@ class Ledger:
         if forgets and not self._is_run:
             notes = Notes(self._schemas, own_types=notes.own_types and not rows_are_gone)
         notes = replace(notes, tables=tables or {})
+        if not self._is_run:
+            notes = replace(notes, claims=self.notes.claims if claims is None else claims)
         moved = self._update(connection, self._move, stored, _row(after, notes))
         if moved and not self._is_run:
             self._use(notes)

@@ -24,6 +24,7 @@ class Notes:
         tables: In a sink with a template, the table of each frame that it has had.
         renamed: For each table that the next window migrates, a mark of its columns' new names.
         written: In the row of a committed run, the fingerprint of each `replace_window` table.
+        claims: The tables that the sink has filled; see ledger_claims.py. None before 0.5.0.
     """
 
     schemas: Mapping[str, str] = field(default_factory=dict)
@@ -34,6 +35,7 @@ class Notes:
     tables: Mapping[str, str] = field(default_factory=dict)
     written: Mapping[str, Any] | None = None
     renamed: Mapping[str, Any] = field(default_factory=dict)
+    claims: list[Any] | None = None
 
 
 _NAMES = [each.name for each in fields(Notes)]

@@ -9,10 +9,12 @@ from typing import TYPE_CHECKING
 from jdbc_sink.changes import DERIVED
 from jdbc_sink.databases.base import fold
 from jdbc_sink.ledger import UNFINISHED
+from jdbc_sink.starting_over import is_as_planned
 from jdbc_sink.writing.preflight import RowTrial
 from jdbc_sink.writing.rejects import Staged
 from windowlog.access.sql.rights import need_rights
 from windowlog.caller import words
+from windowlog.errors import TableRenewed
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -41,7 +43,11 @@ def check_rights(findings: Findings, run: Committer, connection: Connection) -> 
     for name in needs:
         for finding in database.schema_findings(connection, name):
             findings.add("error", f"Table {name} cannot be created: {finding}.")
-    needs |= {name: _rights(mode) for name, mode in run.tables.known if mode.makes_table}
+    needs |= {
+        name: _rights(mode, starts_over=run.context.starts_over)
+        for name, mode in run.tables.known
+        if mode.makes_table
+    }
     missing = [name for name in needs if not database.has_schema(connection, name)]
     for schema in {
         name.schema for name in missing if not database.schema_findings(connection, name)
@@ -57,9 +63,9 @@ def check_rights(findings: Findings, run: Committer, connection: Connection) -> 
         run.tables.refuse_rivals(connection, run.ledger, run.context.run_id)
 
 
-def _rights(mode: Mode) -> list[str]:
+def _rights(mode: Mode, *, starts_over: bool) -> list[str]:
     merges = bool(mode.key) or mode.name in DERIVED
-    deletes = bool(mode.flag) or mode.name in ("overwrite", *DERIVED)
+    deletes = starts_over or bool(mode.flag) or mode.name in ("overwrite", *DERIVED)
     reads = merges or bool(mode.by or mode.added())
     wanted = {"SELECT": reads, "INSERT": True, "UPDATE": merges, "DELETE": deletes}
     return [right for right, is_needed in wanted.items() if is_needed]
@@ -73,6 +79,8 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
 
     def may_have_window() -> bool:
         """Read the ledger again, since a job may be running."""
+        if run.context.starts_over:
+            return True  # The stored rows will be gone, so their keys are no obstacle.
         held = run.held()
         return held is not None and max(held.window_id, run.ledger.notes.reached) >= window.id
 
@@ -81,7 +89,8 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
         writer = run.tables.ready.writers[key]
         with findings.trying():
             read(partial(_check_definition, findings, writer))
-            RowTrial(findings, run.connections, writer, window, most, may_have_window).run(frame)
+            trial = RowTrial(findings, run.connections, writer, window, most, may_have_window)
+            trial.run(frame)
     read(partial(run.tables.refuse_empty, staged=Staged(window.id, frames), window=window))
 
 
@@ -90,6 +99,13 @@ def _check_definition(findings: Findings, writer: Writer, connection: Connection
     planned = ", ".join(f"{each.name} {each.type}" for each in (target.planned or {}).values())
     if not target.mode.makes_table:
         findings.add("unchecked", f"Your own SQL or function for table {name} was not run.")
+    elif not target.exists(connection) and target.database.is_table(connection, target.name):
+        if not is_as_planned(connection, target):
+            text = (
+                f"table {name} is created again as ({planned}), without the grants, indexes and"
+                " policies that it has now"
+            )
+            findings.add("warning", TableRenewed(text))
     elif not target.exists(connection):
         findings.add("ok", f"A run would create table {name} ({planned}).")
     else:

@@ -6,7 +6,7 @@ tables are the sink's, although its identity has only the template.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING
@@ -15,6 +15,14 @@ from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import TableShared
 from windowlog.caller import words
 from windowlog.errors import TargetNotEmpty, warn
+from windowlog.ownership.guard import Request
+from windowlog.ownership.rulings import (
+    Ruling,
+    judge_all_rows,
+    request_for,
+    rows_text,
+)
+from windowlog.ownership.targets import Target
 from windowlog.templates import filled
 from windowlog.words import Fix
 
@@ -50,14 +58,15 @@ class Template:
         ledger: Ledger,
         targets: Mapping[str, TargetTable],
         new: Sequence[str],
+        taken: Mapping[str, Ruling],
     ) -> None:
-        """Raise TableShared if the table of a new frame has another use."""
+        """Raise TableShared if the table of a new frame has another use, or is `taken`."""
         any_target = targets[new[0]]
         database, users = any_target.database, dict[str, str]()
         home = database.default_schema(connection)
         others = [(name, "the sink itself") for name in self.reserved]
-        chosen = [targets[frame] for frame in new if frame not in self.own_names]
-        others += [*_appended_by_others(connection, ledger, chosen)]
+        for frame, ruling in taken.items():
+            others.append((targets[frame].name, f"{rows_text(ruling.rows)} {ruling.whose}"))
         for name, user in [*others, *ledger.tables_beside(connection)]:
             if fold(name.schema or home) == fold(self.name.schema or home):
                 users[fold(name.name)] = user
@@ -84,15 +93,19 @@ class Template:
         ).fixed_by(Fix(f"give {clashes[0]} a table of its own", target={"table_names": names}))
 
 
-def _appended_by_others(
-    connection: Connection, ledger: Ledger, targets: Iterable[TargetTable]
-) -> Iterator[tuple[TableName, str]]:
-    """Yield the tables that another job has filled, most likely with the rows that would follow."""
-    for target in targets:
-        if target.mode.name == "append" and target.exists(connection):
-            for user, window_id, name in [*ledger.other_tables(connection, target.name.name)]:
-                if window_id:
-                    yield name, user
+def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) -> Ruling:
+    """Judge a table that a template meets for the first time.
+
+    Args:
+        target: The table.
+        deletes: The sink makes it equal to its source. One that only adds or merges rows may take
+            over from a program such as Kafka Connect, but must not mix with another job.
+        other_rows: The sink's argument, if it counts for this table.
+    """
+    request = request_for(target)
+    if request is Request.NONE and (other_rows == "remove" or not deletes):
+        request = Request.NAMED
+    return judge_all_rows(target, Request.KEEP if other_rows == "keep" else request)
 
 
 def _folded(target: TargetTable) -> str:

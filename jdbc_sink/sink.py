@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import logging
 import threading
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
 from dataclasses import replace
 from functools import partial
@@ -13,6 +14,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from sqlalchemy import URL
 
+from jdbc_sink import starting_over
 from jdbc_sink.arguments import (
     MODE_OPTIONS,
     check_options,
@@ -27,7 +29,7 @@ from jdbc_sink.comparing import all_rows
 from jdbc_sink.connections import Connections
 from jdbc_sink.databases.base import TableName
 from jdbc_sink.dialects import database_of
-from jdbc_sink.errors import ZoneKept
+from jdbc_sink.errors import TableShared, ZoneKept
 from jdbc_sink.ledger import REDO, Ledger, row_name
 from jdbc_sink.ledger_site import Search, Site
 from jdbc_sink.loads.choice import Loads
@@ -35,13 +37,13 @@ from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.modes import ReplaceWindow
+from jdbc_sink.owners import Owners
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
-from jdbc_sink.routing import refuse_unfit_names, warn_of_rows
+from jdbc_sink.routing import judge_new_table, refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import large_bytes
-from jdbc_sink.starting_over import proposal
 from jdbc_sink.sweeping import Sweeper
-from jdbc_sink.tables import Ready, Tables
+from jdbc_sink.tables import ONLY, Ready, Tables, by_frame
 from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
@@ -61,15 +63,25 @@ from windowlog.contracts import (
     StagesBatches,
     StartsOver,
 )
+from windowlog.contracts.abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     KitError,
     PreviousFailure,
     SinkNotPicklable,
     SinkUsedAlone,
+    tell,
     warn,
 )
 from windowlog.findings import Findings
+from windowlog.location import Location
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.guard import Verdict
+from windowlog.ownership.rulings import (
+    Ruling,
+    refuse_losses,
+)
+from windowlog.ownership.targets import Target
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_PYTHON
@@ -85,6 +97,8 @@ if TYPE_CHECKING:
     from windowlog.news import SinkNews
     from windowlog.window import Window
 
+
+logger = logging.getLogger(__name__)
 
 # Combining 5 million rows in one statement took 300 MB more than in five, and no less time.
 ROWS_PER_STATEMENT = 1_000_000
@@ -121,6 +135,7 @@ class JdbcSink(
     StagesBatches,
     KnowsColumns,
     StartsOver,
+    KnowsOwners,
 ):
     """Writes each window to SQL tables, in one transaction with its ledger row.
 
@@ -366,6 +381,7 @@ class JdbcSink(
             ledger=self._ledger,
             tables=self._tables,
             letters=self._letters,
+            owners=Owners(context, self._connections, self._database, self._ledger, self._tables),
         )
 
     def _open_loads(self, context: SinkContext, ledger: TableName) -> None:
@@ -422,20 +438,44 @@ class JdbcSink(
 
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the types of a table's columns, and whether it follows those of the rows."""
-        self._opened()
+        run = self._opened()
         target = self._tables.target_of(table)
         if self._connections.missing:
             return target.described(None)
-        return self._connections.run(target.described, reads=True)
+
+        def describe(connection: Connection) -> TargetColumns:
+            is_free = starting_over.find_renewable(run, connection, [table or ONLY])
+            return target.described(None if is_free else connection)
+
+        return self._connections.run(describe, reads=True)
+
+    def locate_target(self) -> Location:
+        """Return the database, as its server identifies it."""
+        return self._opened().owners.locate()
+
+    def survey_targets(self) -> Sequence[Target]:
+        """Describe the tables, of a template those that the ledger has noted."""
+        run = self._opened()
+        run.owners.locate()
+        if self.routes and not self._connections.missing:
+            self._connections.run(run.recall_tables, reads=True)
+        return list(run.owners.survey(self._tables.targets).values())
+
+    def store_claim(self, table: str | None, claim: Claim) -> None:
+        """Change the claim in the sink's ledger row."""
+        owners = self._usable().owners
+        owners.stored(self._connections.run(partial(owners.store, claims={table or ONLY: claim})))
 
     def clearing(self, *, keeps_rows: bool) -> RollUp | None:
-        """Drop the tables that a JdbcSink has created and that nothing needs, and empty the others.
+        """Empty the tables. With `keeps_rows`, drop the empty ones that a JdbcSink has created.
 
         The modes `sql` and `call` may write anywhere, so their rows cannot be cleared.
         """
-        if self._tables.runs_custom_code and not keeps_rows:
+        if keeps_rows:
+            return starting_over.propose_dropping(self._usable())
+        if self._tables.runs_custom_code:
             return None
-        return proposal(self._usable(), keeps_rows=keeps_rows)
+        return starting_over.propose_emptying(self._usable())
 
     def follows_migrations(self, table: str | None) -> bool:
         """Accept `apply_changes` and `history` in the databases that the kit knows, but no view."""
@@ -503,7 +543,17 @@ class JdbcSink(
         read(run.recall_tables)
         if not (new := self._tables.admit(frames)):
             return False
-        read(lambda at: template.refuse_shared(at, run.ledger, self._tables.targets, list(new)))
+        has_mirror = any(one.frames_at(None) is not None for one in run.context.inputs.values())
+        deletes = self.mode_of_table(None).name == "overwrite" or (
+            has_mirror and self.applies_changes(None)
+        )
+        taken = self._find_taken_tables(new, deletes=deletes)
+        targets = self._tables.targets
+        try:
+            read(lambda at: template.refuse_shared(at, run.ledger, targets, list(new), taken))
+        except TableShared as shared:
+            refuse_losses(taken.values() if deletes else (), shared.fixes)
+            raise
         read(partial(refuse_unfit_names, targets=new))
         filled = []
         with suppress(KitError):  # An append needs no right to read.
@@ -512,6 +562,19 @@ class JdbcSink(
             )
         warn_of_rows(filled)
         return True
+
+    def _find_taken_tables(self, frames: Iterable[str], *, deletes: bool) -> dict[str, Ruling]:
+        """Return the new tables of a template at which the guard stops."""
+        run = self._opened()
+        other_rows = self._arguments.get("other_rows")
+        if other_rows == "remove" and self._ledger.notes.tables:
+            other_rows = None  # The user cannot have meant a table that came later.
+        rulings = {
+            frame: judge_new_table(target, deletes=deletes, other_rows=other_rows)
+            for frame, target in run.owners.survey(frames).items()
+            if target.is_by_template and (deletes or target.rivals())
+        }
+        return {frame: one for frame, one in rulings.items() if one.verdict is Verdict.STOP}
 
     def _prepare_in_zone(
         self, connection: Connection, schema: Schema, context: SinkContext
@@ -527,6 +590,13 @@ class JdbcSink(
             # A zone that is not known matters only to a sink that needs one.
             wanted, refusal = stored or "UTC", None if stored else error
         self._tables.use_policy(stored or wanted, own_types=self._ledger.notes.own_types)
+        if not (context.observes or context.starts_over):
+            for name in starting_over.drop_outdated(self._opened(), connection, by_frame(schema)):
+                text = (
+                    f"Table {name} is created again, because the reload has other columns or"
+                    " another key. Restore any grants, indexes and policies that you had given it."
+                )
+                tell(text, logger)
         ready = self._tables.prepare(connection, schema)
         if refusal is not None and ready.uses_zone:
             raise refusal
@@ -582,7 +652,8 @@ class JdbcSink(
         schema = (
             {n: e.schema for n, e in rows.items()} if isinstance(rows, Mapping) else rows.schema
         )
-        self._tables.only_plan()
+        renewable = starting_over.find_renewable(self._opened(), connection, by_frame(schema))
+        self._tables.only_plan(absent=renewable)
         if not all(self._tables.existing(connection).values()):
             self._ledger.notes = replace(self._ledger.notes, own_types=True)
         self._tables.ready, wanted = self._prepare_in_zone(connection, schema, context)
@@ -592,10 +663,13 @@ class JdbcSink(
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver, a spool or a staging table, and check their values."""
         with self._staging(window) as early:
+            owners = self._opened().owners
+            owners.judge_whole_tables(frame if isinstance(frame, Mapping) else [ONLY])
             if sweeper := self._opened().sweeper:
                 frame = sweeper.staged(frame, partial(self._connections.run, reads=True))
             frame = self._tables.net_rows(frame, self._connections.run)
             self._staged = self._tables.fetch(frame, window, self._loads, self._letters, early)
+            owners.judge_groups(self._staged.rows)
 
     def stage_batches(self, window: Window, batches: Iterator[pyarrow.RecordBatch]) -> bool:
         """Write a large window to a server batch by batch, in the transaction of `hold`."""
@@ -609,6 +683,7 @@ class JdbcSink(
         if not is_large or self._letters is not None:
             return False
         with self._staging(window, may_replace=replaces) as early:
+            self._opened().owners.judge_whole_tables([ONLY])
             self._tables.ignored = 0
             count = early.add_all(self._database, batches)
             # Whether an overwrite may empty its table is decided in the ordinary way.
@@ -721,16 +796,17 @@ class JdbcSink(
 
     def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
         """Offer the rows of a table of `apply_changes` to `compare`."""
-        name, mode = self._tables.mode_of(table)
+        is_mirror = self.mode_of_table(table).name == "apply_changes"
+        return self.read_target(table, schema) if is_mirror else None
 
-        def pieces() -> Iterator[pyarrow.Table]:
-            zone = self._ledger.notes.zone or "UTC"
-            read = partial(all_rows, database=self._database, table=name, schema=schema, zone=zone)
-            rows = () if self._connections.missing else self._connections.run(read, reads=True)
-            self.idle()  # A running job needs its file back.
-            yield from rows
-
-        return pieces() if mode.name == "apply_changes" else None
+    def read_target(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table]:
+        """Yield the rows of a table, with those columns of the schema that it has."""
+        name, _ = self._tables.mode_of(table)
+        zone = self._ledger.notes.zone or "UTC"
+        read = partial(all_rows, database=self._database, table=name, schema=schema, zone=zone)
+        rows = () if self._connections.missing else self._connections.run(read, reads=True)
+        self.idle()  # A running job needs its file back.
+        yield from rows
 
     def idle(self) -> None:
         """Let other processes use the database file while the run waits."""

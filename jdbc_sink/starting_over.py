@@ -1,122 +1,210 @@
-"""Drops or empties a sink's tables, so that its pipeline can begin again."""
+"""Empties a sink's tables so that its pipeline can begin again, and drops those that must change.
+
+A start-over only deletes rows, so a table keeps its grants, indexes and policies. The columns of
+the reload are not known until its first window. If they differ, and the kit has created the table,
+that window drops it while it is still empty.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from contextlib import AbstractContextManager, nullcontext, suppress
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
+import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink.connections import one_line
-from jdbc_sink.databases.base import Origin, TableName, execute
+from jdbc_sink.databases.base import Origin, TableName, execute, fold
 from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
 from jdbc_sink.writing.clearing import Clearing
 from windowlog.access.urls import redacted
+from windowlog.ownership import guard
+from windowlog.ownership.guard import Loss, Owner, Request
+from windowlog.ownership.rulings import describe_start_over, judge_start_over, refuse_losses
+from windowlog.rows.widening import is_wider
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
+    from jdbc_sink.databases.base import Column, Database
     from jdbc_sink.transaction import Committer
     from jdbc_sink.writing.table import TargetTable
     from windowlog.contracts import RollUp
 
-
-@dataclass(frozen=True, slots=True)
-class _Step:
-    """What happens to one table, and the line that says so."""
-
-    target: TargetTable
-    drops: bool
-    line: str
+# ----------------------------------------------------------------------------
+# On request
 
 
-def proposal(run: Committer, *, keeps_rows: bool) -> RollUp:
-    """Return what `Sink.clearing` does."""
-
-    def _lines(connection: Connection) -> list[str]:
-        found = [step.line for step in _steps(run, connection, keeps_rows=keeps_rows)]
-        if run.letters and not keeps_rows and (count := run.letters.count(connection, run.context)):
-            found.append(f"Delete this sink's {count:,} dead letter(s) from {run.letters.name}.")
-        return found
-
-    found = []
-    with _if_allowed(keeps_rows):
-        found = [] if run.connections.missing else run.connections.run(_lines, reads=True)
-    return found, partial(_clear, run, keeps_rows=keeps_rows) if found else None
+def propose_emptying(run: Committer) -> RollUp:
+    """Return what `Sink.clearing` does for a start-over."""
+    if run.connections.missing:
+        return [], None
+    lines = run.connections.run(lambda connection: list(_describe(run, connection)), reads=True)
+    return lines, partial(_empty_tables, run)
 
 
-def _if_allowed(keeps_rows: bool) -> AbstractContextManager[None]:
-    """A run removes an empty table unasked, and can also do without the rights for that."""
-    return suppress(DatabaseUnusable) if keeps_rows else nullcontext()
+def _describe(run: Committer, connection: Connection) -> Iterator[str]:
+    tables = _children_first(run, connection)
+    place = partial(run.database.place_of, connection)
+    own_places = {place(table.name) for table in tables.values()}
+    for frame, target in run.owners.survey_in(connection, tables).items():
+        if not (count := target.count_rows()):
+            continue
+        line = describe_start_over(target, count, f"{target.label} in {run.connections.name}")
+        dependents = run.database.dependents(connection, tables[frame].name)
+        if others := [str(name) for name in dependents if place(name) not in own_places]:
+            line += f". A foreign key also deletes or changes rows of {', '.join(others)}"
+        yield line
+    if run.letters and (count := run.letters.count(connection, run.context)):
+        yield f"delete this sink's {count:,} dead letter(s) from {run.letters.name}"
 
 
-def _clear(run: Committer, *, keeps_rows: bool) -> None:
-    steps = run.connections.run(lambda c: list(_steps(run, c, keeps_rows=keeps_rows)), reads=True)
-    run.tables.reset(run.context)
-    run.has_cleared = True
+def _empty_tables(run: Committer) -> None:
+    tables = run.connections.run(partial(_children_first, run), reads=True)
     # DuckDB lets go of a referenced row only after the commit that deletes the referring one.
-    for step in steps:
+    for frame, table in tables.items():
         try:
-            with _if_allowed(keeps_rows):
-                run.connections.run(partial(_apply, step, keeps_rows=keeps_rows))
+            run.owners.stored(run.connections.run(partial(_empty_table, run, frame)))
         except sql.exc.IntegrityError as error:
             reason = one_line(redacted(error.orig)).rstrip(".")
-            raise ClearingRefused(table=str(step.target.name), reason=reason) from error
-    if run.letters is not None and not keeps_rows:
+            raise ClearingRefused(table=str(table.name), reason=reason) from error
+    if run.letters is not None:
         run.connections.run(partial(run.letters.delete, context=run.context, window_id=None))
+    run.tables.reset(run.context)
+    run.has_cleared = True
 
 
-def _apply(step: _Step, connection: Connection, *, keeps_rows: bool) -> None:
-    target = step.target
-    drop = f"DROP TABLE IF EXISTS {target.name.quoted(connection)}"
-    if not step.drops:
-        Clearing(connection, target, {}, 0).delete_all()
-    elif not keeps_rows:
-        execute(connection, drop)
-    elif target.exists(connection):
-        with target.database.sole_use(connection, target.name):
-            if not target.has_rows(connection):
-                execute(connection, drop)
+def _empty_table(run: Committer, frame: str, connection: Connection) -> list[Any]:
+    table = run.tables.targets[frame]
+    before = run.owners.survey_in(connection, [frame])[frame]
+    refuse_losses([judge_start_over(before)])
+    if table.has_rows(connection):
+        Clearing(connection, table, {}, 0).delete_all()
+    after = run.owners.survey_after_delete(connection, [frame])[frame]
+    if after.rivals() != before.rivals():
+        refuse_losses([judge_start_over(replace(after, count_rows=lambda: None))])
+    return run.owners.store(connection, {frame: after.claim_emptied(before)})
 
 
-def _steps(run: Committer, connection: Connection, *, keeps_rows: bool) -> Iterator[_Step]:
-    """Yield the tables that change, each before those that it refers to."""
+def _children_first(run: Committer, connection: Connection) -> dict[str, TargetTable]:
+    """Return the tables that exist, each before those that it refers to."""
     with suppress(LedgerUnsuitable):
         run.recall_tables(connection)
-    database, targets = run.database, list(run.tables.parents_first(connection).values())
+    tables = reversed(run.tables.parents_first(connection).items())
+    return {frame: table for frame, table in tables if table.takes_rows(connection)}
+
+
+# ----------------------------------------------------------------------------
+# Empty tables, which a run drops unasked
+
+
+def propose_dropping(run: Committer) -> RollUp:
+    """Return what `Sink.clearing` does after a first run that has committed no row."""
+    tables: list[TargetTable] = []
+    with suppress(DatabaseUnusable):  # A run can also do without the rights for this.
+        if not run.connections.missing:
+            tables = run.connections.run(partial(_find_unused, run), reads=True)
+    lines = [f"Drop the empty table {table.name} in {run.connections.name}." for table in tables]
+    return lines, partial(_drop_unused, run, tables) if tables else None
+
+
+def _find_unused(run: Committer, connection: Connection) -> list[TargetTable]:
+    tables = _children_first(run, connection)
+    unused: dict[TableName, TargetTable] = {}
+    for frame, target in run.owners.survey_in(connection, tables).items():
+        table = tables[frame]
+        was_emptied = target.claim is not None and target.claim.is_emptied
+        is_free = not was_emptied and _is_droppable(run, connection, table, unused)
+        if is_free and not table.has_rows(connection):
+            unused[run.database.place_of(connection, table.name)] = table
+    return list(unused.values())
+
+
+def _drop_unused(run: Committer, tables: Iterable[TargetTable]) -> None:
+    run.tables.reset(run.context)
+    run.has_cleared = True
+    for table in tables:
+        with suppress(DatabaseUnusable):
+            run.connections.run(partial(_drop_if_empty, table))
+
+
+def _is_droppable(
+    run: Committer, connection: Connection, table: TargetTable, gone: Collection[TableName] = ()
+) -> bool:
+    """Tell whether the kit has created the table, and no view, foreign key or job needs it."""
+    database = run.database
+    if not table.takes_rows(connection) or database.origin(connection, table.name) is Origin.OTHER:
+        return False
     place = partial(database.place_of, connection)
-    ours = {place(each.name) for each in targets}
-    gone: set[TableName] = set()
-    for target in reversed(targets):
-        name = target.name
-        if not target.takes_rows(connection):
-            continue
-        is_own = database.origin(connection, name) is not Origin.OTHER
-        if keeps_rows and (not is_own or target.has_rows(connection)):
-            continue
-        others = {
-            writer: window_id
-            for writer, window_id, table in run.ledger.other_tables(connection, name.name)
-            if place(table) == place(name)
-        }
-        referrers = set(map(place, database.referrers(connection, name))) - gone - {place(name)}
-        # Another pipeline that has written the table would stop if it were missing.
-        is_needed = referrers or any(others.values())
-        drops = is_own and not (is_needed or database.has_views(connection, name))
-        if drops:
-            gone.add(place(name))
-            line = f"Drop {'the empty ' * keeps_rows}table {name} in {run.connections.name}."
-        elif not keeps_rows and target.has_rows(connection):
-            line = f"Delete all rows of table {name} in {run.connections.name}."
-        else:
-            continue
-        if others:
-            line += f" It is also written by {' and '.join(others)}, whose rows are deleted too."
-        if cascades := [e for e in database.dependents(connection, name) if place(e) not in ours]:
-            line += (
-                f" A foreign key also deletes or changes rows of {', '.join(map(str, cascades))}."
-            )
-        yield _Step(target, drops, line)
+    referrers = set(map(place, database.referrers(connection, table.name)))
+    if referrers - {place(table.name), *gone} or database.has_views(connection, table.name):
+        return False
+    # Another pipeline that has written the table would stop if it were missing.
+    others = list(run.ledger.other_tables(connection, table.name.name))
+    return not any(window_id and place(name) == place(table.name) for _, window_id, name in others)
+
+
+def _drop_if_empty(table: TargetTable, connection: Connection) -> bool:
+    if not table.exists(connection):
+        return False
+    with table.database.sole_use(connection, table.name):
+        loss = Loss(Owner.UNKNOWN, Request.NONE, table.has_rows(connection), is_optional=True)
+        if is_allowed := guard.decide(loss).allows:
+            execute(connection, f"DROP TABLE IF EXISTS {table.name.quoted(connection)}")
+    return is_allowed
+
+
+def find_renewable(run: Committer, connection: Connection, frames: Iterable[str]) -> list[str]:
+    """Return the tables that a start-over has emptied, or is about to, and that may be dropped."""
+    is_trial = run.context.starts_over
+    if not is_trial:
+        if not run.ledger.has_emptied_tables():
+            return []
+        targets = run.owners.survey_in(connection, frames).items()
+        frames = [frame for frame, target in targets if target.claim and target.claim.is_emptied]
+    tables = {frame: run.tables.target_of(frame) for frame in frames}
+    return [
+        frame
+        for frame, table in tables.items()
+        if _is_droppable(run, connection, table) and (is_trial or not table.has_rows(connection))
+    ]
+
+
+def drop_outdated(
+    run: Committer, connection: Connection, schemas: Mapping[str, pyarrow.Schema]
+) -> list[TableName]:
+    """Drop and return the emptied tables whose reload has other columns or another key."""
+    dropped = []
+    settled = schemas.keys() - run.tables.migrations.due.keys()
+    for frame in find_renewable(run, connection, (f for f in settled if schemas[f].names)):
+        table = run.tables.target_of(frame)
+        planned = run.tables.plan_new_table(connection, frame, schemas[frame])
+        if not is_as_planned(connection, planned) and _drop_if_empty(table, connection):
+            table.stored.clear()
+            dropped.append(table.name)
+    return dropped
+
+
+def is_as_planned(connection: Connection, planned: TargetTable) -> bool:
+    """Tell whether the stored table has the columns and the key that a new one would get."""
+    database = planned.database
+    stored = database.columns(connection, planned.name)
+    wanted = planned.planned or {}
+    if stored.keys() != wanted.keys():
+        return False
+    if not all(_holds_type(database, stored[name], wanted[name]) for name in wanted):
+        return False
+    key = planned.mode.key or planned.source_key
+    return set(map(fold, key)) == set(map(fold, database.primary_key(connection, planned.name)))
+
+
+def _holds_type(database: Database, stored: Column, wanted: Column) -> bool:
+    """A column may have grown with later windows, as it will again in the reload."""
+    if stored.type == wanted.type:
+        return True
+    present = database.arrow_type(stored.type)
+    needed = database.arrow_type(wanted.type)
+    return is_wider(present, needed) and not pyarrow.types.is_floating(present)

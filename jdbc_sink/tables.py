@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -218,9 +218,24 @@ class Tables:
         """The tables by the name of their frame."""
         return self._targets
 
-    def only_plan(self) -> None:
-        """Have `prepare` create and alter nothing until the next `reset`, for a check."""
-        self._targets = {key: replace(each, planned={}) for key, each in self._targets.items()}
+    def only_plan(self, absent: Collection[str] = ()) -> None:
+        """Have `prepare` change nothing until the next `reset`, and take some tables as missing."""
+        self._targets = {
+            key: _as_absent(target) if key in absent else replace(target, planned={})
+            for key, target in self._targets.items()
+        }
+
+    def plan_new_table(
+        self, connection: Connection, key: str, frame: pyarrow.Schema
+    ) -> TargetTable:
+        """Return a table with the `planned` columns that it would get if it were missing."""
+        target = _as_absent(self._targets[key])
+        if key in self._derived:
+            upsert, frame = self._derived[key].upsert(frame)
+            target = replace(target, mode=upsert)
+        target = target.resolved(connection, frame)
+        target.prepare(connection, frame)
+        return target
 
     @property
     def names(self) -> tuple[str, ...]:
@@ -304,7 +319,7 @@ class Tables:
 
     def schemas(self, schema: Schema) -> dict[str, pyarrow.Schema]:
         """Return the Arrow schemas of the rows that are written, by frame name."""
-        given = _by_frame(schema)
+        given = by_frame(schema)
         return given | {key: each.upsert(given[key])[1] for key, each in self._derived_of(given)}
 
     def _derived_of(self, frames: Iterable[str]) -> list[tuple[str, Changes]]:
@@ -322,7 +337,7 @@ class Tables:
         ):
             return False
         return all(
-            each.upsert(_by_frame(schema)[key])[0] == self.ready.writers[key].target.mode
+            each.upsert(by_frame(schema)[key])[0] == self.ready.writers[key].target.mode
             for key, each in self._derived_of(given)
         )
 
@@ -331,7 +346,7 @@ class Tables:
 
         The caller passes the result to `accept` once its transaction is committed.
         """
-        given = _by_frame(schema)
+        given = by_frame(schema)
         for key, derived in self._derived_of(given):
             upsert, _ = derived.upsert(given[key])
             self._targets[key] = replace(self._targets[key], mode=upsert)
@@ -706,13 +721,29 @@ class Tables:
         return found
 
 
+class _AbsentTable(TargetTable):
+    """A table that is planned as if it had been dropped."""
+
+    def exists(self, connection: Connection) -> bool:
+        return False
+
+    def takes_rows(self, connection: Connection) -> bool:
+        return False
+
+
+def _as_absent(target: TargetTable) -> TargetTable:
+    settings = target.sink, target.database, target.evolve, target.policy, target.is_copy
+    return _AbsentTable(target.name, target.mode, *settings, planned={})
+
+
 def _deletes_first(rows: pyarrow.Table, flag: str) -> pyarrow.Table:
     deletes = filtered(rows, lambda some: is_delete(some, flag))
     others = filtered(rows, lambda some: compute.invert(is_delete(some, flag)))
     return pyarrow.concat_tables([deletes, others])
 
 
-def _by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:
+def by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:
+    """Return the schemas by the names of their frames, also for a sole table."""
     return {ONLY: schema} if isinstance(schema, pyarrow.Schema) else dict(schema)
 
 
@@ -731,8 +762,12 @@ def _may_have_rows(connection: Connection, target: TargetTable) -> bool:
 
 def _empties(mode: Mode, rows: Rows, window: Window) -> bool:
     """Return whether the window deletes all of the table's rows."""
-    is_allowed = mode.allow_empty and not _had_no_input(window)
-    return mode.replaces_all and bool(rows.num_rows or is_allowed)
+    return mode.replaces_all and deletes_rows(mode, rows.num_rows, window)
+
+
+def deletes_rows(mode: Mode, row_count: int, window: Window) -> bool:
+    """Return whether an overwrite with so many rows deletes anything."""
+    return bool(row_count) or (mode.replaces_all and mode.allow_empty and not _had_no_input(window))
 
 
 def _had_no_input(window: Window) -> bool:

@@ -24,6 +24,7 @@ from jdbc_sink.errors import (
 )
 from jdbc_sink.ledger import UNFINISHED, Verdict, judge_commit
 from jdbc_sink.modes import Overwrite, ReplaceWindow
+from jdbc_sink.owners import Owners
 from jdbc_sink.rows import large_bytes
 from jdbc_sink.tables import Tables
 from jdbc_sink.writing.rejects import Staged, sift_window
@@ -63,6 +64,7 @@ class Committer:
     ledger: Ledger
     tables: Tables
     letters: DeadLetters | None
+    owners: Owners
     failure: str | None = field(default=None)
     # Whether the window that is being committed replaces one that the sink holds.
     redo: bool = field(default=False, init=False)
@@ -114,7 +116,13 @@ class Committer:
                 # A dropped table stays noted until now, so that a start misses it.
                 kept = self.tables.routed(connection)
                 moved = self.ledger.move(
-                    connection, before, after, rows_are_gone=is_gone, forgets=forgets, tables=kept
+                    connection,
+                    before,
+                    after,
+                    rows_are_gone=is_gone,
+                    forgets=forgets,
+                    tables=kept,
+                    claims=self.owners.note_for_adoption(connection, before, after),
                 )
             if moved != 1:
                 raise self.fenced(evidence)
@@ -198,6 +206,7 @@ class Committer:
             if not moved:
                 self._resolve(window, None)
         self._seen = window.id
+        self.owners.window_held()
         self._count(window, staged)
 
     def _count(self, window: Window, staged: Staged) -> None:
@@ -264,6 +273,7 @@ class Committer:
         self.tables.refuse_empty(connection, staged, window)
         self._check_order(connection, window)
         if not has_rows:
+            self.owners.recount_new_tables(connection)
             self._write_rows(connection, window, staged.rows)
         if self.sweeper is not None:
             self.sweeper.finish(connection, window)
@@ -274,6 +284,7 @@ class Committer:
             self.database.check_deferred(connection)
         if self._moves_last:
             self._finish(connection, window, staged)
+        self.owners.claim_window(connection, window, staged, ())
 
     def _write_rows(self, connection: Connection, window: Window, rows: Mapping[str, Rows]) -> None:
         with ExitStack() as stack:

@@ -9,6 +9,8 @@ from dataclasses import asdict, dataclass
 from urllib.parse import quote
 
 from windowlog.errors import NewerFormat
+from windowlog.ownership.claims import Claim, read_sole_claim
+from windowlog.values import Json
 from windowlog.wiring import Held, held_from_json
 
 FORMAT = 1
@@ -49,6 +51,12 @@ class Entry:
     sink: str
     held: Held
     version: int
+    claims: Json = None
+
+    @property
+    def claim(self) -> Claim | None:
+        """The sink's claim on the table, or None if it has never written it."""
+        return read_sole_claim(self.claims, self.held)
 
     @property
     def key(self) -> str:
@@ -68,6 +76,6 @@ class Entry:
                 name = ledger_key(body["pipeline"], body["sink"])
                 raise NewerFormat(name=name, version=body["format"], known=FORMAT)
             held = held_from_json(body["held"])
-            return cls(body["pipeline"], body["sink"], held, body["version"])
+            return cls(body["pipeline"], body["sink"], held, body["version"], body.get("claims"))
         except (KeyError, TypeError, ValueError) as error:
             raise ValueError(f"a ledger entry is damaged ({error!r})") from error

@@ -23,6 +23,7 @@ from lake_sink.changes import Derived, derived_for
 from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableRolledBack, TableUnsuitable
 from lake_sink.ledger import Entry
 from lake_sink.migrations import Due, change_of
+from lake_sink.owners import Owners
 from lake_sink.rows.columns import (
     BadRowsError,
     BadTypeError,
@@ -44,9 +45,15 @@ from windowlog.errors import (
     KitError,
     KitWarning,
     NotHeld,
+    WouldDelete,
     tell,
 )
 from windowlog.news import FrameNews, Migration, SinkNews
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.rulings import (
+    describe_start_over,
+)
+from windowlog.ownership.targets import Target
 from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.conversion import Changed, normalized
@@ -63,6 +70,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 T = TypeVar("T")
+# Returns the claim that a change stores in this version of the table.
+Claiming = Callable[[Table, Change], Claim | None]
 
 # Each lost race means that another writer has committed, so only a very busy table gets here.
 LOST_RACES_MAX = 50
@@ -101,7 +110,9 @@ class Run:
         where: str,
         options: Options,
         through_spark: Callable[[SinkContext, NeedsSpark], Table],
+        owners: Owners,
     ) -> None:
+        self._owners = owners
         self.table = table
         self._mode = table.mode
         self._derived: Derived | None = None
@@ -285,6 +296,8 @@ class Run:
 
     def _is_unbound(self) -> bool:
         """Tell whether a copy is at its beginning, with an empty table that it has created."""
+        if self.table.context.starts_over:
+            return self._is_copys
         held = self.table.held
         return self._is_copys and bool(held and not held.positions) and not self.table.has_rows()
 
@@ -546,7 +559,9 @@ class Run:
 
         before = self.table.columns
         with self._naming(window):
-            self.commit(follows, window.held_by(identity, context.run_id), change, is_window=True)
+            held = window.held_by(identity, context.run_id)
+            self.commit(follows, held, change, is_window=True, claiming=self._owners.claim_window)
+        self._owners.window_held()
         if change.columns is not None:
             self._is_loaded = False
             self._tell_of_columns(before, change.columns)
@@ -554,6 +569,18 @@ class Run:
         self.abandon()
         every = self._options.compact_every
         self._is_compaction_due |= every is not None and window.id % every == 0
+
+    def survey(self) -> Target:
+        """Describe the table and its writers, as of the version that was last seen."""
+        table = self.loaded()
+        target = self.patiently(lambda: self._owners.survey(table))
+        return replace(target, count_rows=partial(self.patiently, target.count_rows))
+
+    def store_claim(self, claim: Claim) -> None:
+        """Implement `Sink.store_claim`."""
+        held = self.loaded().held
+        assert held is not None, "a claim is part of a ledger entry"
+        self.commit(lambda found: found == held, held, Change(), claiming=lambda *_: claim)
 
     def clearing(self, identity: SinkIdentity, *, keeps_rows: bool) -> RollUp:
         """Implement `Sink.clearing`."""
@@ -563,8 +590,9 @@ class Run:
         if keeps_rows or not self.patiently(self.table.has_rows):
             return [], None
         count = self.patiently(self.table.row_count)
-        rows = f"all {count:,} rows" if count and count > 1 else "all rows"
-        line = f"delete {rows} of {self._where}, which keeps its history"
+        line = describe_start_over(
+            self.survey(), count or None, f"{self._where}, which keeps its history"
+        )
         return [line], partial(self._clear, identity, keeps_rows)
 
     def _drops(self, keeps_rows: bool) -> bool:
@@ -585,7 +613,10 @@ class Run:
             before, context = self.loaded().held, self.table.context
             # Every commit has an entry. No log matches that of a sink which had none.
             after = before or Held(context.log_id, 0, "", context.run_id, identity)
-            self.commit(lambda found: found == before, after, Change(replaces_all=True))
+            change = Change(replaces_all=True)
+            self.commit(
+                lambda found: found == before, after, change, claiming=self._owners.claim_emptied
+            )
 
         self._is_loaded = False
         self.patiently(drop_if_unused)
@@ -615,21 +646,24 @@ class Run:
         change: Change,
         *,
         is_window: bool = False,
+        claiming: Claiming | None = None,
     ) -> None:
         """Commit if the ledger satisfies `follows`, on top of what other writers have committed."""
         table, context = self.loaded(), self.table.context
         after = Entry.decode(table.entry_for(after, 0).encode()).held  # as it will be read back
         if table.writes_frames or not follows(table.held):
             self.load()
-        # The ledger does not show whether a clearing has arrived, but it can be repeated.
-        is_clearing = change.replaces_all and not is_window and table.held == after
+        # The ledger does not show whether a clearing or claim has arrived, but it can be repeated.
+        is_clearing = (
+            bool(change.replaces_all or claiming) and not is_window and table.held == after
+        )
         for lost in range(LOST_RACES_MAX):
             if is_window and table.held == after:
                 return  # an earlier attempt of this run has arrived late
             if not follows(table.held):
                 evidence = f"the ledger of sink {context.sink} in {self._where} has moved"
                 raise Fenced(pipeline=context.pipeline, evidence=evidence)
-            version, failure = table.version, self._send(after, change)
+            version, failure = table.version, self._send(after, change, claiming)
             if failure is None:
                 return
             if isinstance(failure, NeedsSpark):
@@ -648,15 +682,17 @@ class Run:
         reason = str(failure.values["reason"])
         raise NotHeld(sink=context.sink, window_id=after.window_id, reason=reason)
 
-    def _send(self, after: Held, change: Change) -> KitError | None:
+    def _send(self, after: Held, change: Change, claiming: Claiming | None) -> KitError | None:
         """Return the failure of a commit, whose outcome is then unknown."""
         self._is_loaded = False
-        if change.files:
-            self._unsent = ()  # the commit may arrive at any later time, so its files must stay
         try:
             with self._refusing_changes():
-                self.table.commit(after, change.derive(self.table) if change.derive else change)
-        except (BadRowsError, KitWarning):
+                derived = change.derive(self.table) if change.derive else change
+                self.table.next_claim = claiming(self.table, derived) if claiming else None
+                if change.files:
+                    self._unsent = ()  # the commit may arrive at any time, so its files must stay
+                self.table.commit(after, derived)
+        except (BadRowsError, KitWarning, WouldDelete):
             raise
         except KitError as error:
             return error
@@ -664,6 +700,8 @@ class Run:
             if change.frame is not None:
                 raise  # the user's own code may have failed
             return self.table.explain(error)
+        finally:
+            self.table.next_claim = None
         self._is_loaded = True
         return None
 

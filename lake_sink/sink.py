@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from importlib.util import find_spec
 from os import PathLike
@@ -15,6 +15,7 @@ import pyarrow
 
 from lake_sink.errors import HistoryExpired, NeedsSpark, TableUnsuitable
 from lake_sink.migrations import can_rewrite
+from lake_sink.owners import Owners
 from lake_sink.rows.modes import Mode
 from lake_sink.run import BATCH_JOB, Options, Run
 from lake_sink.sweeping import Sweeper
@@ -31,6 +32,7 @@ from windowlog.contracts import (
     SinkContext,
     StartsOver,
 )
+from windowlog.contracts.abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     PreviousFailure,
@@ -39,6 +41,9 @@ from windowlog.errors import (
     warn,
 )
 from windowlog.findings import Findings
+from windowlog.location import Location, locate_path
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.targets import Target
 from windowlog.retry import check_seconds
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
@@ -60,7 +65,9 @@ DRIVER_BYTES_MAX = 16 * 2**20
 DRIVER_RECORDS_MAX = 50_000
 
 
-class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, StartsOver):
+class LakeSink(
+    Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, StartsOver, KnowsOwners
+):
     """A sink for one table. Subclasses say where it is, and open it in their format.
 
     Args:
@@ -125,7 +132,10 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, St
     def open(self, context: SinkContext) -> None:
         """Begin a run without creating anything."""
         self.close()
-        self._run = Run(self._open_table(context), self._where, self._options, self._through_spark)
+        short_name = self._name.partition(" table ")[2]
+        owners = Owners(short_name, self._where, self.locate_target(), self.mode_of_table(None))
+        table = self._open_table(context)
+        self._run = Run(table, self._where, self._options, self._through_spark, owners)
 
     def held(self) -> Held | None:
         """Return the ledger entry of the table's newest version."""
@@ -168,6 +178,24 @@ class LakeSink(Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, St
         """Return the table's types, and whether they may change."""
         run = self._opened()
         return run.either_way(run.target_columns)
+
+    def locate_target(self) -> Location:
+        """Return the table's folder, or else its name."""
+        return locate_path(next(iter(self.folders()), self._where))
+
+    def survey_targets(self) -> Sequence[Target]:
+        """Describe the table with its writers."""
+        run = self._opened()
+        return [run.either_way(run.survey)]
+
+    def store_claim(self, table: str | None, claim: Claim) -> None:
+        """Change the claim in a commit without rows."""
+        run = self._opened()
+        run.either_way(lambda: run.store_claim(claim))
+
+    def read_target(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table]:
+        """Yield the table's newest rows."""
+        return self._opened().rows(schema.names)
 
     def clearing(self, *, keeps_rows: bool) -> RollUp:
         """Propose a commit that deletes all rows. A copy's table that never had any is dropped."""

@@ -16,6 +16,7 @@ from lake_sink.rows.modes import Mode
 from lake_sink.tasks import FileWriter, write_files
 from windowlog.contracts import SinkContext
 from windowlog.errors import KitError
+from windowlog.ownership.claims import Claim, write_sole_claim
 from windowlog.rows.pieces import gathered, slices
 from windowlog.rows.spill import Spill
 from windowlog.wiring import Held
@@ -34,6 +35,7 @@ class Change:
             inserted in any mode.
         derive: Returns the change to commit in place of this one, given the table's newest rows.
         columns: With `replaces_all`, the table's columns from this commit on. See `can_retype`.
+        removes_other_rows: A mirror removes rows that may be from other jobs.
     """
 
     files: Sequence[Any] = ()
@@ -43,6 +45,7 @@ class Change:
     replaces_all: bool = False
     derive: Callable[[Table], Change] | None = None
     columns: pyarrow.Schema | None = None
+    removes_other_rows: bool = False
 
 
 class Table(ABC):
@@ -65,6 +68,7 @@ class Table(ABC):
         columns: The table's columns, or None until it has any.
         layout: Equal for two versions if data files written for one are valid in the other.
         by_copy: Whether a copy has created the table, or this one is about to.
+        next_claim: The claim for the commit that is being sent, if that changes it.
     """
 
     smallest_integer_bits: ClassVar[int] = 8
@@ -82,6 +86,7 @@ class Table(ABC):
         self.columns: pyarrow.Schema | None = None
         self.layout: object = None
         self.by_copy = False
+        self.next_claim: Claim | None = None
         self.written_count: int | None = None
 
     @property
@@ -89,9 +94,18 @@ class Table(ABC):
         """What this sink holds."""
         return None if self.entry is None else self.entry.held
 
+    @property
+    def claim(self) -> Claim | None:
+        """The sink's own claim on the table."""
+        return None if self.entry is None else self.entry.claim
+
     def entry_for(self, held: Held, version: int) -> Entry:
         """Return this sink's entry for a commit."""
-        return Entry(self.context.pipeline, self.context.sink, held, version)
+        claim = self.next_claim or self.claim
+        if claim is not None and self.held is not None and self.held.log_id != held.log_id:
+            claim = claim.pause(self.held)
+        context = self.context
+        return Entry(context.pipeline, context.sink, held, version, write_sole_claim(claim))
 
     def merges(self, change: Change) -> bool:
         """Tell whether the rows of this change must be compared with the stored ones."""

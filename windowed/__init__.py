@@ -30,6 +30,7 @@ from windowlog.errors import (
 )
 from windowlog.findings import Findings
 from windowlog.log import WindowLog
+from windowlog.ownership.protection import Protection
 from windowlog.retry import RetryPolicy
 from windowlog.sink_place import SinkPlace
 from windowlog.spark.versions import to_arrow, to_dataframe
@@ -60,6 +61,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Pipeline",
     "Plan",
     "PreviousFailure",
+    "Protection",
     "Refused",
     "RetryPolicy",
     "Run",

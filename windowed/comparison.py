@@ -29,6 +29,7 @@ from windowlog.rows.conversion import is_bytes, is_number, is_text, leaves
 from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.special import has_infinity, is_beyond_python, printed
+from windowlog.rows.spill import Spill
 from windowlog.rows.unfit import unmixed
 
 Pieces = Callable[[], Iterable[pyarrow.Table]]
@@ -45,6 +46,7 @@ _TABLES = """
     CREATE TABLE sums (side INT, part INT, count BIGINT, checksum HUGEINT);
     CREATE TABLE kept (side INT, key TEXT[], checksum UBIGINT, texts TEXT[]);
     CREATE TABLE changed (key TEXT[]);
+    CREATE TABLE marks (side INT, key UBIGINT, checksum UBIGINT);
 """
 _SUM = "INSERT INTO sums SELECT side, part, count(*), sum(checksum) FROM ({}) GROUP BY ALL"
 _KEEP = "INSERT INTO kept SELECT side, key, checksum, texts FROM ({}) SEMI JOIN parts USING (part)"
@@ -55,6 +57,14 @@ _UNEQUAL = """
         OR key[1] IN (SELECT key[1] FROM changed WHERE len(key) = 2 AND key[2] IS NULL)
         AS is_under_way
     FROM kept GROUP BY key HAVING sum(side * checksum::HUGEINT) <> 0
+"""
+_MARK = "INSERT INTO marks SELECT side, md5_number_lower(to_json(key)), checksum FROM ({})"
+_UNMATCHED = """
+    SELECT coalesce(sum(greatest(n, 0)), 0) FROM (SELECT -sum(side) AS n FROM marks GROUP BY {})
+"""
+_SURPLUS = f"""
+    SELECT count(*), ({_UNMATCHED.format("checksum")}), ({_UNMATCHED.format("key")})
+    FROM marks WHERE side = -1
 """
 _EXAMPLES = """
     SELECT key, any_value(texts) FILTER (side = 1), list(texts) FILTER (side = -1)
@@ -87,11 +97,7 @@ def compared(original: Original, mirror: Pieces, examples_max: int) -> Compariso
     assert original.rows is not None, "the copy is finished"
     sides: dict[int, Pieces] = {-1: mirror, 1: original.rows}
     notation = _Notation(original)
-    with (
-        _temporary_folder() as folder,
-        duckdb.connect(Path(folder, "rows.duckdb"), config=_SETTINGS) as database,
-    ):
-        database.execute(_TABLES)
+    with _scratch_database() as database:
 
         def read(statement: str, pieces: Pieces, side: int) -> None:
             for piece in (some for rows in pieces() for some in slices(rows)):
@@ -113,6 +119,44 @@ def compared(original: Original, mirror: Pieces, examples_max: int) -> Compariso
         under_way = number("SELECT count(*) FROM unequal WHERE is_under_way")
         rows = database.execute(_EXAMPLES, [examples_max]).fetchall()
     return Comparison(row_count, unequal - under_way, under_way, [Difference(*row) for row in rows])
+
+
+@dataclass(frozen=True, slots=True)
+class Surplus:
+    """How many rows are stored, and how many of them have no equal row or key in the source."""
+
+    stored: int
+    by_row: int
+    by_key: int
+
+
+def count_surplus(
+    source: pyarrow.Table, stored: Iterator[pyarrow.Table], key: Sequence[str]
+) -> Surplus | None:
+    """Compare the columns that both sides have, or return None if there are none."""
+    pieces = Spill(stored)
+    known = {name for piece in pieces.tables() for name in piece.column_names}
+    shared = pyarrow.schema(field for field in source.schema if field.name in known)
+    if not shared.names:
+        return None
+    key = key if key and set(key) <= known else shared.names
+    notation = _Notation(Original(shared, key, None, lambda: iter(())))
+    with _scratch_database() as database:
+        for side, tables in ((-1, pieces.tables()), (1, iter([source]))):
+            for piece in (some for rows in tables for some in slices(rows)):
+                database.register("piece", notation.texts(piece))
+                database.execute(_MARK.format(notation.select(side)))
+        return Surplus(*map(int, database.execute(_SURPLUS).fetchall()[0]))
+
+
+@contextmanager
+def _scratch_database() -> Iterator[duckdb.DuckDBPyConnection]:
+    with (
+        _temporary_folder() as folder,
+        duckdb.connect(Path(folder, "rows.duckdb"), config=_SETTINGS) as database,
+    ):
+        database.execute(_TABLES)
+        yield database
 
 
 @contextmanager

@@ -13,6 +13,7 @@ from windowed.run_errors import InUse
 from windowlog.caller import calling, words
 from windowlog.contracts import Input, Sink
 from windowlog.errors import PIPELINE, KitError
+from windowlog.ownership.protection import Protection
 from windowlog.retry import RetryPolicy
 from windowlog.storage.mirrored import pair_of
 from windowlog.words import Words
@@ -52,6 +53,7 @@ class Parts:
     find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
     deterministic: bool = True
     is_copy: bool = False
+    protection: Protection | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "inputs", {n: Input.adapt(i) for n, i in self.inputs.items()})

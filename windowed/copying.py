@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from windowed.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
 from windowlog.contracts.sink import modes_of
 from windowlog.errors import BadArgument, warn
+from windowlog.location import NO_DATABASE, Location
 from windowlog.stored_modes import modes_by_table
 from windowlog.templates import plain_name
 from windowlog.wiring import TargetColumns
@@ -218,6 +221,32 @@ def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list
         if sole or {table or sink_name, bare(table or sink_name)} & spellings
         if (_frame_named(table or sink_name, frames) or sole) == frame
     ]
+
+
+class Sources:
+    """Finds the table from which a copy fills each target. It asks the inputs once, on demand."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._parts = parts
+
+    @cached_property
+    def _by_frame(self) -> dict[str, Location]:
+        inputs = self._parts.inputs if self._parts.is_copy else {}
+        return {
+            frame or name: location
+            for name, source in inputs.items()
+            for frame, location in source.locate_tables().items()
+        }
+
+    def find(self, sink: str, table: str | None) -> Location:
+        """Implement `SinkContext.find_source` for this sink."""
+        locations = self._by_frame
+        if (frame := _frame_named(table or sink, list(locations))) is not None:
+            return locations[frame]
+        if len(self._parts.inputs) > 1 or not locations:
+            return NO_DATABASE
+        first, *others = locations.values()
+        return replace(first, schema="", table="") if others else first
 
 
 def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:

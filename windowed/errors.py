@@ -40,6 +40,10 @@ KitError
 ├── RedoRefused             WD60  past windows cannot be computed again or replaced
 ├── RedoInterrupted         WD61  a redo of past windows has failed part of the way
 ├── CannotStartOver         WD62  a source cannot deliver again, or a sink cannot be cleared
+│   ├── NothingToReload     WD64  the source would give no rows back
+│   └── LogServesOther      WD65  the log, and any slot, belong to another target
+├── ReadsOwnTarget          WD66  source and target are one table
+├── RowsDeleted             WD67  another job has deleted the rows of this copy
 ├── RepeatsRows             WD63  a copy would append all rows of its source in each run
 └── WorkersUnfit            WD21  Spark's Python workers lack what the pipeline needs
 """
@@ -80,14 +84,19 @@ from windowed.run_errors import (
     CountsTwice,
     DecisionRefused,
     InUse,
+    LogServesOther,
     NotDeterministic,
+    NothingToReload,
     NotLocated,
     OutOfTurn,
     ReadDifferently,
+    ReadsOwnTarget,
     RedoInterrupted,
     RedoRefused,
     RedoUnfinished,
     RepeatsRows,
+    RowsDeleted,
+    RowsWereDeleted,
     RunsOnImport,
     StreamingFrame,
     TargetNotEmpty,
@@ -99,7 +108,7 @@ from windowed.run_errors import (
     WrongOutputs,
 )
 from windowed.spark.version import SparkTooOld
-from windowlog.errors import KitError
+from windowlog.errors import KitError, WouldDelete
 
 __all__ = [
     "BatchDiffers",
@@ -119,22 +128,27 @@ __all__ = [
     "LedgerLost",
     "LogCorrupted",
     "LogMismatch",
+    "LogServesOther",
     "MemoryLost",
     "NewSink",
     "NotAdopted",
     "NotDeterministic",
     "NotLocated",
+    "NothingToReload",
     "OtherQuery",
     "OutOfTurn",
     "PlansPurged",
     "PositionLost",
     "ReadDifferently",
+    "ReadsOwnTarget",
     "RedoInterrupted",
     "RedoRefused",
     "RedoUnfinished",
     "RedoUnsupported",
     "Refused",
     "RepeatsRows",
+    "RowsDeleted",
+    "RowsWereDeleted",
     "RunsOnImport",
     "SinkChanged",
     "SinkRenamed",
@@ -150,6 +164,7 @@ __all__ = [
     "TooLargeToShare",
     "TopicsMixed",
     "WorkersUnfit",
+    "WouldDelete",
     "WrongCheckpoint",
     "WrongOutputs",
 ]

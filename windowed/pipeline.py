@@ -39,6 +39,7 @@ from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
 from windowlog.findings import Findings
 from windowlog.log import WindowLog
+from windowlog.ownership.protection import Protection
 from windowlog.retry import RetryPolicy
 from windowlog.window import Window
 
@@ -195,6 +196,8 @@ class Pipeline:
         deterministic: Pass False if the transform may return other rows when it is called again,
             as with `uuid()` or a web service. Its results are then recorded in the log before any
             sink commits, so that all sinks and the state agree. Default: True.
+        protection: `Protection()` stops the run before it overwrites rows that may not come back,
+            as `windowed copy` does. Default: none, so `overwrite()` replaces any named target.
 
     Raises:
         BadArgument: An argument is invalid, the transform's parameters do not match the inputs,
@@ -232,6 +235,7 @@ class Pipeline:
         locator: str | None = None,
         retry: RetryPolicy | None = None,
         deterministic: bool = True,
+        protection: Protection | None = None,
     ) -> None:
         validation.check_name(name)
         validation.check_inputs(inputs, is_copy=transform is None)
@@ -240,6 +244,7 @@ class Pipeline:
         validation.check_retry(retry)
         validation.check_state(state, checkpoint_every)
         validation.check_deterministic(deterministic)
+        validation.check_protection(protection)
         self.name = name
         self.inputs = dict(inputs)
         self.sinks = dict(sorted(sinks.items()))
@@ -251,6 +256,7 @@ class Pipeline:
         self.keep = keep
         self.retry = retry or RetryPolicy()
         self.deterministic = deterministic
+        self.protection = protection
         self._in_use = threading.Lock()
         self._locator = locator
         parts, has_state = self.parts, state is not None
@@ -279,6 +285,7 @@ class Pipeline:
             locator_note=folder_note() if self._locator else "",
             find_locator=lambda: _find_locator(self),
             deterministic=self.deterministic,
+            protection=self.protection,
         )
 
     @known_arguments
@@ -432,28 +439,36 @@ class Pipeline:
         return PipelineCheck(self._loop(spark, None, []), self._maker, self.transform).run()
 
     @known_arguments
-    def start_over(self, spark: SparkSession | None = None, *, apply: bool = False) -> list[str]:
+    def start_over(
+        self, spark: SparkSession | None = None, *, apply: bool = False, allow_empty: bool = False
+    ) -> list[str]:
         """Say what starting over deletes, and do it if `apply`. The next run is then a first run.
 
         It works from any state, and fences a running driver. Each sink loses all of its rows, also
         those that others have written. If it is interrupted, runs are refused until you repeat it.
+        It first reads the first window of the reload, and changes nothing if that fails.
 
         Args:
             spark: The session, if a sink needs one. Default: none.
             apply: Whether to make the change. Default: False, which changes nothing.
+            allow_empty: Whether to go on if the inputs have no rows. Default: False.
 
         Raises:
-            CannotStartOver: A source cannot deliver its records again, or a sink cannot be cleared.
+            CannotStartOver: A source cannot deliver its records again or has none, a sink cannot be
+                cleared, or the log serves another target.
             Fenced: Another driver has committed meanwhile. Stop it, and call this again.
         """
         validation.check_spark(spark)
-        if not isinstance(apply, bool):
-            raise BadArgument(argument="apply", value=apply, allowed="Pass True or False")
+        for argument, value in (("apply", apply), ("allow_empty", allow_empty)):
+            if not isinstance(value, bool):
+                raise BadArgument(argument=argument, value=value, allowed="Pass True or False")
         if apply:
             validation.check_may_run(self.name)
         parts = replace(self.parts, is_copy=self.transform is None)
         with _inspecting(parts):
-            return starting_over.start_over(parts, str(uuid4()), spark, apply=apply)
+            return starting_over.start_over(
+                parts, str(uuid4()), spark, apply=apply, allow_empty=allow_empty
+            )
 
     @known_arguments
     def read_window(self, spark: SparkSession | None, window_id: int) -> dict[str, Frame]:

@@ -40,6 +40,35 @@ class CannotStartOver(KitError):
     code = "WD62"
 
 
+class NothingToReload(CannotStartOver):
+    """{pipeline} does not start over, because the source would give no rows back, and it would
+    {deletions}. Nothing was changed. Check the source and the point at which it starts. To empty
+    the target anyway, pass allow_empty=True, or --allow-empty to the command."""
+
+    code = "WD64"
+
+
+class LogServesOther(CannotStartOver):
+    """{pipeline} does not begin again, because the log {where} serves another target ({other}).
+    Nothing was changed. Give this target a log of its own."""
+
+    code = "WD65"
+
+
+class ReadsOwnTarget(KitError):
+    """The target is the source itself: {target} is read through {source}. Nothing was changed. Name
+    another table or database as the target."""
+
+    code = "WD66"
+
+
+class RowsDeleted(KitError):
+    """{finding}{obstacle}. Nothing was changed. {remedy} To go on without them, pass
+    Protection(if_deleted='ignore')."""
+
+    code = "WD67"
+
+
 class RepeatsRows(KitError):
     """The source is read whole each time, so every run would repeat its rows in {target} ({mode}).
     Nothing was changed. Pass mode="overwrite" or a key to the sink, or read only what is new."""
@@ -121,6 +150,10 @@ class RedoInterrupted(KitError):
     cause: {cause}"""
 
     code = "WD61"
+
+
+class RowsWereDeleted(KitWarning):
+    """Another job has deleted rows that this pipeline had written."""
 
 
 class RedoUnfinished(KitWarning):

@@ -21,6 +21,7 @@ from windowlog.access.hdfs.paths import contains_folder, folders_overlap
 from windowlog.arguments import signature_of
 from windowlog.contracts import STATE, Input, Sink, StateStore, Storage
 from windowlog.errors import BadArgument
+from windowlog.ownership.protection import Protection
 from windowlog.retry import RetryPolicy
 
 if TYPE_CHECKING:
@@ -65,6 +66,13 @@ def check_retry(retry: Any) -> None:
     if retry is not None and not isinstance(retry, RetryPolicy):
         allowed = "Pass a policy such as windowed.RetryPolicy(window_attempts=5), or None"
         raise BadArgument(argument="retry", value=retry, allowed=allowed)
+
+
+def check_protection(protection: Any) -> None:
+    """Require a Protection or None."""
+    if protection is not None and not isinstance(protection, Protection):
+        allowed = "Pass windowed.Protection(), or None"
+        raise BadArgument(argument="protection", value=protection, allowed=allowed)
 
 
 def check_state(state: Any, every: Any) -> None:

@@ -7,7 +7,7 @@ import re
 from dataclasses import replace
 from typing import Any
 
-from windowed_copy.endpoints import Endpoint
+from windowed_copy.endpoints import Endpoint, bare, is_pattern
 from windowed_copy.job_file import Call
 from windowed_copy.line import Line, Mistake, given, listed
 from windowed_copy.topics import topic_input
@@ -46,7 +46,7 @@ def input_for(line: Line, source: Endpoint, target: Endpoint) -> Call:
     if source.kind == "database" and line.changes:
         tables = given(tables=source.tables, exclude=list(line.exclude) if target.routes else None)
         return Call("connectors.ChangeInput", (place,), tables | options)
-    if source.kind == "database" and source.is_many:
+    if source.kind == "database" and (source.is_many or target.routes):
         return Call("connectors.TableInput", (place,), {"tables": source.tables, **options})
     if source.kind == "database":
         table = {} if "query" in options else {"table": source.tables[0]}
@@ -102,6 +102,19 @@ def sinks_for(line: Line, target: Endpoint, name: str, source: Call) -> dict[str
             target = replace(target, tables=[schema + dot + name])
         sinks[f"{name}_rejects"] = _rejects_sink(line, target, sinks["target"])
     return sinks
+
+
+def protection_for(line: Line, source: Endpoint, target: Endpoint) -> Call:
+    """Return what the copy may delete. The endpoints have the tables that patterns have found."""
+    typed = line.from_table or line.table
+    matched = []
+    if source.kind == "database" and not target.routes and any(map(is_pattern, typed)):
+        named = {bare(name) for name in typed}
+        matched = [table for table in target.tables if bare(table) not in named]
+    # Without --apply, a start-over changes nothing.
+    take_over = line.take_over if line.apply or line.start_over else ()
+    options = given(matched=matched, take_over=list(take_over), if_deleted=line.if_deleted)
+    return Call("windowed.Protection", (), options)
 
 
 def _rejects_sink(line: Line, target: Endpoint, beside: Call) -> Call:

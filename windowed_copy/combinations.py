@@ -29,10 +29,22 @@ def _check_unused(line: Line, source: Endpoint, target: Endpoint) -> None:
     names_topics = source.kind == "topic" and bool(source.tables)
     is_table = target.kind not in ("folder", "topic")
     for flags, is_used, reason in (
-        (["apply"], line.start_over, "only confirms --start-over"),
+        (
+            ["apply"],
+            line.start_over or bool(line.take_over),
+            "only confirms --start-over or --take-over",
+        ),
         (["from_table"], from_database, "needs a database as the source"),
-        (["exclude"], from_database or names_topics, "needs a database or topics as the source"),
-        (["exclude_columns"], from_database and line.changes, "needs --changes and PostgreSQL"),
+        (
+            ["exclude"],
+            from_database or names_topics,
+            "needs a database or topics as the source. Select files with a quoted glob instead",
+        ),
+        (
+            ["exclude_columns"],
+            from_database and line.changes,
+            "needs --changes and PostgreSQL. Name the columns to copy with --columns instead",
+        ),
         (["table"], names_source or target.kind in ("database", "iceberg"), "needs a database"),
         (["changes"], source.kind != "folder", "needs PostgreSQL or a topic of Debezium"),
         (
@@ -64,9 +76,9 @@ def _check_mode_options(line: Line, source: Endpoint, target: Endpoint) -> None:
         what = "the groups that arrive" if by else "all rows of the target"
         offer = f"replace {what} at each run", fixed.without("cursor")
         raise Mistake(f"A copy replaces rows with {flag}, not with -t.", offer)
-    if line.allow_empty and not line.replaces:
+    if line.allow_empty and not (line.replaces or line.start_over):
         offer = "copy without it", line.without("allow_empty")
-        raise Mistake("--allow-empty needs --replace or --replace-by.", offer)
+        raise Mistake("--allow-empty needs --replace, --replace-by or --start-over.", offer)
 
 
 def _check_replacing(line: Line, source: Endpoint, target: Endpoint) -> None:
@@ -100,10 +112,14 @@ def _check_replacing(line: Line, source: Endpoint, target: Endpoint) -> None:
 
 
 def _check_topics(line: Line, source: Endpoint, target: Endpoint) -> None:
-    if target.routes and source.kind != "topic" and not line.changes:
-        raise Mistake("A template in --table needs topics or --changes. Name the table in full.")
+    replaces_tables = source.kind == "database" and line.replaces and "query" not in source.options
+    if target.routes and not (source.kind == "topic" or line.changes or replaces_tables):
+        raise Mistake(
+            "A template in --table needs topics, or a database with --changes or --replace. Name"
+            " the table in full."
+        )
     if target.routes and source.kind == "database" and not line.from_table:
-        offer = "mirror all tables", line.but(from_table=("*",))
+        offer = "copy all tables", line.but(from_table=("*",))
         raise Mistake("With a template in --table, --from-table names the source's tables.", offer)
     if target.routes and target.kind != "database":
         raise Mistake("A table for each topic needs a database as the target. Copy one at a time.")

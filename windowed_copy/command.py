@@ -79,8 +79,14 @@ Follow = Annotated[bool, _switch("--follow", "Keep waiting for new data.")]
 Log = Annotated[str, _option("PLACE", "The log's folder or URL. Default: .windowed/")]
 Name = Annotated[str, _option("NAME", "Names a second copy into one target.", "--name")]
 Print = Annotated[bool, _switch("--print", "Print the job's file, and copy nothing.")]
+TakeOver = Annotated[
+    Many, _option("NAME", "Let it delete others' rows in this target. Repeatable.")
+]
+IfDeleted = Annotated[
+    str, _option("reload|ignore", "What to do if another job has deleted its rows.")
+]
 StartOver = Annotated[bool, _switch("--start-over", "Show what beginning again would delete.")]
-Apply = Annotated[bool, _switch("--apply", "With --start-over: delete it, and copy.")]
+Apply = Annotated[bool, _switch("--apply", "With --start-over or --take-over: delete, and copy.")]
 
 
 def copy(
@@ -112,6 +118,8 @@ def copy(
     log: Log = "",
     name: Name = "",
     print_: Print = False,
+    take_over: TakeOver = None,
+    if_deleted: IfDeleted = "",
     start_over: StartOver = False,
     apply: Apply = False,
 ) -> None:
@@ -179,13 +187,14 @@ def _copy(line: Line, advisor: Advisor) -> None:
         _tell_of_secrets(job)
         return
     if line.start_over:
-        deleted = "".join(f"\n  * {each}" for each in pipeline.start_over(apply=line.apply))
+        steps = pipeline.start_over(apply=line.apply, allow_empty=line.allow_empty)
+        deleted = "".join(f"\n  * {step}" for step in steps)
         if not line.apply:
             typer.echo(f"Nothing was changed. With --apply:{deleted}")
             typer.echo(advisor.offer("do that and copy everything again", line.but(apply=True)))
             return
         typer.echo(f"Starting over:{deleted}")
-        advisor.line = line.but(start_over=False, apply=False)
+        advisor.line = line.continuing()
     notice = _save(job, path, advisor)
     if line.cursor and not line.key and "mode" not in line.target_options:
         notice.append("Rows are appended. If updates raise the cursor, each adds a row; see --key.")

@@ -39,6 +39,8 @@ def job_for(line: Line) -> tuple[JobFile, Path]:
     subject = end.tables
     if is_mirror := line.changes and start.kind == end.kind == "database":
         subject = start.words[-1:]  # Tables can be added later.
+    elif end.routes and start.kind == "database":
+        subject = [filled(subject[0], "each_table")]
     elif end.routes:
         subject = [filled(subject[0], "each_topic")]  # Topics can be added later.
     elif start.is_many and start.kind == "database":
@@ -57,13 +59,16 @@ def job_for(line: Line) -> tuple[JobFile, Path]:
 
     end = _as_first_spelled(end, home_of)
     name, log = line.name or f"copy-{title}", line.log or str(home_of(end) / "log")
-    input_name = "changes" if is_mirror else "topics" if end.routes else title
+    input_name = (
+        "changes" if is_mirror else "topics" if end.routes and start.kind == "topic" else title
+    )
     source = calls.input_for(line, start, end)
     sinks = calls.sinks_for(line, end, input_name, source)
     if start.kind == "folder":
         earlier = ("", False) if line.start_over else _logged_format(log, name)
         source = calls.with_format(line, source, _format_of(line, source, input_name, *earlier))
-    return JobFile(name, {input_name: source}, sinks, log), home_of(end) / _JOB
+    protection = calls.protection_for(line, start, end)
+    return JobFile(name, {input_name: source}, sinks, log, protection), home_of(end) / _JOB
 
 
 def _as_first_spelled(target: Endpoint, home_of: Callable[[Endpoint], Path]) -> Endpoint:

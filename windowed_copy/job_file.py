@@ -32,6 +32,7 @@ pipeline = Pipeline(
     inputs={inputs},
     sinks={sinks},
     log={log},
+    protection={protection},
 )
 '''
 _SAVED = "# Each `windowed copy` replaces this file. For one that you can edit, use --print.\n"
@@ -55,7 +56,7 @@ class JobFile:
     """
 
     def __init__(
-        self, name: str, inputs: dict[str, Call], sinks: dict[str, Call], log: str
+        self, name: str, inputs: dict[str, Call], sinks: dict[str, Call], log: str, protection: Call
     ) -> None:
         self.secrets: dict[str, str] = {}
         self.hidden: dict[str, str] = {}
@@ -65,6 +66,7 @@ class JobFile:
             "inputs": self._code(inputs, "WINDOWED_SOURCE", 1),
             "sinks": self._code(sinks, "WINDOWED_TARGET", 1),
             "log": self._code(log, "WINDOWED_LOG", 1),
+            "protection": self._code(protection, "WINDOWED_TARGET", 1),
         }
         lines = ["import os\n"] * bool(self.secrets) + [
             f"from {package} import {', '.join(sorted(names))}"

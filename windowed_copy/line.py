@@ -7,7 +7,7 @@ import dataclasses
 import json
 import keyword
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, TypeAlias
@@ -70,12 +70,23 @@ class Line:
     log: str = ""
     name: str = ""
     print: bool = False
+    take_over: Names = ()
+    if_deleted: str = ""
     start_over: bool = False
     apply: bool = False
 
     def but(self, **changes: Any) -> Line:
         """Return the line with other flags."""
         return dataclasses.replace(self, **changes)
+
+    def continuing(self) -> Line:
+        """Return the line without --start-over and the flags that only go with it."""
+        allow_empty = self.allow_empty and self.replaces
+        return self.but(start_over=False, apply=False, allow_empty=allow_empty)
+
+    def taking_over(self, names: Sequence[str]) -> Line:
+        """Return the line that also names these targets in --take-over."""
+        return self.but(take_over=tuple(dict.fromkeys([*self.take_over, *names])))
 
     @property
     def replaces(self) -> bool:

@@ -7,15 +7,29 @@ import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
-from windowed.errors import CannotStartOver, InputChanged, LogMismatch, Refused, TargetChanged
-from windowed_copy.endpoints import Endpoint, endpoint, identifier, is_folder
+from windowed.errors import (
+    CannotStartOver,
+    InputChanged,
+    LedgerLost,
+    LogMismatch,
+    LogServesOther,
+    NothingToReload,
+    Refused,
+    RowsDeleted,
+    TargetChanged,
+    WouldDelete,
+)
+from windowed_copy.endpoints import Endpoint, bare, endpoint, identifier, is_folder
 from windowed_copy.job_file import JobFile
 from windowed_copy.keys import likely_key
 from windowed_copy.line import Line, Mistake, Offer
+from windowed_copy.losses import as_other_job, drops_protection, offer_other_target, vet_overwrite
 from windowed_copy.shell import Shell
 from windowed_copy.topics import may_share_topics
 from windowlog.errors import BadArgument, KitError, UnknownArgument, WrongPipeline
+from windowlog.ownership.protection import IGNORE, RELOAD
 from windowlog.redaction import redacted
 from windowlog.words import Fix, Words
 
@@ -98,15 +112,11 @@ class Advisor:
 
     def stop(self, error: Exception) -> str:
         """Return the whole message for an error."""
-        offers = {line: why for why, line in reversed(list(self._offers(error)))}
-        offers.pop(self.line, None)
-        ways = [_Way(f"To {offers[line]}", *self.shell.command(line)) for line in reversed(offers)]
-        repairs = list(self._repairs(error))
-        if ways:
-            ways = [*ways, *repairs][:_COMMANDS_MAX]
-        else:
-            again = _Way("Then run the copy again", *self.shell.command(self.line))
-            ways = [*repairs[: _COMMANDS_MAX - 1], again]
+        if isinstance(error, WouldDelete) and (preview := self._preview_take_over(error)):
+            return preview
+        safe, losing = self._sort_offers(error)
+        offers = [*safe, *losing]
+        ways = self._choose_ways(error, safe, losing)
         lines, spare = [_reason(error, is_brief=bool(offers))], LINES_MAX - 1 - len(ways)
         for number, way in enumerate(ways):
             is_apart = number < spare if offers else number >= len(ways) - spare
@@ -114,6 +124,48 @@ class Advisor:
                 [way.heading, f"  {way.command}"] if is_apart else [f"{way.heading} {way.command}"]
             )
         return "\n".join(lines)
+
+    def _choose_ways(self, error: Exception, safe: list[Offer], losing: list[Offer]) -> list[_Way]:
+        """Return the commands to print. The first one loses nothing."""
+        ways = [_Way(f"To {why}", *self.shell.command(line)) for why, line in [*safe, *losing]]
+        repairs = list(self._repairs(error))
+        again = self.shell.command(self.line.but(apply=False))
+        if not ways:
+            return [*repairs[: _COMMANDS_MAX - 1], _Way("Then run the copy again", *again)]
+        if not safe and repairs and isinstance(error, Refused):
+            ways.insert(0, repairs.pop(0))
+        elif not safe:
+            ways.insert(0, _Way("To lose nothing, correct the cause and run again", *again))
+        return [*ways, *repairs][:_COMMANDS_MAX]
+
+    def _preview_take_over(self, error: WouldDelete) -> str | None:
+        """Return what --apply would delete, if the user has named all of it in --take-over."""
+        values: Any = error.values
+        if self.line.apply or not set(values["names"]) <= set(self.line.take_over):
+            return None
+        deleted = "".join(f"\n  * delete {finding}" for finding in values["all_findings"])
+        offer = self.offer("do that and copy", self.line.but(apply=True))
+        return f"Nothing was deleted. With --apply:{deleted}\n{offer}"
+
+    def _sort_offers(self, error: Exception) -> tuple[list[Offer], list[Offer]]:
+        """Return the offers that lose no data, and those that say what they lose."""
+        typed = self.line
+        safe: list[Offer | None] = []
+        losing: list[Offer | None] = []
+        seen = {typed}
+        for why, offered in self._offers(error):
+            # An --apply that was typed has confirmed another command than this one.
+            line = offered.but(apply=False) if typed.apply else offered
+            if line in seen or drops_protection(typed, line):
+                continue
+            seen.add(line)
+            if line.replaces and (isinstance(error, Mistake) or not typed.replaces):
+                harmless, harmful = vet_overwrite(why, line)
+                safe.append(harmless)
+                losing.append(harmful)
+            else:
+                (losing if _gives_consent(typed, line) else safe).append((why, line))
+        return list(filter(None, safe)), list(filter(None, losing))
 
     def _offers(self, error: Exception) -> Iterator[Offer]:
         line = self.line
@@ -127,16 +179,7 @@ class Advisor:
         if error.values.get("outgrown"):
             yield _starting_over(line)
         yield from ((fix.why, line.fixed(fix)) for fix in error.fixes)
-        if isinstance(error, UnknownArgument):
-            yield from _for_unknown(line, error)
-        elif isinstance(error, WrongPipeline) and line.log:
-            yield "give this copy a log of its own", line.but(log=f"{line.log.rstrip('/')}-2")
-        elif isinstance(error, CannotStartOver):
-            yield "continue the copy instead", line.but(start_over=False, apply=False)
-        elif isinstance(error, Refused):
-            yield from _for_refusal(line, error)
-        elif error.code in _PAST_LOST:
-            yield _starting_over(line)
+        yield from _for_error(line, error)
 
     def _for_changed_file(self) -> Iterator[Offer]:
         line = self.line
@@ -147,7 +190,10 @@ class Advisor:
             by = f"{key}, if that is their key" if key else "a key, which you name as COLUMN"
             # The table has no key yet, and its appended rows may repeat one.
             merging = line.but(key=(key or "COLUMN",), start_over=True)
-            yield f"begin again and merge changed files by {by}", merging
+            yield (
+                f"delete all rows (this only shows them), and then merge changed files by {by}",
+                merging,
+            )
 
     def _repairs(self, error: Exception) -> Iterator[_Way]:
         """Yield the other commands that help, for what no flag of `copy` does."""
@@ -170,14 +216,84 @@ class Advisor:
             yield _Way(_capital(why), f"{self.shell.program} {command}", unset)
 
 
+def _gives_consent(typed: Line, offered: Line) -> bool:
+    """Tell whether an offer allows a delete that the typed command does not."""
+    removes = "other_rows=remove" in set(offered.target_option) - set(typed.target_option)
+    takes_over = not set(offered.take_over) <= set(typed.take_over)
+    # One with --apply is offered only for a target that has no rows to lose.
+    starts_over = offered.start_over and not (typed.start_over or offered.apply)
+    return removes or takes_over or starts_over or (offered.allow_empty and not typed.allow_empty)
+
+
+def _for_error(line: Line, error: KitError) -> Iterator[Offer]:
+    match error:
+        case UnknownArgument():
+            yield from _for_unknown(line, error)
+        case WrongPipeline() if line.log:
+            yield "give this copy a log of its own", line.but(log=f"{line.log.rstrip('/')}-2")
+        case WouldDelete():
+            yield from _for_endangered_rows(line, error)
+        case RowsDeleted():
+            yield from _for_deleted_rows(line, error)
+        case CannotStartOver():
+            yield from _for_refused_start_over(line, error)
+        case Refused():
+            yield from _for_refusal(line, error)
+        case _ if error.code in _PAST_LOST:
+            yield _starting_over(line)
+
+
+def _for_endangered_rows(line: Line, error: WouldDelete) -> Iterator[Offer]:
+    values: Any = error.values
+    names = values["names"]
+    if values["is_matched"] and values["owns_others"]:
+        excluded = (*line.exclude, *map(bare, values["frames"]))
+        yield "keep those rows, and copy only the other tables", line.but(exclude=excluded)
+    # The sink of a template has found free names by itself.
+    if not error.fixes and (elsewhere := offer_other_target(line)):
+        yield elsewhere
+    yield "delete those rows (this only shows them)", line.taking_over(names)
+
+
+def _for_deleted_rows(line: Line, error: RowsDeleted) -> Iterator[Offer]:
+    if error.values["obstacle"]:
+        yield _starting_over(line.but(if_deleted=""))
+    else:
+        yield "load them again, as far as the source has them", line.but(if_deleted=RELOAD)
+    yield "go on without them", line.but(if_deleted=IGNORE)
+
+
+def _for_refused_start_over(line: Line, error: CannotStartOver) -> Iterator[Offer]:
+    if isinstance(error, LogServesOther):
+        yield _as_own_job(line)
+        return
+    yield "continue the copy instead", line.continuing()
+    if isinstance(error, NothingToReload):
+        if line.typed("start"):
+            yield "begin again from the source's oldest data", line.without("start")
+        yield "delete all rows of the target anyway", line.but(allow_empty=True)
+
+
+def _as_own_job(line: Line) -> Offer:
+    name = identifier("_".join([*endpoint(line, "target").words[-1:], *line.table[:1]]))
+    return "give this target a name and a log of its own", as_other_job(line, name)
+
+
 def _for_unknown(line: Line, error: UnknownArgument) -> Iterator[Offer]:
     argument, nearest = str(error.values["argument"]), error.values.get("nearest")
     if nearest and argument not in line.typed(argument):
         yield f"set {nearest} instead", line.renamed(argument, str(nearest))
-    yield "copy without it", line.without(argument)
+    else:  # A misspelt option may have been meant to protect something.
+        yield "copy without it", line.without(argument)
 
 
 def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
+    # The log may serve the target that was named before.
+    is_elsewhere = isinstance(error, TargetChanged) or (isinstance(error, LedgerLost) and line.log)
+    if is_elsewhere and not _has_rows(error) and not error.values.get("unfinished"):
+        yield _as_own_job(line)
+        yield _starting_over(line)
+        return
     if not _has_rows(error):
         yield "copy everything again", line.but(start_over=True, apply=True)
         return
@@ -187,10 +303,7 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
     source = endpoint(line, "source")
     if isinstance(error, InputChanged) and may_add and not _may_overlap(source, error):
         name = identifier("_".join(source.tables[:1] or source.words[-1:]))
-        name = f"{name}_2" if name == line.name else name
-        # Only a database keeps several logs under one address.
-        log = f"{line.log.rstrip('/')}-{name}" if line.log and is_folder(line.log) else line.log
-        second = "add this source's rows, if it is a second source", line.but(name=name, log=log)
+        second = "add this source's rows, if it is a second source", as_other_job(line, name)
         offers.insert(0, second)
     yield from offers
 
@@ -209,7 +322,9 @@ def _has_rows(error: Refused) -> bool:
 
 
 def _starting_over(line: Line) -> Offer:
-    return "begin again, after a look at what that deletes", line.but(start_over=True, apply=False)
+    return "delete all rows of the target and begin again (this only shows them)", line.but(
+        start_over=True, apply=False
+    )
 
 
 def _reason(error: Exception, *, is_brief: bool) -> str:

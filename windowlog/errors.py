@@ -25,7 +25,8 @@
     ├── NoCloudCredentials            WL21  no credentials for an object store were found
     ├── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
     ├── RecordingLost                 WL23  recorded rows are missing or damaged
-    └── OtherRows                     WL25  a table has rows that the copy of its source lacks
+    ├── OtherRows                     WL25  a table has rows that the copy of its source lacks
+    └── WouldDelete                   WL26  an overwrite would delete rows that may not come back
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 `windowlog.words` has the terms that a template can name.
@@ -340,6 +341,14 @@ class OtherRows(KitError):
     code = "WL25"
 
 
+class WouldDelete(KitError):
+    """The {words.pipeline} would delete {findings}. Nothing was deleted.
+    To keep them, write to another target; in a template, name it with table_names=. To
+    delete them, pass the Pipeline protection=Protection(take_over={names})."""
+
+    code = "WL26"
+
+
 class KitWarning(UserWarning):
     """The base class of all warnings of this kit.
 
@@ -378,6 +387,10 @@ class HistoryInDoubt(KitWarning):
 
 class TargetNotEmpty(KitWarning):
     """A pipeline's first run writes to a target that already has rows."""
+
+
+class TableRenewed(KitWarning):
+    """A check has found that the reload after a start-over must drop and create a table."""
 
 
 class OtherRowsKept(KitWarning):

@@ -9,6 +9,7 @@ from typing import Any
 
 from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
+from windowlog.location import Location
 from windowlog.values import Json, Part, Plan, Skip
 from windowlog.wiring import Held, InputIdentity, SinkIdentity
 
@@ -27,6 +28,7 @@ class Draft:
     inputs: Mapping[str, InputIdentity]
     sinks: Mapping[str, SinkIdentity]
     run_id: str
+    locations: Mapping[str, Location] = field(default_factory=dict)
 
 
 @known_arguments
@@ -40,6 +42,7 @@ class Window:
     `planned_at` is UTC and never decreases from window to window; it is what "now" means inside a
     transform. `previous` is the digest of the record before it (the first one's: of the header),
     `digest` that of its own stored bytes. `skips` are the permissions recorded beside it.
+    `locations` says where the sinks' targets were, as far as that is known.
     """
 
     id: int
@@ -52,6 +55,7 @@ class Window:
     previous: str
     digest: str
     skips: tuple[Skip, ...] = field(default=())
+    locations: Mapping[str, Location] = field(default_factory=dict, compare=False, repr=False)
 
     @property
     def positions(self) -> dict[str, Json]:
@@ -77,7 +81,7 @@ class Window:
 
 def to_json(draft: Draft, *, log_id: str, previous: str, planned_at: datetime) -> dict[str, Json]:
     """The body of a window's record."""
-    return {
+    body: dict[str, Json] = {
         "window": draft.window_id,
         "planned_at": format_time(planned_at),
         "previous": previous,
@@ -87,6 +91,9 @@ def to_json(draft: Draft, *, log_id: str, previous: str, planned_at: datetime) -
         "inputs": {n: {"kind": i.kind, "place": i.place} for n, i in draft.inputs.items()},
         "sinks": {n: {"target": s.target, "mode": s.mode} for n, s in draft.sinks.items()},
     }
+    if draft.locations:
+        body["locations"] = {name: place.to_json() for name, place in draft.locations.items()}
+    return body
 
 
 def from_json(body: Any, *, digest: str) -> Window:
@@ -102,6 +109,7 @@ def from_json(body: Any, *, digest: str) -> Window:
         log_id=body["log"],
         previous=body["previous"],
         digest=digest,
+        locations={n: Location.from_json(place) for n, place in body.get("locations", {}).items()},
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -36,6 +37,7 @@ from windowlog.caller import words
 from windowlog.contracts import REJECTS, Input, ReadsBatches
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
+from windowlog.location import Location
 from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
 from windowlog.rows.unfit import own_field
 from windowlog.spark.versions import spark_schema
@@ -160,6 +162,7 @@ class TableInput(Input, ReadsBatches):
                 "tables= reads whole tables", table=table, query=query, columns=columns
             )
         self.named_frames = tuple(named)
+        self._named_tables = named
         self._settings = Settings(
             next(iter(named.values()), table), query, cursor, checked_key(key),
             0 if self.is_full else lag_s, on_committed == "delete",
@@ -205,6 +208,15 @@ class TableInput(Input, ReadsBatches):
         what = "tables" if self.named_frames else what
         how = "in full" if self.is_full else f"by {self._settings.cursor}"
         return InputIdentity("table", f"{self._source.link.name}, {what} {how}")
+
+    def locate_tables(self) -> Mapping[str, Location]:
+        """Return each frame's table, or the database with the words of the query."""
+        database = self._source.link.locate()
+        if query := self._settings.query:
+            query_words = frozenset(re.findall(r"[\w$.]+", re.sub(r'["`]', "", query.lower())))
+            return {"": replace(database.location, query_words=query_words)}
+        tables = self._named_tables or {"": str(self._settings.table)}
+        return {frame: database.locate_table(name) for frame, name in tables.items()}
 
     def clashes(self, other: object) -> str | None:
         """Refuse any input beside a full load, or of a table from which this one deletes."""

@@ -7,13 +7,14 @@ import re
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
 import sqlalchemy as sql
 
 from connectors.table.errors import TableUnavailable, TableUnreadable
+from windowlog.access.sql.locating import KnownDatabase, locate_by_asking, locate_by_url
 from windowlog.access.sql.server_errors import STILL_RUNNING, UNREACHABLE, Trouble, diagnose
 from windowlog.access.sql.servers import describe_engine, discard_connection
 from windowlog.access.urls import redacted
@@ -48,6 +49,17 @@ class Link:
         self._in_file = engine.dialect.name in ("duckdb", "sqlite")
         file = f"{engine.dialect.name}:///{redacted(engine.url.database or ':memory:')}"
         self.name = file if self._in_file else describe_engine(engine)
+
+    def locate(self) -> KnownDatabase:
+        """Ask the server who it is, on a connection of its own, since this one may be streaming."""
+        if not self._in_file:
+            with suppress(Exception):  # A replay needs no source, and a read reports any trouble.
+                connection = self.engine.connect()
+                try:
+                    return locate_by_asking(connection)
+                finally:
+                    discard_connection(connection)
+        return locate_by_url(self.engine)
 
     @contextmanager
     def in_use(self) -> Iterator[None]:

@@ -109,7 +109,7 @@ def test_a_crash_between_creating_and_noting_a_table_is_replayed(shop, monkeypat
             shop.run({"a": ids(2), "b": ids(3)})
     shop.run()
     assert shop.ids() == {"raw_a": [1, 2], "raw_b": [3]}
-    assert len([line for line in shop.pipeline().start_over() if "Drop table" in line]) == 2
+    assert len([line for line in shop.pipeline().start_over() if "of table raw_" in line]) == 2
 
 
 @pytest.mark.sample(2)
@@ -168,11 +168,11 @@ def test_a_dropped_table_is_missed_until_that_is_accepted(shop, monkeypatch, cap
 
 
 @pytest.mark.parametrize("database", ["duckdb", "mariadb"])
-def test_starting_over_drops_only_the_tables_of_the_sink(shop):
+def test_starting_over_empties_only_the_tables_of_the_sink(shop):
     shop.ask("CREATE TABLE raw_other AS SELECT 7 AS id")
     shop.run({"a": ids(1)}, {"b": ids(2)})
     shop.pipeline().start_over(apply=True)
-    assert shop.ids() == {"raw_other": [7]}
+    assert shop.ids() == {"raw_a": [], "raw_b": [], "raw_other": [7]}
     shop.run()
     assert shop.ids() == {"raw_a": [1], "raw_b": [2], "raw_other": [7]}
 

@@ -1,7 +1,8 @@
-"""`clearing` drops what the sink has created and nothing needs, and empties all else."""
+"""`clearing` empties the tables. One is dropped only while it is empty, and if it must change."""
 
 from __future__ import annotations
 
+import json
 from uuid import uuid4
 
 import pyarrow
@@ -31,7 +32,7 @@ def test_a_new_log_may_have_another_key_and_other_columns(path, database):
     bench = Bench(path, database, mode=upsert("n"), dead_letters="rejected")
     bench.hold(("a", 1), ("no key", None))
     said = cleared(bench)
-    assert "Drop table words" in said
+    assert "delete 1 row of table words" in said
     assert "1 dead letter" in said
     assert ask(path, database, "SELECT * FROM rejected") == []
     new = Story(sink_on(path, database, table="words", mode=upsert("word")), str(uuid4()))
@@ -61,7 +62,7 @@ def test_a_table_that_is_needed_or_the_users_own_is_only_emptied(path, database,
     bench.hold(("a", 1))
     for statement in statements:
         bench.ask(statement)
-    assert "Delete all rows of table words" in cleared(bench)
+    assert "delete 1 row of table words" in cleared(bench)
     assert cleared(bench, keeps_rows=True) == ""
     assert bench.ask("SELECT * FROM words") == []
 
@@ -121,7 +122,8 @@ def test_the_zone_of_deleted_rows_is_forgotten(path):
     bench.ask(notes)
     cleared(bench)
     bench.sink.adopt(bench.sink.held(), Story(bench.sink).beginning)
-    assert bench.ask("SELECT positions FROM window_ledger") == [('{"": {}}',)]
+    [(positions,)] = bench.ask("SELECT positions FROM window_ledger")
+    assert json.loads(positions)[""].keys() == {"claims"}
 
 
 def test_rows_of_the_users_own_sql_cannot_be_cleared(path):

@@ -42,7 +42,7 @@ class Terminal:
         status = main(words.split("\0")[:-1], "windowed")
         out, errors = self._capsys.readouterr()
         self.said = out + errors
-        if status == 1 and line.startswith("copy "):
+        if status == 1 and line.startswith("copy ") and "With --apply:" not in errors:
             errors = _checked_stop(errors)
         return status, out, errors
 
@@ -56,6 +56,18 @@ class Terminal:
         verb, _, line = self.commands[number].partition(" ")
         self(line, status, verb)
         return line
+
+    def choose(self, flag, status=0):
+        """Run the printed command with this flag. It loses rows, so it must not be the first."""
+        [number] = [at for at, command in enumerate(self.commands) if f" {flag}" in command]
+        assert number > 0, self.said
+        assert "--apply" not in self.commands[number]
+        return self.paste(number, status)
+
+    def take_over(self):
+        """Run the printed command that takes a target over, and confirm its preview."""
+        self.choose("--take-over", 1)
+        return self.paste()
 
     def load(self, line):
         """Copy, and paste at most one command. Return the one that has worked."""

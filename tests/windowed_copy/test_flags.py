@@ -69,7 +69,7 @@ def test_an_empty_source_empties_the_target_only_if_that_is_allowed(copy):
     put("landing/a.csv", "id,item\n")
     copy(line, 1)
     assert rows() == FIRST
-    assert copy.paste() == f"{line} --allow-empty"
+    assert copy.choose("--allow-empty") == f"{line} --allow-empty"
     assert rows() == []
 
 

@@ -22,7 +22,7 @@ LOOKALIKES = st.sampled_from(["", "0", "00", "1.50", "true", "None", "[1]", "\t"
 @pytest.mark.slow
 @given(VALUES)
 def test_any_value_stays_a_literal(value):
-    text = JobFile("n", {"i": Call("m.F", (), {"given": value})}, {}, "log").text
+    text = JobFile("n", {"i": Call("m.F", (), {"given": value})}, {}, "log", Call("m.P")).text
     [found] = [node for node in ast.walk(ast.parse(text)) if getattr(node, "arg", "") == "given"]
     assert ast.literal_eval(found.value) == value
 

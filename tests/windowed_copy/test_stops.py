@@ -33,10 +33,8 @@ def app():
         (f"{ORDERS} --table more", ORDERS),
         (f"{ORDERS} --changes", ORDERS),
         (f"{ORDERS} --from-table x", ORDERS),
-        (f"{ORDERS} --exclude x", ORDERS),
         (f"{ORDERS} --apply", ORDERS),
         (f"{ORDERS} --allow-empty", ORDERS),
-        (f"{ORDERS} --query 'select 1'", ORDERS),
         (f"{ORDERS} -t evolv=widen", f"{ORDERS} -t evolve=widen"),
         (f"{ORDERS} -t mode=replace", f"{ORDERS} --replace"),
         (f"{ORDERS} -t mode=overwrite -t by=id", f"{ORDERS} --replace-by id"),
@@ -72,6 +70,10 @@ def test_a_mistake_leaves_nothing_and_its_correction_loads_the_rows(copy, typed,
         ("landing out --key id", "needs a table", "landing out"),
         ("landing out.xlsx", "Spreadsheets", "landing out.csv"),
         ("landing -", "Standard output", "landing rows.csv"),
+        (f"{ORDERS} --exclude x", "quoted glob", None),
+        (f"{ORDERS} --query 'select 1'", "not an option", None),
+        (f"{TABLE} --exclude-columns item --replace", "with --columns", None),
+        (f"{ORDERS} --deletes ignore", "is for a topic", None),
         (f"{ORDERS} -s evolve", "NAME=VALUE", None),
         (f"{ORDERS} --format xml", "--format cannot be 'xml'", None),
         (f"{ORDERS} -t evolve=window", "-t evolve cannot be 'window'", None),
@@ -188,7 +190,7 @@ def test_a_replaced_table_can_lose_the_key_that_its_source_has_lost(copy):
     ask(app, "DROP TABLE orders", "CREATE TABLE orders (id INTEGER, item TEXT)")
     ask(app, "INSERT INTO orders VALUES (1, 'pen'), (1, 'ink')")
     copy(line, 1)
-    assert copy.paste().endswith("--start-over")
+    copy.choose("--start-over")
     copy.paste()
     assert rows() == [(1, "ink"), (1, "pen")]
 
@@ -207,15 +209,14 @@ def test_a_key_that_comes_twice_names_the_flag(copy):
     assert "an --order-by column" in copy(f"{ORDERS} --key id", 1)
 
 
-@pytest.mark.parametrize("choice", [0, 1])
-def test_an_edited_file_leads_to_replace_or_key(copy, choice):
+@pytest.mark.parametrize(("flag", "status"), [("--take-over", 1), ("--start-over", 0)])
+def test_an_edited_file_leads_to_replace_or_key(copy, flag, status):
     copy(ORDERS)
     put("landing/a.csv", "id,item\n1,pad\n")
     copy(ORDERS, 1)
-    line = copy.commands[choice].removeprefix("copy ")
-    copy(line)
-    if "--start-over" in line:
-        copy.paste()
+    copy.choose(flag, status)
+    assert rows() == FIRST
+    copy.paste()
     assert rows() == [(1, "pad")]
 
 
@@ -232,7 +233,7 @@ def test_the_offered_key_is_named_like_one_and_differs_in_each_row(copy, lines, 
     copy(ORDERS)
     put("landing/a.csv", lines)
     copy(ORDERS, 1)
-    assert f"--key {key} " in copy.commands[1]
+    assert f"--key {key} " in copy.commands[-1]
 
 
 @pytest.mark.parametrize(("choice", "kept"), [(0, "Orders"), (1, "orders")])
@@ -257,7 +258,7 @@ def test_starting_over_deletes_only_with_apply(copy, lost):
     put("landing/b.csv", "id,item\n3,pad\n")
     copy(line := ORDERS + " --key id" * (lost == "key"), 1)
     if "table" not in lost:
-        assert copy.paste() == f"{line} --start-over"
+        assert copy.choose("--start-over") == f"{line} --start-over"
         assert "table orders" in copy.said
         assert rows() == FIRST
     assert copy.paste() == f"{line} --start-over --apply"
@@ -267,7 +268,9 @@ def test_starting_over_deletes_only_with_apply(copy, lost):
 
 def test_a_stop_after_starting_over_does_not_offer_to_delete_again(copy):
     copy(ORDERS)
-    copy(f"{ORDERS} --key ID_ --start-over --apply", 1)
+    put("landing/b.csv", "id,item\n4,too,many\n")
+    flags = "--schema 'id bigint, item string' -s max_files_per_window=1"
+    copy(f"{ORDERS} {flags} --start-over --apply", 1)
     assert "--start-over" not in " ".join(copy.commands)
 
 
@@ -278,7 +281,7 @@ def test_a_changed_key_can_keep_the_rows(copy):
     put("landing/b.csv", "id,item\n1,pad\n")
     copy(ORDERS, 1)
     copy(f"{ORDERS} --key id", 1)
-    copy(f"{copy.commands[-1].removeprefix('adopt ')} --apply", verb="adopt")
+    copy(f"{copy.commands[0].removeprefix('adopt ')} --apply", verb="adopt")
     copy(f"{ORDERS} --key id")
     assert rows() == [(1, "pad"), (2, "ink")]
 

@@ -101,7 +101,7 @@ def test_files_that_cannot_widen_are_written_again_by_printed_commands(copy, tar
     copy(f"prices/ {target}")
     put("prices/b.csv", "id,price\n2,0.25\n")
     copy(f"prices/ {target}", 1)
-    copy.paste()
+    copy.choose("--start-over")
     copy.paste()
     files = (
         "out.parquet" if "." in target else f"out/**/*.{'csv' if 'csv' in target else 'parquet'}"
@@ -119,5 +119,5 @@ def test_null_in_a_key_of_sqlite_is_copied_and_an_emptied_table_needs_consent(co
     ask(APP, "DELETE FROM carts", "UPDATE orders SET item = 'ink'")
     assert "table carts" in copy(line, 1)
     assert (rows("carts", SHOP), rows("orders", SHOP)) == ([("a", "pen")], [(None, "pen")])
-    copy.paste()
+    copy.choose("--allow-empty")
     assert (rows("carts", SHOP), rows("orders", SHOP)) == ([], [(None, "ink")])

@@ -7,7 +7,13 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from windowed.components import Parts
-from windowed.copying import needs_idle_frames, overwrites_all, takes_only_rejects, target_columns
+from windowed.copying import (
+    Sources,
+    needs_idle_frames,
+    overwrites_all,
+    takes_only_rejects,
+    target_columns,
+)
 from windowed.engine.announcing import follows_migrations, keeps_history
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
@@ -66,10 +72,17 @@ def open_and_read(
 
 
 def open_sinks(
-    parts: Parts, run_id: str, spark: SparkSession | None, *, observes: bool = False, redo: int = 0
+    parts: Parts,
+    run_id: str,
+    spark: SparkSession | None,
+    *,
+    observes: bool = False,
+    redo: int = 0,
+    starts_over: bool = False,
 ) -> None:
     """Open each sink for the open log."""
     zone, is_sole = session_zone(spark), len(parts.sinks) == 1
+    sources = Sources(parts)
     for name, sink in parts.sinks.items():
         names = parts.pipeline, name, parts.log.header.log_id, run_id
         sink.open(
@@ -83,6 +96,9 @@ def open_sinks(
                 spark=spark,
                 redo=redo,
                 log_storage=parts.log.storage,
+                protection=parts.protection,
+                find_source=partial(sources.find, name),
+                starts_over=starts_over,
             )
         )
 
@@ -148,7 +164,10 @@ def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
         for sink in filled
     )
     if all(overwrites_all(parts.sinks[sink.name]) for sink in filled):
-        warn(TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced."))
+        if parts.protection is None:  # Otherwise the guard has been asked.
+            warn(
+                TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced.")
+            )
         return
     modes = [mode for sink in filled for mode in modes_of(parts.sinks[sink.name])]
     # A history needs no key only for changes.

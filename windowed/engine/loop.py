@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING
 from windowed.accounts import Account, given, known
 from windowed.components import close, close_quietly, error_name
 from windowed.copying import is_full_load
-from windowed.engine import lifecycle, moves, starting_over
+from windowed.engine import lifecycle, moves, owners, starting_over
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.fencing import fencing
 from windowed.engine.keeper import Keeper
@@ -64,10 +64,12 @@ from windowlog.errors import (
     NotHeld,
     PreviousFailure,
     SourceChanged,
+    WouldDelete,
     pipeline_command,
     tell,
     warn,
 )
+from windowlog.location import Location
 from windowlog.values import Bounds, Json, Lag, Plan
 from windowlog.window import Draft, Window
 
@@ -95,6 +97,9 @@ PURGE_RECORDED_BYTES = 64 * 2**20
 
 # A deletion takes 0.15 ms, so 32 at once doubled the time of that window. Two per window keep up.
 DELETIONS_AT_ONCE = 2
+
+# How often a copy that keeps running reads the other jobs' ledgers before a window.
+OWNERS_EVERY_S = 10.0
 
 
 @dataclass
@@ -125,6 +130,8 @@ class Loop:
     _committed: int = 0
     _since_purge: int = 0
     _has_ledgers: bool = False
+    _locations: Mapping[str, Location] = field(default_factory=dict)
+    _owners_seen_s: float = 0.0
     _unfinished_redo: Redo | None = None
     # What the newest plans were made from. None during the replays, which come first.
     _bounds: Mapping[str, Bounds] | None = None
@@ -200,7 +207,10 @@ class Loop:
     def open_anew(self, error: KitError) -> bool:
         """Begin anew if an earlier run's plan or empty target may have caused the error."""
         facts = self._facts
-        is_unrelated = isinstance(error, Fenced | CommitUnknown | PreviousFailure) or error.passing
+        is_unrelated = (
+            isinstance(error, Fenced | CommitUnknown | PreviousFailure | WouldDelete)
+            or error.passing
+        )
         is_stuck = self._bounds is None and is_full_load(self.parts)
         if is_unrelated or not facts.has_windows or not (is_stuck or may_be_unbound(facts)):
             return False
@@ -225,6 +235,8 @@ class Loop:
             facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
             self._open_inputs()
         self._facts = facts
+        self._locations = owners.locate_sinks(self.parts)
+        self._owners_seen_s = self.clock.monotonic_s()
         self._held = facts.held_windows()
         self._replay = iter(decision.replay)
         self.start_at(facts.positions())
@@ -330,6 +342,7 @@ class Loop:
 
     def _append(self, plans: Mapping[str, Plan]) -> Window:
         with self.timing.step("log"):
+            self._look_for_deletions()
             self._create_ledgers()
             self._recorder.keep()
             window = self.parts.log.append(self.draft(plans))
@@ -337,6 +350,11 @@ class Loop:
         self._log(logging.INFO, "planned window %d (%s)", window.id, _describe(window))
         self.listener.planned(window, replay=False)
         return window
+
+    def _look_for_deletions(self) -> None:
+        if self.clock.monotonic_s() - self._owners_seen_s >= OWNERS_EVERY_S:
+            owners.look_for_deletions(self.parts)
+            self._owners_seen_s = self.clock.monotonic_s()
 
     def draft(self, plans: Mapping[str, Plan]) -> Draft:
         """Return the next window's record, ready to be logged."""
@@ -347,6 +365,7 @@ class Loop:
             inputs={name: source.identity() for name, source in self.parts.inputs.items()},
             sinks={name: sink.identity() for name, sink in self.parts.sinks.items()},
             run_id=self.run_id,
+            locations=self._locations,
         )
 
     def _create_ledgers(self) -> None:

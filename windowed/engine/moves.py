@@ -78,6 +78,7 @@ def record_move(
             inputs=inputs,
             sinks={sink.name: sink.identity for sink in facts.sinks},
             run_id=run_id,
+            locations=facts.log.window.locations if facts.log.window else {},
         )
     )
     if reason is not None:

@@ -15,34 +15,38 @@ lies below the new log's first window (I8), and is purged later.
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from windowed.components import close_quietly
 from windowed.copying import is_full_load
-from windowed.engine import lifecycle
-from windowed.progress import count_text
+from windowed.engine import lifecycle, owners
+from windowed.engine.first_window import as_first_run
+from windowed.engine.owners import Ledgers
+from windowed.engine.start_over_plan import plan_removals, plan_start_over
 from windowed.recovery import anew
 from windowed.recovery.anew import Way
 from windowed.recovery.facts import (
     HOLDS_NOTHING,
     LOADS_IN_FULL,
+    RELOADS,
     STARTS_OVER,
     fence_entry,
-    furthest,
     highest_window,
     read_facts,
 )
-from windowed.recovery.refusals import sink_location
 from windowed.recovery.rejects import late_entries
 from windowed.recovery.table import Decision, decide
-from windowed.run_errors import CannotStartOver
+from windowed.run_errors import CannotStartOver, LogServesOther
 from windowlog.caller import calling
-from windowlog.contracts import InputContext, StateContext
+from windowlog.contracts import StateContext
 from windowlog.errors import Fenced, KitError, LogUnusable, tell
-from windowlog.log import WindowLog
+from windowlog.ownership.guard import Owner
+from windowlog.ownership.rulings import refuse_losses
+from windowlog.ownership.targets import Target
+from windowlog.stored_modes import stored_mode
 from windowlog.wiring import Held
 
 if TYPE_CHECKING:
@@ -50,7 +54,7 @@ if TYPE_CHECKING:
 
     from windowed.components import Parts
     from windowed.recovery.facts import Facts
-    from windowlog.contracts import RollUp, Sink
+    from windowlog.contracts import Sink
     from windowlog.values import Json
     from windowlog.window import Window
 
@@ -62,8 +66,8 @@ RACES_MAX = 5
 # A header with positions continues an earlier log, so it is never taken for that of a first run.
 # No input can have this name.
 _EARLIER_ROWS: Mapping[str, Json] = {"earlier rows": "kept"}
+_KEEPING_ROWS = (LOADS_IN_FULL, RELOADS)
 
-Ledgers = Mapping[str, Held | None]
 
 # ----------------------------------------------------------------------------
 # The steps
@@ -81,7 +85,7 @@ def _begin_log(
     parts.begin()
     published = (sink.free_from() - 1 for sink in parts.sinks.values())
     window_id = max(highest_window(parts.log, parts.inputs, held), *published) + 1
-    has_rows = purpose == LOADS_IN_FULL and any(
+    has_rows = purpose in _KEEPING_ROWS and any(
         sink.target().may_have_rows for sink in parts.sinks.values()
     )
     header = log.renew(parts.pipeline, run_id, window_id + 1, _EARLIER_ROWS if has_rows else {})
@@ -143,7 +147,7 @@ def _finish(
     for name, sink in sorted(parts.sinks.items()):
         if _ledgers({name: sink}).get(name) not in (None, fences[name]):
             raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
-        if purpose != LOADS_IN_FULL:
+        if purpose not in _KEEPING_ROWS:
             _, clear = sink.clearing(keeps_rows=purpose != STARTS_OVER) or ((), None)
             if clear is not None:
                 clear()
@@ -151,7 +155,18 @@ def _finish(
             if purpose == STARTS_OVER:
                 _fence_again(sink, fences[name])
             raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
+        if before is not None:
+            _renew_claims(sink, purpose)
         sink.adopt(before, entries[name])
+
+
+def _renew_claims(sink: Sink, purpose: str) -> None:
+    """Settle what the old log leaves open, while the fence still has a kill repeat these steps."""
+    for target in sink.survey_targets():
+        if purpose == STARTS_OVER and target.has_own_rows and target.count_rows() == 0:
+            sink.store_claim(target.frame, target.claim_emptied(target))  # It had nothing to clear.
+        elif purpose in _KEEPING_ROWS and target.new_deletions():
+            sink.store_claim(target.frame, target.accept_deletions())
 
 
 def _fence_again(sink: Sink, fence: Held) -> None:
@@ -181,6 +196,7 @@ _TOLD = {
     Way.SAME_LOG: "no row was committed yet, so the target is set up as it is configured now",
     Way.NEW_LOG: "no row was committed yet, so it begins afresh as it is configured now",
     Way.FULL_LOAD: "a full load does not depend on earlier runs, so it begins a new log",
+    Way.RELOAD: "it reads its source again, and deletes nothing",
     Way.REJECTS: "bad records are set aside from now on",
     Way.TABLES: "the sinks go on with the tables that are configured now",
 }
@@ -195,13 +211,54 @@ def recover(parts: Parts, run_id: str, spark: SparkSession | None) -> tuple[Fact
             raise
         _open_without_log(parts, run_id, spark)
         held = {name: sink.held() for name, sink in parts.sinks.items()}
+        fresh = as_first_run(parts).log
+        _ask_guard(
+            parts,
+            read_facts(fresh, parts.inputs, parts.sinks),
+            Way.FULL_LOAD,
+            owners.survey_sinks(parts),
+        )
         _begin_log(parts, run_id, held, LOADS_IN_FULL)
         return _restart(parts, run_id, spark, Way.FULL_LOAD)
     decision = decide(facts)
     if (way := _way_at_start(parts, facts, decision, spark)) is None:
-        return facts, lifecycle.accepted(parts, facts, decision)
+        lifecycle.accepted(parts, facts, decision)
+    targets = owners.survey_sinks(parts)
+    if (way := _ask_guard(parts, facts, way, targets)) is None:
+        owners.accept_deletions(parts, targets)
+        return facts, decision
     lifecycle.check_unchanged(parts, facts)
     return _take(parts, run_id, spark, facts, way)
+
+
+def _ask_guard(
+    parts: Parts, facts: Facts, way: Way | None, targets: Sequence[Target]
+) -> Way | None:
+    """Return the way that a start takes given whose rows its targets have, or raise a stop."""
+    if parts.protection is not None and not all(target.claim for target in targets):
+        owners.refuse_own_source(parts, targets, counts_queries=False)
+    rulings = owners.judge_overwrites(parts, facts, targets)
+    refuse_losses(rulings)
+    if way is Way.FULL_LOAD:
+        _refuse_other_log(parts, facts.log.window, targets)
+    if way is not None and way not in (Way.REJECTS, Way.TABLES):
+        return way
+    if parts.protection is not None and is_full_load(parts):
+        # Unchanged files would give no window, although the target no longer equals them.
+        takes_over = any(r.loss.owner is Owner.OTHER_JOB and r.loss.has_data for r in rulings)
+        is_due = takes_over or any(target.new_deletions() for target in targets)
+        return Way.FULL_LOAD if is_due and facts.has_windows else way
+    ledgers = {sink.name: sink.held for sink in facts.sinks}
+    return Way.RELOAD if owners.must_reload(parts, targets, ledgers) else way
+
+
+def _refuse_other_log(parts: Parts, window: Window | None, targets: Sequence[Target]) -> None:
+    """Only the log of another full load has nothing that its own target would miss."""
+    if window is None or all(stored_mode(one, None).replaces_all for one in window.sinks.values()):
+        return
+    counts_tables = parts.protection is not None
+    if other := owners.find_other_target(parts, window, targets, counts_tables=counts_tables):
+        raise LogServesOther(pipeline=parts.pipeline, where=parts.log.describe(), other=other)
 
 
 def recover_from_failure(
@@ -231,7 +288,7 @@ def _way_at_start(
     found = anew.unbound(parts, facts) if asked else None
     if found is None or not found.may_drop_plans:
         return None
-    fresh = _as_first_run(parts)
+    fresh = as_first_run(parts)
     return Way.NEW_LOG if any(_plans_differently(fresh, n, window, spark) for n in asked) else None
 
 
@@ -239,7 +296,10 @@ def as_it_would_start(
     parts: Parts, facts: Facts, spark: SparkSession | None
 ) -> tuple[Parts, Facts]:
     """Return the parts and facts that a run would have after beginning anew. Changes nothing."""
-    way = _way_at_start(parts, facts, decide(facts), spark)
+    decision = decide(facts)
+    way = _way_at_start(parts, facts, decision, spark)
+    if way is not None or not decision.refused:
+        way = _ask_guard(parts, facts, way, owners.survey_sinks(parts))
     if way is None:
         return parts, facts
     if way in (Way.REJECTS, Way.TABLES):
@@ -252,17 +312,9 @@ def as_it_would_start(
         for sink in facts.sinks
     )
     if way is not Way.SAME_LOG:
-        parts = _as_first_run(parts)
+        parts = as_first_run(parts)
         facts = read_facts(parts.log, parts.inputs, {}, parts.store)
     return parts, replace(facts, sinks=sinks)
-
-
-def _as_first_run(parts: Parts) -> Parts:
-    """Return the parts with an open, empty log in memory."""
-    log = WindowLog.in_memory()
-    log.open(parts.pipeline, "")
-    log.scan()
-    return replace(parts, log=log)
 
 
 def _is_worth_planning(parts: Parts, name: str, window: Window) -> bool:
@@ -299,6 +351,9 @@ def _take(
     elif way in (Way.REJECTS, Way.TABLES):
         for name, entry in late_entries(parts, facts, run_id).items():
             parts.sinks[name].adopt(held[name], entry)
+    elif way is Way.RELOAD:
+        removals = plan_removals(parts, facts.log.window, held, owners.survey_sinks(parts))
+        _begin_log(parts, run_id, held, RELOADS, removals.let_go)
     else:
         _begin_log(parts, run_id, held, HOLDS_NOTHING if way is Way.NEW_LOG else LOADS_IN_FULL)
     return _restart(parts, run_id, spark, way)
@@ -312,17 +367,21 @@ def _restart(
     return lifecycle.decide_start(parts, run_id, spark)
 
 
-def _open_without_log(parts: Parts, run_id: str, spark: SparkSession | None) -> None:
+def _open_without_log(
+    parts: Parts, run_id: str, spark: SparkSession | None, *, starts_over: bool = False
+) -> None:
     close_quietly(parts)
     parts.log.renew(parts.pipeline, run_id, 1, {})
-    lifecycle.open_sinks(parts, run_id, spark)
+    lifecycle.open_sinks(parts, run_id, spark, starts_over=starts_over)
 
 
 # ----------------------------------------------------------------------------
 # On request
 
 
-def start_over(parts: Parts, run_id: str, spark: SparkSession | None, *, apply: bool) -> list[str]:
+def start_over(
+    parts: Parts, run_id: str, spark: SparkSession | None, *, apply: bool, allow_empty: bool = False
+) -> list[str]:
     """Implement `Pipeline.start_over`."""
     for name, source in parts.inputs.items():
         if reason := source.cannot_repeat():
@@ -331,78 +390,15 @@ def start_over(parts: Parts, run_id: str, spark: SparkSession | None, *, apply: 
     try:
         parts.log.open(parts.pipeline, run_id)
         window = parts.log.scan().window
-        lifecycle.open_sinks(parts, run_id, spark)
+        lifecycle.open_sinks(parts, run_id, spark, starts_over=True)
     except LogUnusable:
         window = None
-        _open_without_log(parts, run_id, spark)
-    lines = [line for name in parts.sinks for line in _clearing_lines(parts, name)]
-    held = _ledgers(parts.sinks)
-    removals = [_removal(parts, name, window, held) for name in parts.inputs]
-    lines += [line for said, remove in removals if remove is not None for line in said]
-    if parts.store is not None:
-        lines.append(f"the state in {parts.store.describe()} is deleted")
-    lines.append(f"the log in {parts.log.describe()} forgets what was read")
-    lines += _source_lines(parts, window)
-    lines += _left_lines(parts, window, held)
-
-    def let_go() -> None:
-        """Remove what the inputs keep at their sources."""
-        for _, remove in removals:
-            if remove is not None:
-                remove()
-
+        _open_without_log(parts, run_id, spark, starts_over=True)
+    plan = plan_start_over(parts, window, _ledgers(parts.sinks), allow_empty=allow_empty)
     if apply:
-        _begin_log(parts, run_id, held, STARTS_OVER, let_go)
+        for sink in parts.sinks.values():
+            sink.close()  # A trial leaves it with planned tables.
+        lifecycle.open_sinks(parts, run_id, spark)
+        _begin_log(parts, run_id, _ledgers(parts.sinks), STARTS_OVER, plan.let_go)
         logger.info("%s: started over", parts.pipeline)
-    return lines
-
-
-def _clearing_lines(parts: Parts, name: str) -> list[str]:
-    if (offer := parts.sinks[name].clearing(keeps_rows=False)) is None:
-        reason = f"the rows in {sink_location(parts, name).target} cannot be deleted"
-        raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
-    return [*offer[0]]
-
-
-def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> RollUp:
-    """Open the input without its history, which may be damaged, and ask what it keeps."""
-    source, fresh = parts.inputs[name], _as_first_run(parts).log
-    ids: dict[str, Any] = {"pipeline": parts.pipeline, "log_id": parts.log.header.log_id}
-    position: Json = furthest(held)[0].get(name)
-    if window is not None:
-        is_same = name in window.inputs and window.inputs[name].kind == source.identity().kind
-        position = window.positions.get(name) if is_same else None
-    nothing = fresh.memory(name), lambda _: iter(())
-    source.open(InputContext(lifecycle.NO_SESSION, name, *nothing, **ids))
-    try:
-        return source.removal(position)
-    except (KeyError, TypeError):  # A ledger does not say which kind of input had the position.
-        return source.removal(None)
-
-
-def _source_lines(parts: Parts, window: Window | None) -> Iterator[str]:
-    for name, source in parts.inputs.items():
-        counts = None
-        if source.remembers and window and window.inputs.get(name) == source.identity():
-            with suppress(KitError):
-                source.close()
-                lifecycle.open_inputs(parts, lifecycle.NO_SESSION, only=name, read_only=True)
-                counts = source.recognised()
-        lost = "rows that it no longer has do not come back"
-        if counts is not None and counts[0] < counts[1]:
-            gone = count_text(counts[1] - counts[0], "file")
-            lost = f"it lacks {gone} that it had, deleted or replaced, whose old rows do not return"
-        yield f"the next run reads {source.identity().place} as a first run does; {lost}"
-
-
-def _left_lines(parts: Parts, window: Window | None, held: Ledgers) -> Iterator[str]:
-    """Name what an earlier configuration has left where this one cannot reach."""
-    targets = [entry.identity.target for entry in held.values() if entry and entry.positions]
-    targets += [one.target for one in window.sinks.values()] if window else []
-    present = {sink.identity().target for sink in parts.sinks.values()}
-    for target in sorted({*targets} - present):
-        yield f"what only the earlier target ({target}) has is kept"
-    for name, was in window.inputs.items() if window else ():
-        now = parts.inputs[name].identity() if name in parts.inputs else None
-        if now != was and was.kind == "changes":
-            yield f"the replication slot in {was.place} is kept, and must be dropped by hand"
+    return plan.lines

@@ -4,10 +4,12 @@
     SAME_LOG    no row is committed, and the plans must stay   the ledgers take the present sinks
     NEW_LOG     no row is committed                            a new log begins
     FULL_LOAD   each window replaces all rows                  a new log begins
+    RELOAD      the user wants back what another job deleted   a new log begins
     REJECTS     a copy has begun to set records aside          their sink joins; see rejects.py
     TABLES      a mirror has got or lost tables                its sink follows; see mirrors.py
 
-Nothing here changes anything. `windowed/engine/starting_over.py` takes these ways.
+Nothing here changes anything. `windowed/engine/starting_over.py` asks the guard, and takes these
+ways.
 """
 
 from __future__ import annotations
@@ -20,7 +22,7 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from windowed.copying import is_full_load
-from windowed.recovery.facts import HOLDS_NOTHING, Facts, fence_purpose
+from windowed.recovery.facts import HOLDS_NOTHING, RELOADS, Facts, fence_purpose
 from windowed.recovery.refusals import (
     InputChanged,
     LogMismatch,
@@ -46,6 +48,7 @@ class Way(Enum):
     SAME_LOG = "same log"
     NEW_LOG = "new log"
     FULL_LOAD = "full load"
+    RELOAD = "reload"
     REJECTS = "rejects"
     TABLES = "tables"
 
@@ -63,6 +66,8 @@ class Unbound:
 
 def after_refusal(parts: Parts, facts: Facts) -> Way | None:
     """Return the way for a start that the table refuses, or None if the refusal stands."""
+    if any(fence_purpose(sink.held) == RELOADS for sink in facts.sinks):
+        return Way.RELOAD
     if late_entries(parts, facts):
         has_mirror = any(source.frames_at(None) is not None for source in parts.inputs.values())
         return Way.TABLES if has_mirror else Way.REJECTS

@@ -272,6 +272,7 @@ def retired_digest(digest: str, name: str) -> str:
 STARTS_OVER = "starts over"
 HOLDS_NOTHING = "holds nothing"
 LOADS_IN_FULL = "loads in full"
+RELOADS = "reloads"
 
 
 def fence_entry(entry: Held, purpose: str) -> Held:
@@ -282,7 +283,9 @@ def fence_entry(entry: Held, purpose: str) -> Held:
 
 def fence_purpose(held: Held | None) -> str | None:
     """Return the purpose of a row that `fence_entry` has made, or None for any other."""
-    purposes = (STARTS_OVER, HOLDS_NOTHING, LOADS_IN_FULL) if held and not held.positions else ()
+    purposes = (
+        (STARTS_OVER, HOLDS_NOTHING, LOADS_IN_FULL, RELOADS) if held and not held.positions else ()
+    )
     return next((one for one in purposes if held and fence_entry(held, one) == held), None)
 
 

@@ -251,6 +251,7 @@ def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
         keep=pipeline.keep,
         retry=pipeline.retry,
         deterministic=pipeline.deterministic,
+        protection=pipeline.protection,
     )
 
 

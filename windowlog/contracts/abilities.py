@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from windowlog.contracts.base import Batches, RollUp, required, required_methods
 from windowlog.contracts.defaults import InputDefaults, SinkDefaults
+from windowlog.location import Location
 from windowlog.news import FrameNews, SinkNews
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.targets import Target
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import StoredRows, TargetColumns
@@ -157,11 +160,36 @@ class StartsOver(Ability):
     def clearing(self, *, keeps_rows: bool) -> RollUp | None:
         """Say what starting over would delete, with the function that does it. Changes nothing.
 
-        The function removes a target that this sink has created, and empties any other. With
+        The function empties the target, or removes one that this sink has created. With
         `keeps_rows`, it only removes a target that this sink has created and that has no rows. It
         leaves the ledger to `adopt`, which may then start a new log at window 1. It works whatever
         the ledger holds, and can be repeated after a kill. None means that the sink cannot do it.
         """
+
+
+class KnowsOwners(Ability):
+    """A sink whose ledger keeps claims, so that the guard knows whose data it would delete.
+
+    The kit's own sinks have it. It is not yet meant for others, since its types may change.
+    """
+
+    @required
+    def locate_target(self) -> Location | None:
+        """Return the database, folder or lake table. Changes nothing."""
+
+    @required
+    def survey_targets(self) -> Sequence[Target]:
+        """Describe each table or folder with its writers. One that is missing may be left out."""
+
+    @required
+    def store_claim(self, table: str | None, claim: Claim) -> None:
+        """Replace this sink's claim on a target, and leave its ledger where it is."""
+
+    @required
+    def read_target(
+        self, table: str | None, schema: pyarrow.Schema
+    ) -> Iterator[pyarrow.Table] | None:
+        """Offer a target's rows in any mode, in the form of `mirrored`. None if it cannot."""
 
 
 class NeedsWhole(Exception):

@@ -10,7 +10,10 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from windowlog.contracts.base import Batches, RollUp
+from windowlog.location import Location
 from windowlog.news import FrameNews, SinkNews
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.targets import Target
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import StoredRows, TargetColumns
@@ -71,6 +74,24 @@ class SinkDefaults:
 
     def clearing(self, *, keeps_rows: bool) -> RollUp | None:
         """Refuse to clear the target. See `StartsOver`."""
+        return None
+
+    def locate_target(self) -> Location | None:
+        """Do not know where the target is. See `KnowsOwners`."""
+        return None
+
+    def survey_targets(self) -> Sequence[Target]:
+        """Know of no writers."""
+        return ()
+
+    def store_claim(self, table: str | None, claim: Claim) -> None:
+        """Raise, because `survey_targets` has offered no claim."""
+        raise NotImplementedError(f"{self!r} does not implement store_claim().")
+
+    def read_target(
+        self, table: str | None, schema: pyarrow.Schema
+    ) -> Iterator[pyarrow.Table] | None:
+        """Offer no rows."""
         return None
 
 

@@ -17,6 +17,7 @@ from windowlog.contracts.base import (
 )
 from windowlog.contracts.defaults import InputDefaults
 from windowlog.findings import Findings
+from windowlog.location import Location
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
@@ -159,6 +160,13 @@ class Input(InputDefaults, Interface):
     def folders(self) -> Sequence[str]:
         """Return the folders that are read, as absolute paths or URLs. Called before `open`."""
         return ()
+
+    def locate_tables(self) -> Mapping[str, Location]:
+        """Ask a source that is a database which table each frame has. Called without `open`.
+
+        The key "" stands for the sole frame, or for all that are not known in advance.
+        """
+        return {}
 
     def clashes(self, other: object) -> str | None:
         """Say what to change if input `other` cannot share the pipeline. Called before `open`."""

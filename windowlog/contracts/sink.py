@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -20,6 +20,8 @@ from windowlog.contracts.defaults import SinkDefaults
 from windowlog.contracts.input import Input
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
+from windowlog.location import NO_DATABASE, Location
+from windowlog.ownership.protection import Protection
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
@@ -210,6 +212,10 @@ class SinkContext:
     rows must be kept apart from those of a run, which may go on beside it.
 
     `log_storage` is that of a pipeline's log, where the kit's sinks note the keys of a copy.
+
+    `protection` is the pipeline's argument. `find_source(table)` returns the database from which a
+    copy fills one of `tables`, or for None the sole target. With `starts_over`, `target_columns`
+    and `preflight` answer for the target as it will be once it is cleared.
     """
 
     pipeline: str
@@ -225,6 +231,11 @@ class SinkContext:
     spark: Any = field(default=None, compare=False, repr=False)
     redo: int = 0
     log_storage: Storage | None = field(default=None, compare=False, repr=False)
+    protection: Protection | None = field(default=None, compare=False, repr=False)
+    find_source: Callable[[str | None], Location] = field(
+        default=lambda _: NO_DATABASE, compare=False, repr=False
+    )
+    starts_over: bool = field(default=False, compare=False, repr=False)
 
 
 def modes_of(sink: Sink) -> list[WriteMode]:

@@ -25,6 +25,7 @@ from windowlog.arguments import check_count, known_arguments
 from windowlog.contracts import REJECTS, Input, ReportsNews
 from windowlog.errors import BadArgument, OtherRowsKept, pipeline_command, warn
 from windowlog.findings import Findings
+from windowlog.location import Location
 from windowlog.rows.changes import key_of
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -140,6 +141,14 @@ class ChangeInput(Input, ReportsNews):
     def identity(self) -> InputIdentity:
         """Identify the input by its database, so that tables can be added."""
         return InputIdentity("changes", self._server.name)
+
+    def locate_tables(self) -> Mapping[str, Location]:
+        """Return the named tables, and the database for those that a pattern finds."""
+        database = self._server.locate()
+        named = {
+            frame: database.locate_table(name) for frame, name in self._selection.named.items()
+        }
+        return {**named, "": replace(database.location, schema="")} if self.frames_vary else named
 
     def clashes(self, other: object) -> str | None:
         """Refuse another input with the same slot."""

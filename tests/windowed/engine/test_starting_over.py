@@ -417,7 +417,7 @@ def test_the_command_starts_over_from_any_state(folder, damage, capsys):
 def test_starting_over_says_how_many_files_are_gone(folder):
     job().run()
     (folder / "in/a.csv").unlink()
-    assert "it lacks 1 file that it had" in job().start_over()[-1]
+    assert "it lacks 1 file that it had" in job().start_over(allow_empty=True)[-1]
 
 
 CORRECTIONS = {

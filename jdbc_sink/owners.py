@@ -1,0 +1,272 @@
+"""Tells the guard whose rows a sink's tables have, and commits the sink's claims with its rows.
+
+An overwrite is judged before its transaction, where the rows can be counted. The ledgers are read
+again after the DELETE: a job whose rows that statement has seen has committed its ledger row too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+import sqlalchemy as sql
+
+from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
+from jdbc_sink.ledger_claims import read_claims, write_claims
+from jdbc_sink.tables import ONLY, deletes_rows
+from jdbc_sink.writing.groups import count_stored_groups
+from windowlog.access.sql.locating import KnownDatabase, is_in_file, locate_by_asking, locate_by_url
+from windowlog.access.sql.servers import discard_connection
+from windowlog.ownership.claims import Claim
+from windowlog.ownership.groups import count_by_group
+from windowlog.ownership.rulings import Replacement, Ruling, refuse_losses, tell_of_loss
+from windowlog.ownership.targets import Target, is_current
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.connections import Connections
+    from jdbc_sink.databases.base import Database, TableName
+    from jdbc_sink.ledger import Ledger
+    from jdbc_sink.rows import Rows
+    from jdbc_sink.tables import Tables
+    from jdbc_sink.writing.rejects import Staged
+    from jdbc_sink.writing.table import TargetTable
+    from windowlog.contracts import SinkContext
+    from windowlog.location import Location
+    from windowlog.window import Window
+    from windowlog.wiring import Held
+
+
+class Owners:
+    """The claims on the tables of one open sink. Tables are named by their frames."""
+
+    def __init__(
+        self,
+        context: SinkContext,
+        connections: Connections,
+        database: Database,
+        ledger: Ledger,
+        tables: Tables,
+    ) -> None:
+        self._context = context
+        self._connections = connections
+        self._database = database
+        self._ledger = ledger
+        self._tables = tables
+        self._known: KnownDatabase | None = None
+        # The tables whose claims stay as they are when a window adds rows.
+        self._current: set[str] = set()
+        self._judged: dict[str, tuple[Replacement, Ruling]] = {}
+        # What the window's transaction has stored, until it is known to be committed.
+        self._sent: Mapping[str, Claim] = {}
+        self._sent_note: list[Any] | None = None
+
+    # ------------------------------------------------------------------------
+    # Facts
+
+    def locate(self) -> Location:
+        """Return the database. Call it outside transactions, since a server may refuse to say."""
+        engine = self._connections.engine
+        if self._known is None and not is_in_file(engine):
+            self._known = self._connections.run(locate_by_asking, reads=True)
+        return (self._known or locate_by_url(engine)).location
+
+    def survey(self, frames: Iterable[str]) -> dict[str, Target]:
+        """Describe tables, whose rows are counted on demand in a transaction of their own."""
+        if not (frames := list(frames)) or self._connections.missing:
+            return {}
+        found = self._connections.run(partial(self.survey_in, frames=frames), reads=True)
+        for frame, target in found.items():
+            count = partial(count_rows, table=self._tables.target_of(frame))
+            found[frame] = replace(target, count_rows=cache(partial(self._try_count, count)))
+        return found
+
+    def survey_in(self, connection: Connection, frames: Iterable[str]) -> dict[str, Target]:
+        """Describe tables as this transaction sees them."""
+        places = self._places(connection, frames)
+        own, others = read_claims(connection, self._database, self._ledger, places.values())
+        known = self._known or locate_by_url(self._connections.engine)
+        template = self._tables.template
+        targets = {}
+        for frame, place in places.items():
+            name, mode = self._tables.mode_of(frame)
+            targets[frame] = Target(
+                pipeline=self._context.pipeline,
+                sink=self._context.sink,
+                frame=frame or None,
+                name=str(name),
+                label=f"table {name}",
+                location=known.locate_table(str(place)),
+                mode=mode,
+                protection=self._context.protection,
+                is_by_template=template is not None and frame not in template.own_names,
+                claim=own.get(place),
+                others=others.get(place, ()),
+                find_source=partial(self._context.find_source, frame or None),
+                count_rows=partial(count_rows, connection, self._tables.target_of(frame)),
+            )
+        return targets
+
+    def survey_after_delete(
+        self, connection: Connection, frames: Iterable[str]
+    ) -> dict[str, Target]:
+        """Describe tables with every job whose rows this transaction may have deleted."""
+        with self._newest_view(connection) as newest:
+            return self.survey_in(newest, frames)
+
+    @contextmanager
+    def _newest_view(self, connection: Connection) -> Iterator[Connection]:
+        """MySQL's DELETE sees newer rows than its SELECT. Locking the ledger would deadlock."""
+        has_old_view = connection.dialect.name in ("mysql", "mariadb")
+        # A program's own engine may have no second connection.
+        if not has_old_view or self._context.protection is None:
+            yield connection
+            return
+        second = connection.engine.connect()
+        try:
+            yield second
+        finally:
+            discard_connection(second)
+
+    def _places(self, connection: Connection, frames: Iterable[str]) -> dict[str, TableName]:
+        names = {frame: self._tables.mode_of(frame)[0] for frame in frames}
+        return {frame: self._database.place_of(connection, name) for frame, name in names.items()}
+
+    def _try_count(self, count: Callable[[Connection], int | None]) -> int | None:
+        with suppress(DatabaseUnusable, DatabaseFailed):  # An overwrite needs no right to read.
+            return self._connections.run(count, reads=True)
+        return None
+
+    # ------------------------------------------------------------------------
+    # Storing claims
+
+    def store(self, connection: Connection, claims: Mapping[str, Claim]) -> list[Any]:
+        """Put claims into the sink's ledger row. After the commit, pass the result to `stored`."""
+        own, _ = read_claims(connection, self._database, self._ledger, ())
+        places = self._places(connection, claims)
+        own |= {places[frame]: claim for frame, claim in claims.items()}
+        note = write_claims(own, self._home(connection))
+        self._ledger.note_claims(connection, note)
+        return note
+
+    def stored(self, note: list[Any]) -> None:
+        """Have later windows repeat the claims that were committed."""
+        self._ledger.notes = replace(self._ledger.notes, claims=note)
+
+    def note_for_adoption(
+        self, connection: Connection, before: Held, after: Held
+    ) -> list[Any] | None:
+        """Return the claims for a ledger that gets another log or target, or else None."""
+        if self._context.batch_run or (before.log_id, before.identity) == (
+            after.log_id,
+            after.identity,
+        ):
+            return None
+        self._current.clear()
+        own, _ = read_claims(connection, self._database, self._ledger, ())
+        paused = {place: claim.pause(before) for place, claim in own.items()}
+        return write_claims(paused, self._home(connection))
+
+    def _home(self, connection: Connection) -> str | None:
+        return self._database.place_of(connection, self._ledger.name).schema
+
+    # ------------------------------------------------------------------------
+    # A window
+
+    def judge_whole_tables(self, frames: Iterable[str]) -> None:
+        """Begin staging: judge the tables that lose all rows, or raise WouldDelete."""
+        whole = (frame for frame in frames if self._tables.mode_of(frame)[1].replaces_all)
+        self._judged = {}
+        self._judge({frame: Replacement(target) for frame, target in self.survey(whole).items()})
+
+    def judge_groups(self, staged: Mapping[str, Rows]) -> None:
+        """Judge the tables that lose the groups of these rows, or raise WouldDelete."""
+        grouped = (
+            f for f, rows in staged.items() if self._tables.mode_of(f)[1].by and rows.num_rows
+        )
+        replacements = {}
+        for frame, target in self.survey(grouped).items():
+            rows = staged[frame]
+            groups = None
+            if target.is_guarded and isinstance(rows, pyarrow.Table):
+                groups = count_by_group(rows.select(target.mode.by))
+            count = partial(
+                count_stored_groups, writer=self._tables.ready.writers[frame], rows=rows
+            )
+            replacements[frame] = Replacement(target, groups, partial(self._try_count, count))
+        self._judge(replacements)
+
+    def _judge(self, replacements: Mapping[str, Replacement]) -> None:
+        self._judged |= {frame: (one, one.judge()) for frame, one in replacements.items()}
+        refuse_losses(ruling for _, ruling in self._judged.values())
+
+    def recount_new_tables(self, connection: Connection) -> None:
+        """Just before the DELETE, judge the tables again that were allowed only as empty ones."""
+        new = [
+            frame
+            for frame, (_, ruling) in self._judged.items()
+            if ruling.target.is_matched and ruling.target.claim is None and ruling.rows == 0
+            if ruling.target.mode.replaces_all
+        ]
+        if new:
+            self._judge({f: Replacement(one) for f, one in self.survey_in(connection, new).items()})
+
+    def claim_window(
+        self, connection: Connection, window: Window, staged: Staged, swept: Collection[str]
+    ) -> None:
+        """As the transaction's last step, store the claims that have changed, or raise WouldDelete.
+
+        `swept` are the tables of a mirror in which rows of other jobs were removed.
+        """
+        self._sent = {}
+        self._sent_note = None
+        counts = {frame: rows.num_rows for frame, rows in staged.rows.items()}
+        if staged.appended:
+            counts = {ONLY: staged.appended}
+        self._judged = {
+            frame: judged
+            for frame, judged in self._judged.items()
+            if deletes_rows(self._tables.mode_of(frame)[1], counts.get(frame, 0), window)
+        }
+        written = {frame for frame, count in counts.items() if count} - self._current
+        if self._context.redo or not (written or self._judged or swept):
+            return
+        survey = self.survey_after_delete if self._judged or swept else self.survey_in
+        targets = survey(connection, sorted({*written, *self._judged, *swept}))
+        claims = {f: self._next_claim(f, target, counts.get(f, 0)) for f, target in targets.items()}
+        for frame in swept:
+            claims[frame] = targets[frame].note_sweep(claims[frame])
+        refuse_losses(ruling for _, ruling in self._judged.values())
+        self._sent = claims
+        if changed := {f: claim for f, claim in claims.items() if claim != targets[f].claim}:
+            self._sent_note = self.store(connection, changed)
+
+    def _next_claim(self, frame: str, target: Target, row_count: int) -> Claim:
+        if frame not in self._judged:
+            return target.claim_added_rows()
+        replacement, ruling = self._judged[frame]
+        ruling = replacement.judge_again(ruling, target)
+        self._judged[frame] = replacement, ruling
+        return replacement.next_claim(ruling, row_count)
+
+    def window_held(self) -> None:
+        """Learn that the window is committed, and say which rows from elsewhere it has deleted."""
+        if self._sent_note is not None:
+            self.stored(self._sent_note)
+        self._current |= {frame for frame, claim in self._sent.items() if is_current(claim)}
+        for _, ruling in self._judged.values():
+            tell_of_loss(ruling)
+        self._judged = {}
+
+
+def count_rows(connection: Connection, table: TargetTable) -> int:
+    """Return the number of a table's rows, which is 0 if it is missing."""
+    if not table.exists(connection):
+        return 0
+    rows = sql.table(table.name.name, schema=table.name.schema)
+    return int(connection.scalar(sql.select(sql.func.count()).select_from(rows)) or 0)

@@ -1,0 +1,113 @@
+"""Tells the guard whose rows a lake table has, and finds the claim that a commit stores.
+
+Each attempt to commit asks again, in the version of the table on which that commit is conditional.
+"""
+
+from __future__ import annotations
+
+from functools import cache, partial
+
+import pyarrow
+
+from lake_sink.table import Change, Table
+from windowlog.location import Location
+from windowlog.ownership.claims import Claim, Writer
+from windowlog.ownership.groups import count_by_group, count_in_groups
+from windowlog.ownership.rulings import (
+    Replacement,
+    Ruling,
+    judge_start_over,
+    refuse_losses,
+    tell_of_loss,
+)
+from windowlog.ownership.targets import Target, is_current
+from windowlog.rows.modes import WriteMode
+from windowlog.rows.pieces import distinct
+
+
+class Owners:
+    """The claims on the table of one open sink.
+
+    Args:
+        name: What the user calls the table in `Protection`.
+        label: Its name in messages.
+    """
+
+    def __init__(self, name: str, label: str, location: Location, mode: WriteMode) -> None:
+        self._name = name
+        self._label = label
+        self._location = location
+        self._mode = mode
+        self._ruling: Ruling | None = None
+
+    def survey(self, table: Table) -> Target:
+        """Describe the loaded version of the table."""
+        context = table.context
+        others = [
+            Writer(entry.pipeline, entry.sink, entry.held, claim)
+            for entry in table.entries()
+            if entry.key != table.key and (claim := entry.claim) is not None
+        ]
+        return Target(
+            pipeline=context.pipeline,
+            sink=context.sink,
+            name=self._name,
+            label=self._label,
+            location=self._location,
+            mode=self._mode,
+            protection=context.protection,
+            claim=table.claim,
+            others=others,
+            find_source=partial(context.find_source, None),
+            count_rows=cache(partial(_count_rows, table)),
+        )
+
+    def claim_window(self, table: Table, change: Change) -> Claim | None:
+        """Return the claim to commit with a window's change, or raise WouldDelete."""
+        self._ruling = None
+        if change.removes_other_rows:
+            target = self.survey(table)
+            return target.note_sweep(target.claim_added_rows())
+        if change.row_count == 0 and change.rows is None and not change.replaces_all:
+            return table.claim
+        if self._mode.name != "overwrite":
+            return table.claim if is_current(table.claim) else self.survey(table).claim_added_rows()
+        replacement = self._find_replacement(table, change)
+        self._ruling = replacement.judge()
+        refuse_losses([self._ruling])
+        return replacement.next_claim(self._ruling, change.row_count)
+
+    def _find_replacement(self, table: Table, change: Change) -> Replacement:
+        target = self.survey(table)
+        if not self._mode.by:
+            return Replacement(target)
+        if change.rows is None:  # Only Spark knows the groups.
+            return Replacement(target, None, lambda: 0 if target.count_rows() == 0 else None)
+        arriving = change.rows.select(table.mode.spelled_as_in(change.rows.schema).by)
+        groups = count_by_group(arriving) if target.is_guarded else None
+        return Replacement(target, groups, partial(_count_stored_groups, table, arriving))
+
+    def window_held(self) -> None:
+        """Say which rows from elsewhere the window has deleted."""
+        if self._ruling is not None:
+            tell_of_loss(self._ruling)
+
+    def claim_emptied(self, table: Table, change: Change) -> Claim:
+        """Return the claim to commit with a start-over's delete, or raise WouldDelete."""
+        target = self.survey(table)
+        refuse_losses([judge_start_over(target)])
+        return target.claim_emptied(target)
+
+
+def _count_rows(table: Table) -> int | None:
+    """The statistics of other writers may lack the count."""
+    if table.columns is None:
+        return 0
+    return table.row_count() or (None if table.has_rows() else 0)
+
+
+def _count_stored_groups(table: Table, arriving: pyarrow.Table) -> int:
+    # A filter by keys finds no NULL.
+    has_nulls = any(column.null_count for column in arriving)
+    keys = None if has_nulls else distinct(arriving)
+    return count_in_groups(table.pieces(arriving.schema, keys), arriving)

@@ -1,0 +1,1 @@
+"""I11: a copy deletes nothing that the user did not mean to lose."""

@@ -1,0 +1,47 @@
+"""Plays seeded games, and shows that they notice the loss of each of the guard's rules."""
+
+import pytest
+
+from tests.windowed_copy.ownership.game import Game, Violation
+from tests.windowed_copy.ownership.stores import open_store
+from windowlog.ownership import guard
+
+pytestmark = pytest.mark.filterwarnings("ignore::windowed.KitWarning")
+
+SEEDS = range(12)
+STEPS = 40
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", SEEDS)
+def test_no_row_is_lost_and_no_run_stops_without_need(copy, request, seed):
+    game = Game(copy, open_store("sqlite", request), seed)
+    game.play(STEPS)
+    assert game.counts["required"] > 0
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(100, 112))
+@pytest.mark.parametrize("database", ["postgresql", "duckdb", "delta", "folder"])
+def test_the_same_holds_at_length_in_other_targets(copy, request, database, seed):
+    game = Game(copy, open_store(database, request), seed)
+    game.play(2 * STEPS)
+    assert game.counts["required"] > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("removed", guard.RULES, ids=lambda rule: rule.name)
+def test_the_games_fail_without_any_one_rule(copy, request, tmp_path, monkeypatch, removed):
+    # What no rule covers gets the opposite of the removed rule's verdict.
+    opposite = guard.Verdict.STOP if removed.verdict.allows else guard.Verdict.GO
+    rules = [rule for rule in guard.RULES if rule is not removed]
+    monkeypatch.setattr(guard, "RULES", [*rules, guard.Rule("the rest", lambda _: True, opposite)])
+
+    def play_all():
+        for seed in SEEDS:
+            (tmp_path / str(seed)).mkdir()
+            monkeypatch.chdir(tmp_path / str(seed))
+            Game(copy, open_store("sqlite", request), seed).play(STEPS)
+
+    with pytest.raises(Violation, match=r"(has lost .*|has changed rows|without need)\Z"):
+        play_all()

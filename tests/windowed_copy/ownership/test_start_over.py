@@ -1,0 +1,122 @@
+"""A start-over looks at the source, the reload and the log before it deletes."""
+
+import shutil
+import warnings
+from pathlib import Path
+
+import pytest
+
+from tests.connectors.table.gear import ask
+from tests.windowed_copy.gear import LITE, put
+from tests.windowed_copy.ownership.stores import KINDS, Database, deliver, open_store, sales
+from windowed.commands.app import main
+
+ROWS = sales([1, 2, 3])
+
+
+@pytest.fixture
+def store(database, request):
+    return open_store(database, request)
+
+
+@pytest.fixture
+def line(copy, store):
+    """A copy that has loaded two files."""
+    deliver("north/a.csv", ROWS[:2])
+    deliver("north/b.csv", ROWS[2:])
+    copy(line := f"north/ {store.target()} --format csv")
+    return line
+
+
+@pytest.mark.parametrize("database", KINDS)
+def test_the_dry_run_counts_what_goes_and_what_comes_back(copy, store, line):
+    Path("north/b.csv").unlink()
+    said = copy(f"{line} --start-over")
+    assert ("delete 3 rows" if store.can_be_shared else "delete 1 data file") in said
+    assert "reads about 2 rows" in said
+    assert store.rows() == ROWS
+    copy.paste()
+    assert store.rows() == ROWS[:2]
+
+
+TROUBLES = {
+    "missing folder": lambda: shutil.rmtree("north"),
+    "empty folder": lambda: [file.unlink() for file in Path("north").iterdir()],
+    "only headers": lambda: [deliver(file, []) for file in Path("north").iterdir()],
+    "bad record": lambda: put("north/b.csv", "id,shop,amount\n4,a,5\n1,too,many,fields\n5,a,5\n"),
+}
+
+
+@pytest.mark.parametrize("database", KINDS)
+@pytest.mark.parametrize("trouble", TROUBLES)
+def test_nothing_is_deleted_if_the_reload_fails_or_is_empty(copy, store, line, trouble):
+    TROUBLES[trouble]()
+    assert "--apply" not in copy(f"{line} --start-over --apply", 1)
+    assert store.rows() == ROWS
+
+
+@pytest.mark.parametrize("database", KINDS[:5])
+def test_nothing_is_deleted_if_the_target_would_refuse_the_reload(copy, store, line):
+    for key in ("ID_", "shop"):
+        assert main(f"copy {line} --key {key} --start-over --apply".split(), "windowed") == 1
+        assert store.rows() == ROWS
+    assert "nothing new" in copy(line)
+
+
+@pytest.mark.parametrize("database", KINDS)
+def test_the_user_can_allow_that_nothing_comes_back(copy, store, line):
+    TROUBLES["empty folder"]()
+    assert "[WD64]" in copy(f"{line} --start-over", 1)
+    copy.choose("--allow-empty")
+    copy.paste()
+    assert store.rows() == []
+
+
+@pytest.mark.parametrize("database", KINDS[:4])
+@pytest.mark.parametrize("flags", ["", "--key id", "--replace", "--key name"])
+def test_a_table_that_stays_the_same_keeps_its_index(copy, store, flags):
+    put("all.csv", "id,name,price,day,at,paid\n1,pen,9.50,2026-03-01,2026-03-01 10:00:00,true\n")
+    copy(line := f"all.csv {store.target()} {flags}")
+    ask(store.url, index := "CREATE INDEX by_day ON sales (day)")
+    copy(f"{line} --start-over --apply")
+    assert "created again" not in copy.said
+    with pytest.raises(Exception, match=r"already exists|Duplicate key name"):
+        ask(store.url, index)
+
+
+@pytest.mark.parametrize("database", ["postgresql"])
+def test_grants_and_policies_stay_and_the_dry_run_says_when_they_cannot(copy, store, line):
+    ask(store.url, "GRANT SELECT ON sales TO PUBLIC", "ALTER TABLE sales ENABLE ROW LEVEL SECURITY")
+    settings = "SELECT oid, relacl::text, relrowsecurity FROM pg_class WHERE relname = 'sales'"
+    before = ask(store.url, settings)
+    copy(f"{line} --start-over --apply")
+    assert ask(store.url, settings) == before
+    assert "without the grants" in copy(f"{line} --key id --start-over")
+    copy.paste()
+    assert store.rows() == ROWS
+
+
+@pytest.mark.parametrize("flags", ["", "--start-over --apply", "--replace"])
+@pytest.mark.parametrize(("url", "table"), [("sqlite:///staging.db", "sales"), (LITE, "staging")])
+def test_the_log_of_another_target_stays(copy, flags, url, table):
+    deliver("north/a.csv", ROWS)
+    copy(production := f"north/ {LITE} --table sales --name load --log log")
+    copy(f"north/ {url} --table {table} --name load --log log {flags}", 1)
+    if copy.paste().endswith("--start-over"):
+        copy.paste()
+    assert Database(url).rows(table) == ROWS
+    assert "nothing new" in copy(production)
+
+
+@pytest.mark.parametrize("log", ["log", "another"])
+def test_a_restored_copy_of_the_target_does_not_drop_its_slot(copy, source, log):
+    ask(source, "CREATE TABLE sales (id int PRIMARY KEY, shop text, amount int)")
+    ask(source, "INSERT INTO sales VALUES (1, 'north', 5)")
+    copy(production := f"{source} {LITE} --changes --table sales --log log")
+    shutil.copy("shop.db", "staging.db")
+    ask(source, "UPDATE sales SET amount = 6")
+    staging = f"{source} sqlite:///staging.db --changes --table sales --log {log}"
+    with warnings.catch_warnings(action="ignore"):
+        copy(f"{staging} --start-over --apply", int(log == "log"))
+    copy(production)
+    assert Database(LITE).rows() == [(1, "north", 6)]

@@ -1,0 +1,237 @@
+"""Asks the guard at the start of a run, before a new log or a changed table makes a stop costly.
+
+The sinks judge each overwrite again when they commit it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from windowed.copying import REPEATABLE_MODES, Copy, is_full_load, takes_only_rejects
+from windowed.engine.announcing import keeps_history
+from windowed.engine.first_window import read_first_window
+from windowed.recovery.facts import resolved
+from windowed.run_errors import ReadsOwnTarget, RowsDeleted, RowsWereDeleted
+from windowlog.errors import warn
+from windowlog.findings import Findings
+from windowlog.location import Location
+from windowlog.ownership import guard
+from windowlog.ownership.claims import progress_of
+from windowlog.ownership.guard import Loss, Owner, Request
+from windowlog.ownership.protection import IGNORE, RELOAD
+from windowlog.ownership.rulings import Ruling, judge_all_rows, judge_lacking_rows, request_for
+from windowlog.stored_modes import modes_by_table, stored_mode
+from windowlog.templates import is_template
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+    from windowed.recovery.facts import Facts
+    from windowlog.contracts import Output
+    from windowlog.ownership.targets import Target
+    from windowlog.window import Window
+    from windowlog.wiring import Held, SinkIdentity
+
+Ledgers = Mapping[str, "Held | None"]
+
+
+def survey_sinks(parts: Parts) -> list[Target]:
+    """Describe the targets of all open sinks."""
+    return [target for sink in parts.sinks.values() for target in sink.survey_targets()]
+
+
+def locate_sinks(parts: Parts) -> dict[str, Location]:
+    """Return where the targets of the open sinks are, as far as they know."""
+    return {name: found for name, sink in parts.sinks.items() if (found := sink.locate_target())}
+
+
+def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries: bool) -> None:
+    """Raise ReadsOwnTarget if an input reads one of the tables, under any address."""
+    tables = [target for target in targets if target.location.table]
+    for source in parts.inputs.values() if tables else ():
+        for location in source.locate_tables().values():
+            for target in tables:
+                is_queried = counts_queries and location.may_query(target.location)
+                if is_queried or location.is_same_table(target.location):
+                    raise ReadsOwnTarget(target=target.label, source=location.address)
+
+
+# ----------------------------------------------------------------------------
+# Overwrites
+
+
+def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> list[Ruling]:
+    """Judge each target that the run would replace whole, and at which it may have to stop."""
+    rulings = [
+        judge_all_rows(_with_logged_source(target, facts), request_for(target))
+        for target in targets
+        if target.mode.replaces_all and target.is_guarded
+    ]
+    if not any(_replaces_added_rows(parts, ruling) for ruling in rulings):
+        return rulings
+    ledgers = {sink.name: sink.held for sink in facts.sinks}
+    with read_first_window(parts, Findings(parts.pipeline)) as first:
+        outputs = Copy(parts).outputs(first.frames) if parts.is_copy and first.frames else {}
+        return [
+            judge_lacking_rows(
+                ruling.target, _count_lacking(parts, ruling.target, outputs, ledgers)
+            )
+            if _replaces_added_rows(parts, ruling)
+            else ruling
+            for ruling in rulings
+        ]
+
+
+def _with_logged_source(target: Target, facts: Facts) -> Target:
+    """Before 0.5.0, only the log knew the source's database, and only by its URL."""
+    if target.claim is None or target.claim.source is not None:
+        return target
+    for identity in facts.recorded_inputs().values():
+        if identity.kind == "table":
+            source = Location(resolved(identity).place.partition(", ")[0])
+            return replace(target, claim=replace(target.claim, source=source))
+    return target
+
+
+def _replaces_added_rows(parts: Parts, ruling: Ruling) -> bool:
+    """Tell whether the job has filled a target piece by piece, and now overwrites it."""
+    target = ruling.target
+    if ruling.loss.owner is not Owner.THIS_JOB or parts.protection is None:
+        return False
+    if target.claim is None or target.claim.is_emptied or target.claim.replaces == "all":
+        return False
+    return not takes_only_rejects(parts, target.sink) and target.count_rows() != 0
+
+
+def _count_lacking(
+    parts: Parts, target: Target, outputs: Mapping[str, Output], ledgers: Ledgers
+) -> int | None:
+    import pyarrow
+
+    from windowed.lacking_rows import count_lacking_rows
+    from windowlog.rows.declared import declared_key
+
+    output = outputs.get(target.sink)
+    rows = output.get(str(target.frame)) if isinstance(output, Mapping) else output
+    if not isinstance(rows, pyarrow.Table):
+        return None
+    if (stored := parts.sinks[target.sink].read_target(target.frame, rows.schema)) is None:
+        return None
+    held = ledgers[target.sink]
+    earlier_key = stored_mode(held.identity, target.frame).key if held else ()
+    try:
+        count = count_lacking_rows(rows, stored, earlier_key or declared_key(rows.schema))
+    except pyarrow.ArrowException:  # The files may have been written with other options.
+        return None
+    return target.count_rows() if count is None else count
+
+
+# ----------------------------------------------------------------------------
+# Rows that another job has deleted
+
+
+def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bool:
+    """Tell whether the user wants deleted rows back. Raise RowsDeleted if that is still open."""
+    protection = parts.protection
+    hit = [target for target in targets if _has_confirmed_deletion(target)]
+    if not hit or protection is None or protection.if_deleted == IGNORE:
+        return False
+    obstacle = _find_obstacle_to_reload(parts, targets, ledgers)
+    if protection.if_deleted == RELOAD and obstacle is None:
+        return True
+    remedy = "To load them again, pass Protection(if_deleted='reload')."
+    raise RowsDeleted(
+        finding="; ".join(map(_describe_deletion, hit)),
+        obstacle=f", and they cannot just be loaded again, because {obstacle}" if obstacle else "",
+        remedy="" if obstacle else remedy,
+    )
+
+
+def _has_confirmed_deletion(target: Target) -> bool:
+    return any(deletion.is_confirmed for deletion in target.new_deletions().values())
+
+
+def _describe_deletion(target: Target) -> str:
+    deletions = target.new_deletions()
+    is_complete = any(deletion.is_complete for deletion in deletions.values())
+    verb = "has deleted the" if is_complete else "may have deleted"
+    return f"{' and '.join(deletions)} {verb} rows that {target.pipeline} wrote to {target.label}"
+
+
+def _find_obstacle_to_reload(
+    parts: Parts, targets: Sequence[Target], ledgers: Ledgers
+) -> str | None:
+    for source in parts.inputs.values():
+        is_mirror = source.frames_at(None) is not None
+        if source.cannot_repeat() or not (source.plans_afresh or source.is_full or is_mirror):
+            return "the source would not deliver them a second time"
+        if is_mirror and keeps_history(parts):
+            return "the history would miss the changes that are still unread"
+    kept = [target.label for target in targets if _would_repeat_rows(parts, target, ledgers)]
+    kept += [f"sink {name}" for name in parts.sinks.keys() - {target.sink for target in targets}]
+    return f"{kept[0]} may still have rows that would then be repeated" if kept else None
+
+
+def _would_repeat_rows(parts: Parts, target: Target, ledgers: Ledgers) -> bool:
+    held = ledgers[target.sink]
+    if held is None or target.claim is None or target.claim.is_emptied:
+        return False
+    if target.mode.name in REPEATABLE_MODES or takes_only_rejects(parts, target.sink):
+        return False
+    progress = target.claim.paused_at or progress_of(held)
+    deletions = target.new_deletions().values()
+    return not any(one.is_complete and one.progress == progress for one in deletions)
+
+
+def look_for_deletions(parts: Parts) -> None:
+    """During a run, raise RowsDeleted if another job has deleted rows since its start."""
+    if parts.protection is None or is_full_load(parts):
+        return
+    ledgers = {name: sink.held() for name, sink in parts.sinks.items()}
+    if parts.protection.if_deleted == RELOAD:  # Only a start can do that.
+        parts = replace(parts, protection=replace(parts.protection, if_deleted=None))
+    targets = survey_sinks(parts)
+    must_reload(parts, targets, ledgers)
+    accept_deletions(parts, targets)
+
+
+def accept_deletions(parts: Parts, targets: Sequence[Target]) -> None:
+    """Warn of rows that another job has deleted, and note that so as to warn only once."""
+    for target in targets:
+        if target.new_deletions():
+            warn(RowsWereDeleted(f"{_describe_deletion(target)}. They are not loaded again."))
+            parts.sinks[target.sink].store_claim(target.frame, target.accept_deletions())
+
+
+# ----------------------------------------------------------------------------
+# Logs and slots
+
+
+def find_other_target(
+    parts: Parts, window: Window | None, targets: Sequence[Target], *, counts_tables: bool
+) -> str | None:
+    """Name the target that the log serves, if the guard keeps this pipeline from removing it.
+
+    With `counts_tables`, other tables of the same database are another target too.
+    """
+    if window is None:
+        return None
+    others = []
+    for name, location in locate_sinks(parts).items():
+        logged = window.locations.get(name)
+        present = parts.sinks[name].identity()
+        earlier = window.sinks.get(name, present)
+        is_known = any(target.sink == name and target.claim for target in targets)
+        if logged is not None and not location.stands_for(logged):
+            others.append(logged.address)
+        elif counts_tables and not is_known and _are_apart(earlier, present):
+            others.append(earlier.target)
+    loss = Loss(Owner.OTHER_JOB if others else Owner.THIS_JOB, Request.NAMED)
+    return None if guard.decide(loss).allows else others[0]
+
+
+def _are_apart(one: SinkIdentity, other: SinkIdentity) -> bool:
+    """A template may stand for the very tables that were named before."""
+    are_comparable = is_template(one.target) == is_template(other.target)
+    return are_comparable and modes_by_table(one).keys().isdisjoint(modes_by_table(other))

@@ -1,0 +1,207 @@
+"""Looks at source, target and log before a start-over deletes anything. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from windowed.copying import Copy
+from windowed.engine import lifecycle, owners
+from windowed.engine.first_window import FirstWindow, as_first_run, read_first_window
+from windowed.engine.owners import Ledgers
+from windowed.progress import count_text
+from windowed.recovery.facts import fence_purpose, furthest
+from windowed.recovery.refusals import sink_location
+from windowed.run_errors import CannotStartOver, LogServesOther, NothingToReload
+from windowlog.contracts import InputContext, has_fitting_preflight
+from windowlog.errors import BadArgument, KitError, TableRenewed
+from windowlog.findings import Findings
+from windowlog.ownership import guard
+from windowlog.ownership.guard import Loss, Owner, Request
+from windowlog.ownership.rulings import judge_start_over, refuse_losses, rows_text
+from windowlog.values import Plan
+
+if TYPE_CHECKING:
+    from windowed.components import Parts
+    from windowlog.contracts import RollUp
+    from windowlog.ownership.targets import Target
+    from windowlog.values import Json
+    from windowlog.window import Window
+
+
+@dataclass(frozen=True, slots=True)
+class StartOverPlan:
+    """What a start-over does, and the function that drops the inputs' slots."""
+
+    lines: list[str]
+    let_go: Callable[[], None]
+
+
+def plan_start_over(
+    parts: Parts, window: Window | None, held: Ledgers, *, allow_empty: bool
+) -> StartOverPlan:
+    """Return the plan, or raise what speaks against it. `window` is the log's newest."""
+    targets = owners.survey_sinks(parts)
+    owners.refuse_own_source(parts, targets, counts_queries=True)
+    refuse_losses(map(judge_start_over, targets))
+    deletions = [line for name in parts.sinks for line in _clearing_lines(parts, name)]
+    findings = Findings(parts.pipeline)
+    first = _try_reload(parts, findings)
+    is_empty = first is not None and all(count == 0 for count in first.expected_rows.values())
+    request = Request.CONFIRMED if allow_empty else Request.NAMED
+    if not guard.decide(Loss(Owner.THIS_JOB, request, bool(deletions), not is_empty)).allows:
+        raise NothingToReload(pipeline=parts.pipeline, deletions="; ".join(deletions))
+    _refuse_errors(parts, findings)
+    source_lines = list(_source_lines(parts, window, first))
+    removals = plan_removals(parts, window, held, targets)
+    lines = [*deletions]
+    lines += [finding.text for finding in findings if isinstance(finding.cause, TableRenewed)]
+    lines += removals.lines
+    if parts.store is not None:
+        lines.append(f"the state in {parts.store.describe()} is deleted")
+    lines.append(f"the log in {parts.log.describe()} forgets what was read")
+    lines += source_lines
+    lines += _left_lines(parts, window, held)
+    return StartOverPlan(lines, removals.let_go)
+
+
+def _clearing_lines(parts: Parts, name: str) -> list[str]:
+    if (offer := parts.sinks[name].clearing(keeps_rows=False)) is None:
+        reason = f"the rows in {sink_location(parts, name).target} cannot be deleted"
+        raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+    return [*offer[0]]
+
+
+# ----------------------------------------------------------------------------
+# The reload
+
+
+def _try_reload(parts: Parts, findings: Findings) -> FirstWindow | None:
+    """Read the first window, and try a copy's rows on its sinks. None if that needs Spark."""
+    try:
+        with read_first_window(parts, findings) as first:
+            with findings.trying():
+                _try_sinks(parts, first, findings)
+            return first
+    except (KitError, OSError):
+        raise
+    except (AttributeError, AssertionError, TypeError):
+        return None  # A user's own input has met None in place of a session.
+
+
+def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
+    outputs = {}
+    if parts.is_copy and first.frames is not None:
+        with suppress(BadArgument):  # A pipeline with a loop of the user's own is no copy.
+            outputs = Copy(parts).outputs(first.frames)
+    # Without parts, an overwrite may have no rows. Its target will be empty by then.
+    window = replace(first.window, plans=dict.fromkeys(parts.inputs, Plan((), None)))
+    for name in owners.locate_sinks(parts):
+        sink = parts.sinks[name]
+        sink.preflight(findings, window, outputs.get(name) if has_fitting_preflight(sink) else None)
+
+
+def _refuse_errors(parts: Parts, findings: Findings) -> None:
+    for finding in findings.errors:
+        reason = f"its reload would fail: {finding.text.rstrip('.')}"
+        raise finding.cause or CannotStartOver(pipeline=parts.pipeline, reason=reason)
+
+
+def _source_lines(parts: Parts, window: Window | None, first: FirstWindow | None) -> Iterator[str]:
+    for name, source in parts.inputs.items():
+        amount = "an unknown number of rows"
+        if first is not None and (count := first.expected_rows[name]) is not None:
+            amount = f"{'at least' if name in first.are_minimums else 'about'} {rows_text(count)}"
+        lost = "rows that it no longer has do not come back"
+        if gone := _count_missing_files(parts, name, window):
+            files = count_text(gone, "file")
+            lost = (
+                f"it lacks {files} that it had, deleted or replaced, whose old rows do not return"
+            )
+        yield f"the next run reads {amount} from {source.identity().place}; {lost}"
+
+
+def _count_missing_files(parts: Parts, name: str, window: Window | None) -> int:
+    source = parts.inputs[name]
+    if source.remembers and window and window.inputs.get(name) == source.identity():
+        with suppress(KitError), closing(source):
+            lifecycle.open_inputs(parts, lifecycle.NO_SESSION, only=name, read_only=True)
+            present, known = source.recognised() or (0, 0)
+            return known - present
+    return 0
+
+
+# ----------------------------------------------------------------------------
+# The log, and what the inputs keep at their sources
+
+
+def plan_removals(
+    parts: Parts, window: Window | None, held: Ledgers, targets: Sequence[Target]
+) -> StartOverPlan:
+    """Plan dropping the inputs' slots. Raise LogServesOther if the log is not this target's."""
+    offers = [_removal(parts, name, window, held) for name in parts.inputs]
+    removals = [remove for _, remove in offers if remove is not None]
+    lines = [line for said, remove in offers if remove is not None for line in said]
+    counts_tables = bool(removals) or parts.protection is not None
+    other = owners.find_other_target(parts, window, targets, counts_tables=counts_tables)
+    is_doubtful = bool(removals) and not _owns_slots(parts, window, held, targets)
+    if other is not None or (is_doubtful and window is not None):
+        other = other or "one that has its ledger"
+        raise LogServesOther(pipeline=parts.pipeline, where=parts.log.describe(), other=other)
+    if is_doubtful:
+        line = (
+            "the replication slot that the ledger names is kept, because it may serve the database"
+            " that this one was restored from; otherwise drop it by hand, or it fills the disk"
+        )
+        return StartOverPlan([line], lambda: None)
+
+    def let_go() -> None:
+        for remove in removals:
+            remove()
+
+    return StartOverPlan(lines, let_go)
+
+
+def _owns_slots(
+    parts: Parts, window: Window | None, held: Ledgers, targets: Sequence[Target]
+) -> bool:
+    """Look for proof that the slots serve these targets. A ledger may be a restored copy."""
+    if window is not None:
+        has_ledger = any(entry and entry.log_id == window.log_id for entry in held.values())
+        return bool(window.locations) or has_ledger or any(map(fence_purpose, held.values()))
+    return all(
+        target.claim.site is not None and target.location.stands_for(target.claim.site)
+        for target in targets
+        if target.claim is not None and target.has_own_rows
+    )
+
+
+def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> RollUp:
+    """Open the input without its history, which may be damaged, and ask what it keeps."""
+    source, fresh = parts.inputs[name], as_first_run(parts).log
+    ids: dict[str, Any] = {"pipeline": parts.pipeline, "log_id": parts.log.header.log_id}
+    position: Json = furthest(held)[0].get(name)
+    if window is not None:
+        is_same = name in window.inputs and window.inputs[name].kind == source.identity().kind
+        position = window.positions.get(name) if is_same else None
+    nothing = fresh.memory(name), lambda _: iter(())
+    source.open(InputContext(lifecycle.NO_SESSION, name, *nothing, **ids))
+    try:
+        return source.removal(position)
+    except (KeyError, TypeError):  # A ledger does not say which kind of input had the position.
+        return source.removal(None)
+
+
+def _left_lines(parts: Parts, window: Window | None, held: Ledgers) -> Iterator[str]:
+    """Name what an earlier configuration has left where this one cannot reach."""
+    targets = [entry.identity.target for entry in held.values() if entry and entry.positions]
+    targets += [one.target for one in window.sinks.values()] if window else []
+    present = {sink.identity().target for sink in parts.sinks.values()}
+    for target in sorted({*targets} - present):
+        yield f"what only the earlier target ({target}) has is kept"
+    for name, was in window.inputs.items() if window else ():
+        now = parts.inputs[name].identity() if name in parts.inputs else None
+        if now != was and was.kind == "changes":
+            yield f"the replication slot in {was.place} is kept, and must be dropped by hand"

@@ -1,0 +1,191 @@
+"""A target as a sink finds it: who has rows in it, and what its claim becomes after a commit."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+
+from windowlog.location import Location
+from windowlog.ownership.claims import (
+    Claim,
+    Deletion,
+    Writer,
+    job_key,
+)
+from windowlog.ownership.protection import Protection
+from windowlog.rows.modes import WriteMode
+
+# Each commit stores the counts again. This is nearly three years of days.
+GROUPS_MAX = 1000
+# The one group of an overwrite of all rows.
+ALL_ROWS = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Target:
+    """One table, file or folder of a sink.
+
+    Attributes:
+        frame: What the sink's methods call it, which is None for a sole target.
+        name: What the user calls it in `Protection`.
+        label: Its name in messages, such as "table orders".
+        is_by_template: A template has named it.
+        claim: This sink's claim, or None if it has never written the target.
+        others: The other sinks that have a claim on it.
+        find_source: Returns where its rows come from now. It may ask a server.
+        count_rows: Returns how many rows it has, or None if it has some that cannot be counted.
+    """
+
+    pipeline: str
+    sink: str
+    frame: str | None = None
+    name: str
+    label: str
+    location: Location
+    mode: WriteMode
+    protection: Protection | None
+    is_by_template: bool = False
+    claim: Claim | None
+    others: Sequence[Writer] = ()
+    find_source: Callable[[], Location]
+    count_rows: Callable[[], int | None]
+
+    @property
+    def is_matched(self) -> bool:
+        """Whether a pattern or template has chosen it, and not the user."""
+        return self.is_by_template or bool(self.protection and self.name in self.protection.matched)
+
+    @property
+    def is_guarded(self) -> bool:
+        """Whether an overwrite of it can stop. One that a program names always goes on."""
+        return self.is_by_template or self.protection is not None
+
+    @property
+    def is_taken_over(self) -> bool:
+        """Whether the user has agreed to lose its data."""
+        return self.protection is not None and self.protection.covers(self.name)
+
+    @property
+    def has_own_rows(self) -> bool:
+        """Whether this sink has written it, and has not started over since."""
+        return self.claim is not None and not self.claim.is_emptied
+
+    # Who has rows in it
+
+    def other_writers(self) -> list[Writer]:
+        """Return the other sinks that may still have rows in it."""
+        claims = [self.claim or Claim(), *(writer.claim for writer in self.others)]
+        gone = {
+            (job, deletion.progress)
+            for claim in claims
+            for job, deletion in claim.deleted.items()
+            if deletion.is_complete
+        }
+        return [
+            writer
+            for writer in self.others
+            if not writer.claim.is_emptied and (writer.key, writer.progress) not in gone
+        ]
+
+    def rivals(self) -> list[Writer]:
+        """Return the writers of other jobs, but no full load of the table that this one loads."""
+        return [
+            writer
+            for writer in self.other_writers()
+            if writer.pipeline != self.pipeline and not self._loads_same_table(writer)
+        ]
+
+    def _loads_same_table(self, writer: Writer) -> bool:
+        source = writer.claim.source
+        are_full = self.mode.replaces_all and writer.claim.replaces == "all"
+        return are_full and source is not None and source.is_same_table(self.find_source())
+
+    def earlier_source(self) -> Location | None:
+        """Return where this sink's rows came from, if that is not its source any more."""
+        source = self.claim.source if self.claim and self.has_own_rows else None
+        return None if source is None or source.is_same_schema(self.find_source()) else source
+
+    def new_deletions(self) -> dict[str, Deletion]:
+        """Return the deletions of this sink's rows that are not dealt with, by who made them."""
+        if self.claim is None or self.claim.is_emptied:
+            return {}
+        found = self._deletions().items()
+        return {job: what for job, what in found if what.progress not in self.claim.accepted}
+
+    def _deletions(self) -> dict[str, Deletion]:
+        own = job_key(self.pipeline, self.sink)
+        deleters = (writer for writer in self.others if own in writer.claim.deleted)
+        return {writer.pipeline: writer.claim.deleted[own] for writer in deleters}
+
+    # Its next claim
+
+    def accept_deletions(self) -> Claim:
+        """Return the claim once the user knows of the deleted rows, or they no longer matter."""
+        claim = self.claim or Claim()
+        if self.new_deletions():
+            claim = replace(claim, counts={}, is_counted=False)
+        accepted = sorted(deletion.progress for deletion in self._deletions().values())
+        return replace(claim, accepted=tuple(accepted))
+
+    def claim_added_rows(self) -> Claim:
+        """Return the claim after a window that overwrites nothing."""
+        if self.claim is not None and is_current(self.claim):
+            return self.claim
+        before = self.claim if self.claim and self.has_own_rows else self.accept_deletions()
+        # Without the table, the claims of a mirror's tables are equal, and are stored only once.
+        source = replace(self.find_source(), table="")
+        site = replace(self.location, table="")
+        return Claim(source, site, deleted=before.deleted, accepted=before.accepted)
+
+    def claim_replaced_rows(self, groups: Mapping[str, int] | None) -> Claim:
+        """Return the claim after an overwrite that has written these groups, if they are known."""
+        before = self.claim
+        if before is None or before.is_emptied or self.mode.replaces_all:
+            source = self.find_source()
+            before = replace(self.accept_deletions(), source=source, counts={}, is_counted=True)
+        elif self.earlier_source() and self.is_taken_over:
+            before = replace(before, source=self.find_source())
+        counts = {} if groups is None else {**before.counts, **groups}
+        is_counted = groups is not None and len(counts) <= GROUPS_MAX
+        return replace(
+            before,
+            replaces="all" if self.mode.replaces_all else "groups",
+            counts=counts if is_counted else groups or {},
+            is_counted=is_counted and before.is_counted,
+            is_emptied=False,
+            paused_at="",
+        )
+
+    def claim_emptied(self, earlier: Target) -> Claim:
+        """Return the claim after a start-over. `earlier` is the target just before the delete."""
+        before = self.accept_deletions()
+        claim = Claim(is_emptied=True, deleted=before.deleted, accepted=before.accepted)
+        return self.note_deletion(claim, self.rivals(), earlier, is_confirmed=True)
+
+    def note_sweep(self, claim: Claim) -> Claim:
+        """Add to a claim that a mirror has removed rows from elsewhere, as the user has asked."""
+        return self.note_deletion(claim, self.rivals(), None, is_confirmed=True)
+
+    def note_deletion(
+        self, claim: Claim, writers: Sequence[Writer], earlier: Target | None, *, is_confirmed: bool
+    ) -> Claim:
+        """Add to a claim that rows of these writers were deleted.
+
+        If all rows were, `earlier` is the target before that. A writer that has committed since
+        may still have rows.
+        """
+        seen = {writer.key: writer.progress for writer in earlier.others} if earlier else {}
+        deleted = {
+            writer.key: Deletion(
+                writer.progress, seen.get(writer.key) == writer.progress, is_confirmed
+            )
+            for writer in writers
+        }
+        return replace(claim, deleted={**claim.deleted, **deleted})
+
+
+def is_current(claim: Claim | None) -> bool:
+    """Tell whether a window that adds rows leaves this claim as it is, as nearly all do."""
+    return (
+        claim is not None and claim.source is not None and not (claim.paused_at or claim.replaces)
+    )
