@@ -13,11 +13,14 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
+from jdbc_sink.databases.base import RowSecurity
 from jdbc_sink.errors import MirrorHasTrigger, TargetUnsuitable
 from jdbc_sink.modes import Mode, Upsert
+from jdbc_sink.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from jdbc_sink.values import per_second
 from jdbc_sink.writing.stored_rows import StoredRows
 from windowlog.errors import HistoryInDoubt, warn
+from windowlog.ownership.sharing import Risk
 from windowlog.rows import changes, history, keyless
 from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
 from windowlog.rows.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
@@ -69,10 +72,13 @@ class Changes:
         open_end: In a history, the NULL that current versions have in valid_to.
     """
 
+    is_history = False
     empties = False
     open_end: pyarrow.Scalar | None = None
     # A topic's records are written as an upsert would be, beside any other writers.
     _are_records = False
+    # The staged window has a truncation, which the guard must allow again at the commit.
+    _truncates = False
 
     def __init__(self, target: TargetTable) -> None:
         self._mode, self._sink, self._table = target.mode, target.sink, str(target.name)
@@ -96,11 +102,17 @@ class Changes:
         """Return the sink's mode, with the key that it has for a prepared frame."""
         return replace(self._mode, key=changes.checked_key(schema, self._mode.key))
 
-    def stage(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
+    def stage(
+        self, rows: pyarrow.Table, writer: Writer, transact: Transact, shared: SharedTables
+    ) -> pyarrow.Table:
         """Return the rows that the writer converts and checks before `write` gets them."""
         changes.warn_of_key(rows, writer.target.mode.key, self._sink, self._table)
         self._reads, self.empties = [], False
         self._seen, self.incomplete = Spill(), Spill()
+        self._truncates = changes.has_truncation(rows)
+        if self._truncates and not transact(partial(self._may_truncate, writer.target, shared)):
+            self._truncates = False
+            rows = changes.without_truncations(rows)
         if not rows.column_names:
             return rows
         with self.refusing():
@@ -108,6 +120,41 @@ class Changes:
             equal = partial(self._equal_rows, writer, transact, rows.schema)
             rows = keyless.numbered(rows, self._mode.key, equal, where)
             return self._completed(rows, writer, transact)
+
+    def _may_truncate(
+        self, target: TargetTable, shared: SharedTables, connection: Connection
+    ) -> bool:
+        """Ask the guard before the window's net effect is found. Raises OtherRows."""
+        sharing = shared.read_sharing(connection, target)
+        # A check has not created the table.
+        if sharing.is_routine or not target.exists(connection):
+            return True
+        risk = self._truncation_risk(connection, target)
+        verdict = sharing.decide(risk)
+        if not verdict.allows:
+            sharing.warn_of_kept(risk)
+        return verdict.allows
+
+    def _confirm_truncation(
+        self, connection: Connection, target: TargetTable, shared: SharedTables
+    ) -> None:
+        """Ask the guard again, in the window's transaction. Raises OtherRows."""
+        sharing = shared.read_sharing(connection, target)
+        if sharing.is_routine:
+            refuse_old_snapshot(connection, target)
+            return
+        risk = self._truncation_risk(connection, target)
+        if not sharing.allows(risk):
+            raise RuntimeError(f"another run added rows to table {self._table} meanwhile")
+        if not self.is_history:
+            # In an empty table, a DELETE could only find rows that others have added since.
+            security = target.database.row_security(connection, target.name)
+            may_hide_rows = security in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED)
+            self.empties = risk.count > 0 or may_hide_rows
+
+    def _truncation_risk(self, connection: Connection, target: TargetTable) -> Risk:
+        count = count_current_rows(connection, target, is_history=self.is_history)
+        return Risk.of_truncation(count, is_history=self.is_history)
 
     def _completed(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
         """If a row has become a dead letter, so do its updates that lack a large value."""
@@ -150,10 +197,12 @@ class Changes:
         rows, self.empties = changes.net_effect(rows, mode.key, stored, mode.order_by)
         return rows
 
-    def lock(self, connection: Connection, target: TargetTable) -> None:
+    def lock(self, connection: Connection, target: TargetTable, shared: SharedTables) -> None:
         """Wait for other writers. Fail this attempt if they have changed what `stage` read."""
-        if self._reads or self.empties or not self._are_records:
+        if self._reads or self._truncates or not self._are_records:
             target.database.lock_for_overwrite(connection, target.name)
+        if self._truncates:
+            self._confirm_truncation(connection, target, shared)
         with self.refusing():
             for read, seen in zip(self._reads, self._seen.tables(), strict=True):
                 if history.digests(read(seen.remove_column(0), connection)) != seen[0]:
@@ -234,6 +283,8 @@ class History(Changes):
     Versions are read in the transaction that writes them. Drivers and column types change values on
     their way, so only keys, times and digests are read, and the database copies all else itself.
     """
+
+    is_history = True
 
     def _upsert(self, schema: pyarrow.Schema) -> tuple[Mode, pyarrow.Schema]:
         """Name valid_from as the order too, so that a column which rounds it gives a warning."""

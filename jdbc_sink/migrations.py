@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
+    from jdbc_sink.sharing import SharedTables
     from jdbc_sink.writing.migrating import MigratingTable
     from windowlog.errors import Fenced
     from windowlog.news import FrameNews
@@ -40,6 +41,7 @@ class Migrations:
         database: Database,
         ledger: Ledger,
         identity: SinkIdentity,
+        shared: SharedTables,
         refusal: Callable[[str], Fenced],
     ) -> Iterator[None]:
         """Keep a driver that another has overtaken from giving the tables its older columns."""
@@ -52,16 +54,20 @@ class Migrations:
             if window.is_in(held, identity) or (self.due and not window.follows(held, identity)):
                 raise refusal(f"the ledger {ledger.name} is not at window {window.id - 1}")
             self._ledger = ledger
-            yield
+            with shared.confirming(connection, window):
+                yield
 
     def rename(self, table: MigratingTable) -> None:
         """Take the one step that must not be repeated. Only inside `fenced`."""
         assert self._ledger is not None
+        if table.sharing.writers:
+            # Other mirrors must not write between the guard's counts and the steps.
+            table.target.database.lock_for_overwrite(table.connection, table.target.name)
         marks, name = self._ledger.notes.renamed, str(table.target.name)
         before = [column.name for column in table.columns().values()]
         count, mark = marks.get(name, (0, ""))
         if mark != self._mark(before[:count]):
-            names = table.new_names()
+            names = table.guard_names(table.new_names())
             after = len(before), self._mark(names.get(each, each) for each in before)
             self._ledger.note(table.connection, renamed={**marks, name: after})
             table.rename(names)

@@ -6,7 +6,7 @@ again after the DELETE: a job whose rows that statement has seen has committed i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
@@ -18,7 +18,8 @@ import sqlalchemy as sql
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
 from jdbc_sink.ledger_claims import read_claims, write_claims
 from jdbc_sink.tables import ONLY, deletes_rows
-from jdbc_sink.writing.groups import count_stored_groups
+from jdbc_sink.writing.clearing import Clearing
+from jdbc_sink.writing.writer import Writer
 from windowlog.access.sql.locating import KnownDatabase, is_in_file, locate_by_asking, locate_by_url
 from windowlog.access.sql.servers import discard_connection
 from windowlog.ownership.claims import Claim
@@ -112,6 +113,14 @@ class Owners:
             )
         return targets
 
+    def name_writers(self, connection: Connection, table: TargetTable) -> list[str]:
+        """Name the other sinks that may have rows in a table."""
+        [target] = self.survey_in(connection, [self._frame_of(table.name)]).values()
+        return list(map(str, target.other_writers()))
+
+    def _frame_of(self, name: TableName) -> str:
+        return next(frame for frame, table in self._tables.targets.items() if table.name == name)
+
     def survey_after_delete(
         self, connection: Connection, frames: Iterable[str]
     ) -> dict[str, Target]:
@@ -196,7 +205,7 @@ class Owners:
             if target.is_guarded and isinstance(rows, pyarrow.Table):
                 groups = count_by_group(rows.select(target.mode.by))
             count = partial(
-                count_stored_groups, writer=self._tables.ready.writers[frame], rows=rows
+                _count_stored_groups, writer=self._tables.ready.writers[frame], rows=rows
             )
             replacements[frame] = Replacement(target, groups, partial(self._try_count, count))
         self._judge(replacements)
@@ -216,13 +225,9 @@ class Owners:
         if new:
             self._judge({f: Replacement(one) for f, one in self.survey_in(connection, new).items()})
 
-    def claim_window(
-        self, connection: Connection, window: Window, staged: Staged, swept: Collection[str]
-    ) -> None:
-        """As the transaction's last step, store the claims that have changed, or raise WouldDelete.
-
-        `swept` are the tables of a mirror in which rows of other jobs were removed.
-        """
+    def claim_window(self, connection: Connection, window: Window, staged: Staged) -> None:
+        """As the transaction's last step, store the changed claims, or raise WouldDelete."""
+        swept = [self._frame_of(name) for name in self._tables.shared.swept]
         self._sent = {}
         self._sent_note = None
         counts = {frame: rows.num_rows for frame, rows in staged.rows.items()}
@@ -270,3 +275,11 @@ def count_rows(connection: Connection, table: TargetTable) -> int:
         return 0
     rows = sql.table(table.name.name, schema=table.name.schema)
     return int(connection.scalar(sql.select(sql.func.count()).select_from(rows)) or 0)
+
+
+def _count_stored_groups(connection: Connection, writer: Writer, rows: Rows) -> int | None:
+    if not writer.target.has_rows(connection):
+        return 0
+    return Clearing(connection, writer.target, writer.kinds, 0).count_groups(
+        rows, writer.target.mode.by
+    )

@@ -22,6 +22,7 @@ from windowlog.ownership.rulings import (
     request_for,
     rows_text,
 )
+from windowlog.ownership.sharing import KEEP, REMOVE
 from windowlog.ownership.targets import Target
 from windowlog.templates import filled
 from windowlog.words import Fix
@@ -103,9 +104,9 @@ def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) ->
         other_rows: The sink's argument, if it counts for this table.
     """
     request = request_for(target)
-    if request is Request.NONE and (other_rows == "remove" or not deletes):
+    if request is Request.NONE and (other_rows == REMOVE or not deletes):
         request = Request.NAMED
-    return judge_all_rows(target, Request.KEEP if other_rows == "keep" else request)
+    return judge_all_rows(target, Request.KEEP if other_rows == KEEP else request)
 
 
 def _folded(target: TargetTable) -> str:

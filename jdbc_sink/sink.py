@@ -42,6 +42,7 @@ from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
 from jdbc_sink.routing import judge_new_table, refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import large_bytes
+from jdbc_sink.sharing import SharedTables
 from jdbc_sink.sweeping import Sweeper
 from jdbc_sink.tables import ONLY, Ready, Tables, by_frame
 from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
@@ -81,11 +82,12 @@ from windowlog.ownership.rulings import (
     Ruling,
     refuse_losses,
 )
+from windowlog.ownership.sharing import REMOVE
 from windowlog.ownership.targets import Target
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_PYTHON
-from windowlog.sweeps import Sweeps, check_other_rows
+from windowlog.sweeps import check_other_rows
 from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -198,8 +200,8 @@ class JdbcSink(
             does. Default: round, but with `dead_letters` set such rows aside. An overwrite of a
             whole table warns when it rounds.
         table_names: With `{topic}` or `{table}`, a dict of other names for some frames' tables.
-        other_rows: For `apply_changes` and `history`, what happens to rows that the source's copy
-            lacks, if they may be from elsewhere: "remove" or "keep". Default: the run asks.
+        other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
+            be from elsewhere, in a copy, truncation or migration. Default: the run asks.
 
     Raises:
         BadArgument: An argument is invalid, or the database is not supported.
@@ -374,6 +376,9 @@ class JdbcSink(
             find=partial(self._site, context),
             time_zone=self._time_zone,
         )
+        owners = Owners(context, self._connections, self._database, self._ledger, self._tables)
+        other_rows = self._arguments.get("other_rows")
+        self._tables.shared = SharedTables(owners.name_writers, other_rows, context.protection)
         self._committer = Committer(
             context=context,
             connections=self._connections,
@@ -381,7 +386,7 @@ class JdbcSink(
             ledger=self._ledger,
             tables=self._tables,
             letters=self._letters,
-            owners=Owners(context, self._connections, self._database, self._ledger, self._tables),
+            owners=owners,
         )
 
     def _open_loads(self, context: SinkContext, ledger: TableName) -> None:
@@ -491,8 +496,7 @@ class JdbcSink(
         run = self._opened()
         run.sweeper = None
         if news.copies and run.context.log_storage is not None:
-            sweeps = Sweeps(run.context, window, news, self._arguments.get("other_rows"))
-            run.sweeper = Sweeper(sweeps, self._tables, self._ledger)
+            run.sweeper = Sweeper(run.context, window, news, self._tables)
 
     def prepare(self, schema: Schema) -> None:
         """Create or check the tables, once for each schema."""
@@ -512,8 +516,8 @@ class JdbcSink(
                 self._ledger.notes.own_types or all(self._tables.existing(connection).values())
             ):
                 self._ledger.note(connection, own_types=True)
-            fence = self._database, self._ledger, self.identity(), committer.fenced
-            with self._tables.migrations.fenced(connection, *fence):
+            fence = self._database, self._ledger, self.identity(), self._tables.shared
+            with self._tables.migrations.fenced(connection, *fence, committer.fenced):
                 ready, wanted = self._prepare_in_zone(connection, schema, context)
             # Last, so that a noted table exists even where DDL commits at once.
             if has_new_tables:
@@ -567,7 +571,7 @@ class JdbcSink(
         """Return the new tables of a template at which the guard stops."""
         run = self._opened()
         other_rows = self._arguments.get("other_rows")
-        if other_rows == "remove" and self._ledger.notes.tables:
+        if other_rows == REMOVE and self._ledger.notes.tables:
             other_rows = None  # The user cannot have meant a table that came later.
         rulings = {
             frame: judge_new_table(target, deletes=deletes, other_rows=other_rows)

@@ -207,4 +207,6 @@ def _holds_type(database: Database, stored: Column, wanted: Column) -> bool:
         return True
     present = database.arrow_type(stored.type)
     needed = database.arrow_type(wanted.type)
+    if pyarrow.types.is_boolean(needed):  # MySQL's catalog calls it TINYINT.
+        return database.fits(wanted.type, stored.type)
     return is_wider(present, needed) and not pyarrow.types.is_floating(present)

@@ -14,9 +14,10 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.changes import History, Transact
-from jdbc_sink.databases.base import RowSecurity, execute, fold, quote
+from jdbc_sink.databases.base import RowSecurity, execute, fold
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
+from jdbc_sink.sharing import count_current_rows, refuse_old_snapshot
 from jdbc_sink.tables import ONLY
 from jdbc_sink.writing.rejects import sift_values
 from jdbc_sink.writing.stored_rows import StoredRows
@@ -24,26 +25,29 @@ from windowlog.errors import warn
 from windowlog.rows.history import VALID_TO
 from windowlog.rows.pieces import map_slices
 from windowlog.spark.batches import collected
-from windowlog.sweeps import without_keys
+from windowlog.sweeps import Sweeps, without_keys
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.changes import Changes
-    from jdbc_sink.ledger import Ledger
     from jdbc_sink.tables import Tables
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
-    from windowlog.contracts import Output
-    from windowlog.sweeps import Sweep, Sweeps
+    from windowlog.contracts import Output, SinkContext
+    from windowlog.news import SinkNews
+    from windowlog.sweeps import Sweep
     from windowlog.window import Window
 
 
 class Sweeper:
     """The copies of a sink's tables, during one attempt at a window."""
 
-    def __init__(self, sweeps: Sweeps, tables: Tables, ledger: Ledger) -> None:
-        self._sweeps, self._tables, self._ledger = sweeps, tables, ledger
+    def __init__(
+        self, context: SinkContext, window: Window, news: SinkNews, tables: Tables
+    ) -> None:
+        self._tables = tables
+        self._sweeps = Sweeps(context, window, news, self._answer_for)
         self._ending: dict[str, tuple[Changes, Sweep]] = {}
 
     def staged(self, output: Output, transact: Transact) -> Output:
@@ -71,9 +75,17 @@ class Sweeper:
                 unseen = _unseen(StoredRows(connection, writer.target), writer, derived, sweep)
             if sweep.note.is_sure:
                 _warn_of_hidden_rows(connection, writer.target)
-            if not sweep.allows(unseen, partial(self._is_shared, connection, writer.target)):
+            if not len(unseen):
                 continue
-            count = partial(_count, connection, writer.target, isinstance(derived, History))
+            sharing = self._tables.shared.read_sharing(connection, writer.target)
+            if not sharing.writers:
+                refuse_old_snapshot(connection, writer.target)
+            if not sweep.allows(unseen, sharing):
+                continue
+            # A trigger or rule may keep some rows from a DELETE without an error.
+            count = partial(
+                count_current_rows, connection, writer.target, is_history=derived.is_history
+            )
             expected = count() - len(unseen)
             keys = map_slices(pyarrow.Table.drop_null, unseen)
             if len(keys):
@@ -88,10 +100,8 @@ class Sweeper:
                 target = writer.target
                 raise DeleteFiltered(sink=target.sink, table=str(target.name), reason=reason)
 
-    def _is_shared(self, connection: Connection, target: TargetTable) -> bool:
-        place = partial(target.database.place_of, connection)
-        others = [*self._ledger.other_tables(connection, target.name.name)]
-        return any(window_id and place(name) == place(target.name) for _, window_id, name in others)
+    def _answer_for(self, label: str) -> str | None:
+        return self._tables.shared.answer_for(label.removeprefix("table "))
 
 
 def _unseen(table: StoredRows, writer: Writer, derived: Changes, sweep: Sweep) -> pyarrow.Table:
@@ -109,14 +119,6 @@ def _unseen(table: StoredRows, writer: Writer, derived: Changes, sweep: Sweep) -
     if not (len(every) and len(seen)):
         return every
     return without_keys(every, table.find(seen, schema, derived.open_end)[1])
-
-
-def _count(connection: Connection, target: TargetTable, is_history: bool) -> int:
-    """Count the current rows. A trigger or rule may keep some from a DELETE without an error."""
-    query = f"SELECT count(*) FROM {target.name.quoted(connection)}"
-    if is_history:
-        query += f" WHERE {quote(connection, target.stored[VALID_TO].name)} IS NULL"
-    return int(execute(connection, target.database.latest_sql(query)).scalar_one())
 
 
 def _warn_of_hidden_rows(connection: Connection, target: TargetTable) -> None:

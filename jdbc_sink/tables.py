@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from jdbc_sink.policy import ValuePolicy
     from jdbc_sink.routing import Template
     from jdbc_sink.rows import Rows
+    from jdbc_sink.sharing import SharedTables
     from jdbc_sink.writing.rejects import DeadLetters
     from windowlog.contracts import Output, Schema, SinkContext
     from windowlog.news import SinkNews
@@ -125,10 +126,12 @@ class Tables:
     Attributes:
         ignored: How many rows of the window that was last written the tables have left out.
         migrations: Those of the announced window.
+        shared: Who else writes the tables. The sink sets it when it is opened.
         template: Names a table after each frame, or is None. `modes` then has it as the only table.
     """
 
     ignored = 0
+    shared: SharedTables
 
     def __init__(
         self,
@@ -498,6 +501,7 @@ class Tables:
             is_copied=due.is_copied_again,
             is_history=mode.name == "history",
             follows_key=not mode.key,
+            sharing=self.shared.read_sharing(connection, target),
         )
         self.migrations.rename(table)
         return table.follow(lambda each: self._writer(connection, each, columns))
@@ -542,7 +546,9 @@ class Tables:
         """Replace the frames of `apply_changes` and `history` by the rows that they stage."""
         frames = dict(output) if isinstance(output, Mapping) else {ONLY: output}
         for key, derived in self._derived_of(frames):
-            frames[key] = derived.stage(collected(frames[key]), self.ready.writers[key], transact)
+            frames[key] = derived.stage(
+                collected(frames[key]), self.ready.writers[key], transact, self.shared
+            )
         return frames
 
     def fetch(
@@ -660,7 +666,7 @@ class Tables:
         writers = {key: self.ready.writers[key] for key in order}
         derived = dict(self._derived_of(staged))
         for key in sorted(derived):
-            derived[key].lock(connection, writers[key].target)
+            derived[key].lock(connection, writers[key].target, self.shared)
         emptied = {
             key: writer.target.name
             for key, writer in writers.items()

@@ -272,11 +272,12 @@ class Committer:
         self.tables.refuse_rivals(connection, self.ledger, self.context.run_id)
         self.tables.refuse_empty(connection, staged, window)
         self._check_order(connection, window)
-        if not has_rows:
-            self.owners.recount_new_tables(connection)
-            self._write_rows(connection, window, staged.rows)
-        if self.sweeper is not None:
-            self.sweeper.finish(connection, window)
+        with self.tables.shared.confirming(connection, window):
+            if not has_rows:
+                self.owners.recount_new_tables(connection)
+                self._write_rows(connection, window, staged.rows)
+            if self.sweeper is not None:
+                self.sweeper.finish(connection, window)
         if self.letters is not None:
             if self.redo:
                 self.letters.delete(connection, self.context, window.id)
@@ -284,7 +285,7 @@ class Committer:
             self.database.check_deferred(connection)
         if self._moves_last:
             self._finish(connection, window, staged)
-        self.owners.claim_window(connection, window, staged, ())
+        self.owners.claim_window(connection, window, staged)
 
     def _write_rows(self, connection: Connection, window: Window, rows: Mapping[str, Rows]) -> None:
         with ExitStack() as stack:
@@ -342,7 +343,9 @@ class Committer:
             logger.info("Sink %s: writing %s with more memory.", self.context.sink, named)
             self.hold(window, staged)
             return
-        if isinstance(error, KitWarning) or (isinstance(error, KitError) and not error.passing):
+        if isinstance(error, KitWarning | NotHeld) or (
+            isinstance(error, KitError) and not error.passing
+        ):
             raise error
         trouble = self.connections.trouble(error)
         if trouble is not None and not trouble.transient:

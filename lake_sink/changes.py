@@ -9,18 +9,20 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import Any
 
 import pyarrow
 import pyarrow.compute as compute
 
+from lake_sink.owners import Owners
 from lake_sink.rows.columns import GENERATED, conformed, find_field
 from lake_sink.rows.merge import with_keys
 from lake_sink.rows.modes import Mode, matches, without
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, Table
 from windowlog.caller import words
+from windowlog.ownership.sharing import Risk
 from windowlog.rows import changes, history, keyless
 from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_KEY
 from windowlog.rows.history import VALID_FROM, VALID_TO
@@ -62,15 +64,29 @@ class Derived(ABC):
         self._key, self.schema, self._where = key, schema, where
         self.upsert = Mode("apply_changes", key, delete=(DELETED,))
 
-    def staged(self, rows: pyarrow.Table, sink: str) -> Change:
+    def staged(self, rows: pyarrow.Table, sink: str, owners: Owners) -> Change:
         """Return the change that waits for the commit."""
         if not len(rows):
             return Change()
         changes.warn_of_key(rows, self._key, sink, self._where.partition(" table ")[2])
-        return Change(
-            derive=lambda table: self._change(self.numbered(rows, table), table),
-            row_count=len(rows),
-        )
+        return Change(derive=partial(self._guarded_change, rows, owners), row_count=len(rows))
+
+    def _guarded_change(self, rows: pyarrow.Table, owners: Owners, table: Table) -> Change:
+        if changes.has_truncation(rows) and not self._may_truncate(owners, table):
+            rows = changes.without_truncations(rows)
+        return self._change(self.numbered(rows, table), table) if len(rows) else Change()
+
+    def _may_truncate(self, owners: Owners, table: Table) -> bool:
+        """Ask the guard about this version of the table. Raises OtherRows."""
+        sharing = owners.read_sharing(table)
+        if sharing.is_routine:
+            return True
+        is_history = self.mode.name == "history"
+        if is_history:
+            count = sum(ends[0].null_count for ends in table.pieces(_columns(table, [VALID_TO])))
+        else:
+            count = sum(map(len, table.pieces(_columns(table, self._key[:1]))))
+        return sharing.allows(Risk.of_truncation(count, is_history=is_history))
 
     def numbered(self, rows: pyarrow.Table, table: Table) -> pyarrow.Table:
         """Complete the key of the changes of a table that has none."""

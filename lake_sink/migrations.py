@@ -20,6 +20,7 @@ from windowlog.words import Fix
 if TYPE_CHECKING:
     import pyarrow
 
+    from lake_sink.owners import Owners
     from lake_sink.table import Table
     from windowlog.news import Migration
     from windowlog.window import Window
@@ -46,13 +47,14 @@ class Due:
         return replace(held, run_id=f"migrated-{self.window.digest[:16]}")
 
     def rewrite(
-        self, table: Table, frame: pyarrow.Schema, evolve: str, where: str
+        self, table: Table, frame: pyarrow.Schema, evolve: str, owners: Owners
     ) -> Rewrite | None:
         """Return what this version of the table needs, if anything. Raises TableUnsuitable."""
         assert table.columns is not None
         migration, key = confirmed(self.migration, frame.names), table.mode.key
         is_history, bits = table.mode.name == "history", table.smallest_integer_bits
-        rewrite = Rewrite(table.columns, frame, table.pieces, bits, is_history=is_history)
+        sharing = owners.read_sharing(table)
+        rewrite = Rewrite(table.columns, frame, table.pieces, bits, sharing, is_history=is_history)
         rewrite.follow_names(migration, key)
         # Without the right to widen, the run can go on until such a value arrives.
         widens = evolve == "widen" and can_rewrite(table)
@@ -71,8 +73,8 @@ class Due:
             is_copied = self.is_copied or not can_rewrite(table)
             if is_copied and all(step.copy_does_it for step in steps):
                 return None
-            raise self._cannot(steps, table.context.sink, where)
-        _require(steps, evolve, where)
+            raise self._cannot(steps, table.context.sink, owners.where)
+        _require(steps, evolve, owners.where)
         return rewrite
 
     def _cannot(self, steps: list[Step], sink: str, where: str) -> TableUnsuitable:
@@ -94,6 +96,7 @@ def change_of(rewrite: Rewrite | None) -> Change:
     if rewrite is None:
         return Change()
     rows = rewrite.rows()
+    rewrite.report_removals()
     return Change(rows=rows if len(rows) else None, replaces_all=True, columns=rewrite.columns)
 
 

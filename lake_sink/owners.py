@@ -5,11 +5,13 @@ Each attempt to commit asks again, in the version of the table on which that com
 
 from __future__ import annotations
 
+import logging
 from functools import cache, partial
 
 import pyarrow
 
 from lake_sink.table import Change, Table
+from windowlog.errors import tell
 from windowlog.location import Location
 from windowlog.ownership.claims import Claim, Writer
 from windowlog.ownership.groups import count_by_group, count_in_groups
@@ -20,9 +22,12 @@ from windowlog.ownership.rulings import (
     refuse_losses,
     tell_of_loss,
 )
+from windowlog.ownership.sharing import Sharing
 from windowlog.ownership.targets import Target, is_current
 from windowlog.rows.modes import WriteMode
 from windowlog.rows.pieces import distinct
+
+logger = logging.getLogger(__name__)
 
 
 class Owners:
@@ -30,15 +35,21 @@ class Owners:
 
     Args:
         name: What the user calls the table in `Protection`.
-        label: Its name in messages.
+        where: Its name in messages.
+        answer: The value of `other_rows` for it.
     """
 
-    def __init__(self, name: str, label: str, location: Location, mode: WriteMode) -> None:
+    def __init__(
+        self, name: str, where: str, location: Location, mode: WriteMode, answer: str | None
+    ) -> None:
         self._name = name
-        self._label = label
+        self.where = where
+        self.answer = answer
         self._location = location
         self._mode = mode
         self._ruling: Ruling | None = None
+        # The version on top of which a mirror removes data that others may have written.
+        self._swept_version: object = None
 
     def survey(self, table: Table) -> Target:
         """Describe the loaded version of the table."""
@@ -52,7 +63,7 @@ class Owners:
             pipeline=context.pipeline,
             sink=context.sink,
             name=self._name,
-            label=self._label,
+            label=self.where,
             location=self._location,
             mode=self._mode,
             protection=context.protection,
@@ -62,10 +73,24 @@ class Owners:
             count_rows=cache(partial(_count_rows, table)),
         )
 
+    def read_sharing(self, table: Table) -> Sharing:
+        """Return the facts for a truncation, a migration or the end of a copy in this version."""
+        return Sharing(
+            sink=table.context.sink,
+            table=self.where,
+            answer=self.answer,
+            writers=sorted(map(str, self.survey(table).other_writers())),
+            on_removal=partial(self._note_removal, table),
+        )
+
+    def _note_removal(self, table: Table, line: str) -> None:
+        self._swept_version = table.version
+        tell(line, logger)
+
     def claim_window(self, table: Table, change: Change) -> Claim | None:
         """Return the claim to commit with a window's change, or raise WouldDelete."""
         self._ruling = None
-        if change.removes_other_rows:
+        if self._swept_version is not None and self._swept_version == table.version:
             target = self.survey(table)
             return target.note_sweep(target.claim_added_rows())
         if change.row_count == 0 and change.rows is None and not change.replaces_all:

@@ -112,7 +112,7 @@ class Run:
         through_spark: Callable[[SinkContext, NeedsSpark], Table],
         owners: Owners,
     ) -> None:
-        self._owners = owners
+        self.owners = owners
         self.table = table
         self._mode = table.mode
         self._derived: Derived | None = None
@@ -258,7 +258,7 @@ class Run:
         if due is None or held == due.marked(held):
             return
         evolve = self._options.evolve or ("widen" if self._is_copys else "fail")
-        planned = partial(due.rewrite, frame=frame, evolve=evolve, where=self._where)
+        planned = partial(due.rewrite, frame=frame, evolve=evolve, owners=self.owners)
         if (rewrite := self.patiently(lambda: planned(table))) is None:
             return
         version = table.version
@@ -399,7 +399,7 @@ class Run:
             columns = table.mode.new_columns(stored, table.smallest_integer_bits)
         with self._naming(window):
             if self._derived is not None:
-                self._derived.staged(rows, table.context.sink)
+                self._derived.staged(rows, table.context.sink, self.owners)
             elif table.mode.merges:
                 table.mode.collected(rows, columns)
             else:
@@ -467,7 +467,7 @@ class Run:
             has_rows = partial(self.patiently, table.has_rows)
             return self.sweeper.staged(collected(frame), self._derived, table, has_rows)
         if self._derived is not None:
-            return self._derived.staged(collected(frame), table.context.sink)
+            return self._derived.staged(collected(frame), table.context.sink, self.owners)
         if table.writes_frames and not isinstance(frame, pyarrow.Table):
             return table.staged(frame, self._schema)
         waits = table.mode.merges or self._next_columns
@@ -560,8 +560,8 @@ class Run:
         before = self.table.columns
         with self._naming(window):
             held = window.held_by(identity, context.run_id)
-            self.commit(follows, held, change, is_window=True, claiming=self._owners.claim_window)
-        self._owners.window_held()
+            self.commit(follows, held, change, is_window=True, claiming=self.owners.claim_window)
+        self.owners.window_held()
         if change.columns is not None:
             self._is_loaded = False
             self._tell_of_columns(before, change.columns)
@@ -573,7 +573,7 @@ class Run:
     def survey(self) -> Target:
         """Describe the table and its writers, as of the version that was last seen."""
         table = self.loaded()
-        target = self.patiently(lambda: self._owners.survey(table))
+        target = self.patiently(lambda: self.owners.survey(table))
         return replace(target, count_rows=partial(self.patiently, target.count_rows))
 
     def store_claim(self, claim: Claim) -> None:
@@ -615,7 +615,7 @@ class Run:
             after = before or Held(context.log_id, 0, "", context.run_id, identity)
             change = Change(replaces_all=True)
             self.commit(
-                lambda found: found == before, after, change, claiming=self._owners.claim_emptied
+                lambda found: found == before, after, change, claiming=self.owners.claim_emptied
             )
 
         self._is_loaded = False

@@ -43,6 +43,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.location import Location, locate_path
 from windowlog.ownership.claims import Claim
+from windowlog.ownership.sharing import choose_answer
 from windowlog.ownership.targets import Target
 from windowlog.retry import check_seconds
 from windowlog.rows.modes import WriteMode
@@ -133,7 +134,10 @@ class LakeSink(
         """Begin a run without creating anything."""
         self.close()
         short_name = self._name.partition(" table ")[2]
-        owners = Owners(short_name, self._where, self.locate_target(), self.mode_of_table(None))
+        answer = choose_answer(self._options.other_rows, context.protection, short_name)
+        owners = Owners(
+            short_name, self._where, self.locate_target(), self.mode_of_table(None), answer
+        )
         table = self._open_table(context)
         self._run = Run(table, self._where, self._options, self._through_spark, owners)
 
@@ -219,8 +223,8 @@ class LakeSink(
         run.expect(window, news, self.identity())
         context, run.sweeper = run.table.context, None
         if news.copies and context.log_storage is not None:
-            sweeps = Sweeps(context, window, news, self._options.other_rows)
-            run.sweeper = Sweeper(sweeps, self._name)
+            sweeps = Sweeps(context, window, news, lambda _: run.owners.answer)
+            run.sweeper = Sweeper(sweeps, self._name, run.owners)
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create the table, or check that it fits. Raises TableUnsuitable with all problems."""

@@ -25,13 +25,15 @@ from windowlog.rows.spill import Spill
 from windowlog.sweeps import without_keys
 
 if TYPE_CHECKING:
+    from lake_sink.owners import Owners
     from windowlog.sweeps import Sweep, Sweeps
 
 
 class Sweeper:
     """The copies that may reach the table called `name`, during one attempt at a window."""
 
-    def __init__(self, sweeps: Sweeps, name: str) -> None:
+    def __init__(self, sweeps: Sweeps, name: str, owners: Owners) -> None:
+        self._owners = owners
         self._sweeps, self._name = sweeps, name
 
     def staged(
@@ -40,14 +42,18 @@ class Sweeper:
         """Note the keys of a copy, and return the change that waits for the commit."""
         rows, sweep = self._sweeps.staged(None, self._name, rows, derived.mode, has_rows)
         if sweep is None:
-            return derived.staged(rows, table.context.sink)
-        return Change(derive=partial(_change, rows, derived, sweep), row_count=len(rows))
+            return derived.staged(rows, table.context.sink, self._owners)
+        return Change(
+            derive=partial(_change, rows, derived, sweep, self._owners), row_count=len(rows)
+        )
 
 
-def _change(rows: pyarrow.Table, derived: Derived, sweep: Sweep, table: Table) -> Change:
+def _change(
+    rows: pyarrow.Table, derived: Derived, sweep: Sweep, owners: Owners, table: Table
+) -> Change:
     rows = derived.numbered(rows, table)
     unseen = without_keys(_keys_after(rows, sweep, table), as_stored(table, sweep.seen))
-    if sweep.allows(unseen, lambda: any(entry.key != table.key for entry in table.entries())):
+    if len(unseen) and sweep.allows(unseen, owners.read_sharing(table)):
         keys = map_slices(pyarrow.Table.drop_null, unseen)
         if count := len(unseen) - len(keys):
             text = (
@@ -59,7 +65,7 @@ def _change(rows: pyarrow.Table, derived: Derived, sweep: Sweep, table: Table) -
         for name in keys.column_names:
             rows = rows.set_column(rows.column_names.index(name), name, own[name])
         rows = pyarrow.concat_tables([rows, sweep.deletes(keys)], promote_options="default")
-    change = derived.staged(rows, sweep.sink)
+    change = derived.staged(rows, sweep.sink, owners)
     return change.derive(table) if change.derive else change
 
 

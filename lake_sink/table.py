@@ -35,7 +35,6 @@ class Change:
             inserted in any mode.
         derive: Returns the change to commit in place of this one, given the table's newest rows.
         columns: With `replaces_all`, the table's columns from this commit on. See `can_retype`.
-        removes_other_rows: A mirror removes rows that may be from other jobs.
     """
 
     files: Sequence[Any] = ()
@@ -45,7 +44,6 @@ class Change:
     replaces_all: bool = False
     derive: Callable[[Table], Change] | None = None
     columns: pyarrow.Schema | None = None
-    removes_other_rows: bool = False
 
 
 class Table(ABC):

@@ -25,7 +25,7 @@
     ├── NoCloudCredentials            WL21  no credentials for an object store were found
     ├── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
     ├── RecordingLost                 WL23  recorded rows are missing or damaged
-    ├── OtherRows                     WL25  a table has rows that the copy of its source lacks
+    ├── OtherRows                     WL25  a table would lose rows that others may have written
     └── WouldDelete                   WL26  an overwrite would delete rows that may not come back
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
@@ -334,9 +334,8 @@ class RecordingLost(KitError):
 
 
 class OtherRows(KitError):
-    """Sink {sink}: {table} has {count} row(s) that the copy of its source lacks, such as {keys}.
-    They may be outdated, come from another source, or be kept on purpose. Nothing was removed. To
-    {effect}, pass {remove}. To keep them, pass {keep}."""
+    """Sink {sink}: {table} has {count} row(s) {which}. {origin}. Nothing was removed. To keep them,
+    pass {keep}. To {effect}, pass {remove}."""
 
     code = "WL25"
 
@@ -394,7 +393,7 @@ class TableRenewed(KitWarning):
 
 
 class OtherRowsKept(KitWarning):
-    """A mirror or a history keeps rows that the copy of its source lacks."""
+    """A mirror or a history keeps rows or values that its source lacks."""
 
 
 class MirrorAway(KitWarning):

@@ -19,8 +19,11 @@ import pyarrow.compute as compute
 from windowlog.arguments import check_choice
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
-from windowlog.errors import OtherRows, OtherRowsKept, RecordingLost, pipeline_command, warn
+from windowlog.errors import OtherRowsKept, RecordingLost, pipeline_command, warn
 from windowlog.news import SinkNews, TableCopy
+from windowlog.ownership import guard
+from windowlog.ownership.guard import Loss, Owner, Request, Verdict
+from windowlog.ownership.sharing import KEEP, KEEPING, REMOVE, REQUESTS, Risk, Sharing, name_removal
 from windowlog.rows.changes import COMMITTED_AT, KEY_BYTES, OPERATION, POSITION
 from windowlog.rows.modes import WriteMode
 from windowlog.rows.pieces import by_key, distinct, map_slices, slices
@@ -28,11 +31,9 @@ from windowlog.rows.row_numbers import filtered, numbered
 from windowlog.rows.spill import Spill
 from windowlog.seen_keys import Note, SeenKeys
 from windowlog.window import Window
-from windowlog.words import Fix
 
 logger = logging.getLogger(__name__)
 
-REMOVE, KEEP = "remove", "keep"
 _KEYS_SHOWN = 5
 
 
@@ -48,7 +49,6 @@ class Sweep:
 
     Attributes:
         seen: Each key of the copy once, with the frame's names and types.
-        answer: The sink's argument `other_rows`.
         template: A change that deletes a key, which it leaves NULL.
         reset: The command that copies the table again, and removes all other rows.
     """
@@ -57,50 +57,46 @@ class Sweep:
     copy: TableCopy
     note: Note
     mode: WriteMode
-    answer: str | None
     seen: pyarrow.Table
     template: pyarrow.Table
     reset: str
 
-    def allows(self, unseen: pyarrow.Table, is_shared: Callable[[], bool]) -> bool:
-        """Tell whether these stored keys go. Where that is the user's choice, ask or warn.
+    def allows(self, unseen: pyarrow.Table, sharing: Sharing) -> bool:
+        """Tell whether these stored keys go. Raises OtherRows if the user must choose."""
+        effect = name_removal(is_history=self.mode.name == "history")
+        risk = Risk(len(unseen), "that the copy of its source lacks", effect)
+        verdict = guard.decide(self._loss(risk, sharing))
+        if verdict is Verdict.STOP:
+            raise sharing.refusal(risk, _named(unseen))
+        if verdict is Verdict.KEEP:
+            self._warn_of_kept(risk, sharing, _named(unseen))
+        elif verdict is Verdict.TELL:
+            sharing.report_removal(risk)
+        elif sharing.writers and sharing.answer == REMOVE:
+            sharing.on_removal(f"Sink {self.sink}: {sharing.table} now has only its source's rows.")
+        else:
+            message = "Sink %s: %s row(s) of %s have left the source."
+            logger.info(message, self.sink, f"{risk.count:,}", self.note.table)
+        return verdict.allows
 
-        Args:
-            unseen: Their keys.
-            is_shared: Tells whether another sink writes the table.
+    def _loss(self, risk: Risk, sharing: Sharing) -> Loss:
+        """A reset names the table to replace, but says nothing about another job's rows."""
+        is_reset = self.copy.cause == "reset"
+        owner = sharing.owner
+        if owner is Owner.THIS_JOB and (is_reset or not self.note.is_sure):
+            owner = Owner.UNKNOWN
+        request = REQUESTS[sharing.answer]
+        if request is Request.NONE and is_reset:
+            request = Request.NAMED
+        return Loss(owner, request, has_data=risk.count > 0, is_optional=not self.copy.may_ask)
 
-        Raises:
-            OtherRows: The user must choose.
-        """
-        if not len(unseen):
-            return False
-        sink, table, count = self.sink, self.note.table, f"{len(unseen):,}"
-        is_asked = self.answer == REMOVE or self.copy.cause == "reset"
-        if is_asked or (self.note.is_sure and not is_shared()):
-            logger.info("Sink %s: %s row(s) of %s have left the source.", sink, count, table)
-            return True
-        effect = "end their current versions" if self.mode.name == "history" else "delete them"
-        fixes = (
-            Fix(f"{effect}, so that the table equals its source", target={"other_rows": REMOVE}),
-            Fix("keep them, also after later copies", target={"other_rows": KEEP}),
-        )
-        remove, keep = map(words().passing, fixes)
-        if self.copy.may_ask:
-            keys = _named(unseen)
-            raise OtherRows(
-                sink=sink,
-                table=table,
-                count=count,
-                keys=keys,
-                effect=effect,
-                remove=remove,
-                keep=keep,
-            ).fixed_by(*fixes)
-        found = f"Sink {sink}: {table} keeps {count} row(s) that the copy of its source lacks"
-        advice = f"To {effect}, run `{self.reset}`. To keep them, pass {keep}."
-        warning = OtherRowsKept(f"{found}, such as {_named(unseen)}. {advice}")
-        warn(warning, logged=f"{found}. {advice}")
-        return False
+    def _warn_of_kept(self, risk: Risk, sharing: Sharing, keys: str) -> None:
+        found = f"Sink {self.sink}: {self.note.table} keeps {risk.count:,} row(s) {risk.which}"
+        remove = f"run `{self.reset}`"
+        if sharing.writers:
+            remove = f"pass {words().passing(risk.removing)} and {remove}"
+        advice = f"To keep them, pass {words().passing(KEEPING)}. To {risk.removing.why}, {remove}."
+        warn(OtherRowsKept(f"{found}, such as {keys}. {advice}"), logged=f"{found}. {advice}")
 
     def deletes(self, keys: pyarrow.Table) -> pyarrow.Table:
         """Return changes that delete these keys, whose columns keep their types."""
@@ -115,13 +111,22 @@ class Sweep:
 
 
 class Sweeps:
-    """The copies of one sink's tables, during one attempt at a window."""
+    """The copies of one sink's tables, during one attempt at a window.
+
+    `answer_for` returns the value of `other_rows` for a table, which is named as in `staged`.
+    """
 
     def __init__(
-        self, context: SinkContext, window: Window, news: SinkNews, answer: str | None
+        self,
+        context: SinkContext,
+        window: Window,
+        news: SinkNews,
+        answer_for: Callable[[str], str | None],
     ) -> None:
         assert context.log_storage is not None, "only a pipeline announces copies"
-        self._sink, self._news, self._answer = context.sink, news, answer
+        self._sink = context.sink
+        self._news = news
+        self._answer_for = answer_for
         self._planned_at = window.planned_at
         self._keys = SeenKeys(context.log_storage, context.sink, window.id)
 
@@ -205,7 +210,7 @@ class Sweeps:
         schema: pyarrow.Schema,
         last: pyarrow.Table,
     ) -> Sweep | None:
-        if self._answer == KEEP:
+        if self._keeps_all(note):
             return None
         if note.pieces is None:
             self._give_up(copy, note, "the sink has missed one of its windows")
@@ -221,14 +226,19 @@ class Sweeps:
             )
             return None
         keys, template = distinct(seen.table()), _template(schema, note)
-        return Sweep(self._sink, copy, note, mode, self._answer, keys, template, self._reset(copy))
+        return Sweep(self._sink, copy, note, mode, keys, template, self._reset(copy))
+
+    def _keeps_all(self, note: Note) -> bool:
+        """Tell whether the unseen rows stay whichever they are, so that no keys must be read."""
+        request = REQUESTS[self._answer_for(note.table)]
+        return guard.decide(Loss(Owner.UNKNOWN, request)) is Verdict.KEEP
 
     def _reset(self, copy: TableCopy) -> str:
         name, frame = self._news.origins.get(copy, ("INPUT", "TABLE"))
         return pipeline_command("reset", name, "--to", f"copy:{frame}", "--apply")
 
     def _give_up(self, copy: TableCopy, note: Note, reason: str) -> None:
-        if self._answer != KEEP:
+        if not self._keeps_all(note):
             text = (
                 f"Sink {self._sink}: the copy into {note.table} removes no rows, because {reason}."
                 " The table may have rows that its source lacks. To remove them, run"

@@ -17,6 +17,8 @@ from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import group_deletion, null_columns_sql
 from jdbc_sink.writing.server_rows import ServerRows
 from windowlog.errors import warn
+from windowlog.ownership import guard
+from windowlog.ownership.guard import Loss, Owner, Request
 from windowlog.rows.pieces import distinct
 from windowlog.wiring import StoredRows
 
@@ -69,13 +71,23 @@ class Clearing:
             target.database.delete_groups(connection, target.name, distinct(rows.select(by)))
             return
         with self._groups(rows, by) as source:
-            kinds = {column: self.kinds[column] for column in by}
-            terms = target.terms(connection, kinds, source, self.window_id)
-            counts = execute(connection, null_columns_sql(terms)).one()
-            nullable = frozenset(name for name, nulls in zip(by, counts, strict=True) if nulls)
-            deletion = group_deletion(replace(terms, nullable=nullable))
+            deletion = self._plan_group_deletion(source, by)
             execute(connection, target.database.delete_sql(deletion))
             self._refuse_survivors(_matches(deletion))
+
+    def count_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> int | None:
+        """Count the rows that `delete_groups` would delete. None without temporary tables."""
+        if isinstance(self.target.database, Generic):
+            return None
+        with self._groups(rows, by) as source:
+            return self._count(_matches(self._plan_group_deletion(source, by)))
+
+    def _plan_group_deletion(self, source: str, by: Sequence[str]) -> Deletion:
+        kinds = {column: self.kinds[column] for column in by}
+        terms = self.target.terms(self.connection, kinds, source, self.window_id)
+        counts = execute(self.connection, null_columns_sql(terms)).one()
+        nullable = frozenset(name for name, nulls in zip(by, counts, strict=True) if nulls)
+        return group_deletion(replace(terms, nullable=nullable))
 
     @contextmanager
     def _groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> Iterator[str]:
@@ -132,7 +144,9 @@ class Clearing:
             self._warn(f"the earlier rows of table {self.target.name} were not counted")
         if not found["count"]:
             return
-        if own is None or (own and not _are_same_rows(own, found)):
+        is_own = own is not None and (own == TRUSTED or _are_same_rows(own, found))
+        owner = Owner.THIS_JOB if is_own else Owner.UNKNOWN
+        if not guard.decide(Loss(owner, Request.NONE)).allows:
             raise self._foreign(column, found["count"], is_redo=own is not None)
         self._delete_where(where)
 

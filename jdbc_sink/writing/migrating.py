@@ -1,7 +1,8 @@
 """Alters the table of a mirror or a history as its source was altered, and drops no column.
 
 A mirror's stored values are about to be copied again wherever they cannot be kept. Those of a
-history are not, so it first keeps them in a column with another name.
+history are not, so it first keeps them in a column with another name. If the table may have
+rows from elsewhere, which no copy brings back, each step that changes values asks the guard.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import logging
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow
@@ -25,12 +27,13 @@ from jdbc_sink.writing.widening import has_values, has_wider_sizes
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import HistoryInDoubt, tell, warn
+from windowlog.ownership.sharing import Risk, Sharing
 from windowlog.rows import history
 from windowlog.rows.changes import DELETED, BadChanges
 from windowlog.rows.conversion import is_text, lacks_type, leaves
 from windowlog.rows.declared import JSON_TYPES
 from windowlog.rows.history import DIGEST, TIMES, VALID_FROM, VALID_TO
-from windowlog.rows.migrations import confirmed, kept_name
+from windowlog.rows.migrations import confirmed, holds_type, kept_name
 from windowlog.rows.widening import is_wider
 from windowlog.words import Fix
 
@@ -64,6 +67,7 @@ class MigratingTable:
         is_copied: A later copy of all rows begins in this window.
         is_history: The table has versions.
         follows_key: The mode names no key of its own.
+        sharing: Who else writes the table.
     """
 
     connection: Connection
@@ -73,6 +77,7 @@ class MigratingTable:
     is_copied: bool
     is_history: bool
     follows_key: bool
+    sharing: Sharing
     _has_other_values: bool = False
 
     def __post_init__(self) -> None:
@@ -113,6 +118,41 @@ class MigratingTable:
         query = f"SELECT count(DISTINCT {values}) FROM {self._table}"
         is_default = added[name] is not None and execute(self.connection, query).scalar() == 1
         return self.is_copied or is_default
+
+    def guard_names(self, names: Mapping[str, str]) -> Mapping[str, str]:
+        """Return the `new_names` that the guard allows. The other columns are copied instead.
+
+        A renaming loses values only for another job, which looks for them under the old name.
+        """
+        if not (names and self.sharing.writers):
+            return names
+        has_value = " OR ".join(f"{self._quoted(old)} IS NOT NULL" for old in names)
+        if self.sharing.allows(Risk.of_renaming(self._count(has_value), list(names))):
+            return names
+        stored, allowed = self.columns(), {}
+        for old, new in names.items():
+            if new in self.target.mode.key and fold(new) not in stored:
+                allowed[old] = new
+            elif new in self.schema.names:
+                self._copy_column(old, new)
+        return allowed
+
+    def _copy_column(self, old: str, new: str) -> None:
+        """Copy a column's values, unless the other column has some already."""
+        add, fill = self._copying_statements(old, new)
+        failure = f"column {old} cannot be copied to {new}"
+        if fold(new) not in self.columns():
+            self._run(failure, [add, fill])
+        elif not self._has_rows(f"{self._quoted(new)} IS NOT NULL"):
+            self._run(failure, [fill])
+
+    def _copying_statements(self, old: str, new: str) -> list[str]:
+        kind = self.columns()[fold(old)].type.removesuffix(" NOT NULL")
+        add = self.target.database.add_column
+        return [
+            f"ALTER TABLE {self._table} {add} {self._quoted(new)} {kind}",
+            f"UPDATE {self._table} SET {self._quoted(new)} = {self._quoted(old)}",
+        ]
 
     def rename(self, names: Mapping[str, str]) -> None:
         """Give columns their `new_names`."""
@@ -181,11 +221,24 @@ class MigratingTable:
         with database.source(self.connection, rows) as source:
             terms = target.terms(self.connection, writer.kinds, source, 0)
             # MySQL reads a temporary table only once in a statement.
-            for name in map(terms.quote, constants):
+            for column in constants:
+                name = terms.quote(column)
                 value = f"(SELECT given.{name} FROM (SELECT * FROM {terms.source}) given)"
                 update = f"UPDATE {self._table} SET {name} = {value} WHERE {self._is_current}"
-                self._run(f"column {name} cannot get its default", [update])
+                if self._may_fill(column, value):
+                    self._run(f"column {name} cannot get its default", [update])
         self._has_other_values = True
+
+    def _may_fill(self, name: str, value: str) -> bool:
+        """Ask the guard. A column without any value has nothing to lose."""
+        quoted = self._quoted(name)
+        if self.sharing.is_routine or not self._has_rows(f"{quoted} IS NOT NULL"):
+            return True
+        kind = self.columns()[fold(name)].type
+        stored = self.target.database.distinct_sql(quoted, kind)
+        default = self.target.database.distinct_sql(value, kind)
+        count = self._count(f"{self._is_current} AND ({quoted} IS NULL OR {stored} <> {default})")
+        return self.sharing.allows(Risk.of_default(count, name))
 
     # ------------------------------------------------------------------------
     # Types
@@ -200,13 +253,24 @@ class MigratingTable:
                 continue
             if name in migration.rewritten and (kind := self._new_type(field, there)):
                 self._require(WIDEN, f"column {name} must become {kind}")
-                self._convert(there.name, kind)
+                self._follow_type(field, there, kind)
             elif name in (*migration.widened, *migration.rewritten):
                 self._widen(field, there)
             elif (follows_all or (name in migration.added and target.evolve == WIDEN)) and (
                 kind := self._needed_type(field, there)
             ):
-                self._convert(there.name, kind)
+                self._follow_type(field, there, kind)
+
+    def _follow_type(self, field: pyarrow.Field, there: Column, kind: str) -> None:
+        database = self.target.database
+        stored = database.arrow_type(there.type)
+        is_json = database.checks_json(self.connection, self.target.name, there)
+        # As texts, version 10 would come before version 9.
+        is_version = fold(field.name) == fold(self.target.mode.order_by or "")
+        takes_numbers = is_text(stored) and not (is_json or is_version)
+        is_number = arrow.is_integer(field.type) or arrow.is_decimal(field.type)
+        can_stay = holds_type(stored, field.type) or (takes_numbers and is_number)
+        self._convert(there.name, kind, can_stay=can_stay, widens=holds_type(field.type, stored))
 
     def _own_type(self, field: pyarrow.Field, there: Column) -> str:
         database, declared = self.target.database, self.target.declared.get(field.name)
@@ -278,13 +342,26 @@ class MigratingTable:
             return f"{ours[1]}({theirs[2]})"
         return None if longest and int(longest[2]) <= int(ours[2]) else kind
 
-    def _convert(self, name: str, kind: str) -> None:
-        """Give a column any type. The values that would change become NULL."""
+    def _convert(self, name: str, kind: str, *, can_stay: bool, widens: bool) -> None:
+        """Give a column any type. The values that would change become NULL.
+
+        Args:
+            name: The stored column.
+            kind: Its new type.
+            can_stay: The present type also takes the new values.
+            widens: The values that fit look the same to another job afterwards.
+        """
         connection, database, table = self.connection, self.target.database, self.target.name
         there, quoted = self.columns()[fold(name)], self._quoted(name)
         with database.in_zone(connection, "UTC"):
             with database.unconvertible(connection, table, there, kind) as condition:
-                self._clear(name, f"{quoted} IS NOT NULL AND {condition}")
+                unfit = f"{quoted} IS NOT NULL AND {condition}"
+                changed = f"{quoted} IS NOT NULL" if self.sharing.writers and not widens else unfit
+                risk_of = partial(Risk.of_retyping, name=name, kind=kind, can_stay=can_stay)
+                may_lose = self._allows(risk_of, changed)
+                if can_stay and not may_lose:
+                    return
+                self._clear(name, unfit, may_lose=may_lose)
             there = self.columns()[fold(name)]
             self._retype(there, kind, database.retyping_statements(connection, table, there, kind))
         self._has_other_values = True
@@ -295,7 +372,7 @@ class MigratingTable:
         self._run(f"column {there.name} cannot become {kind}", statements)
         logger.info("Table %s: column %s becomes %s.", self.target.name, there.name, kind)
 
-    def _clear(self, name: str, condition: str) -> None:
+    def _clear(self, name: str, condition: str, *, may_lose: bool) -> None:
         """Set a column to NULL in some rows. Unless a copy replaces them, all are kept first."""
         if not self._has_rows(condition):
             return
@@ -304,13 +381,9 @@ class MigratingTable:
             self._drop_key(key)
         self._relax(name)
         statements = [f"UPDATE {self._table} SET {quoted} = NULL WHERE {condition}"]
-        if self.is_history or not self.is_copied:
+        if self.is_history or not (self.is_copied and may_lose):
             kept = kept_name(name, {*stored, *map(fold, self.schema.names)})
-            kind = stored[fold(name)].type.removesuffix(" NOT NULL")
-            statements[:0] = [
-                f"ALTER TABLE {self._table} {database.add_column} {self._quoted(kept)} {kind}",
-                f"UPDATE {self._table} SET {self._quoted(kept)} = {quoted}",
-            ]
+            statements[:0] = self._copying_statements(name, kept)
             self._tell_of_kept(name, kept)
         self._run(f"column {name} cannot give up its old values", statements)
 
@@ -340,6 +413,11 @@ class MigratingTable:
         is_known = len(old) == 1 and (_is_same(old[0], primary) or not has_key)
         if is_known or not has_key:
             self._require(WIDEN, f"its key must become ({', '.join(self.target.mode.key)})")
+        if is_known and not self.sharing.is_routine:
+            # A stop in a later step would leave MySQL and DuckDB without any key.
+            self.sharing.decide(
+                Risk.of_new_key(self._count(self._is_current), self.target.mode.key)
+            )
         if is_known:
             self._drop_key(old[0])
         self._has_other_values = True
@@ -359,8 +437,10 @@ class MigratingTable:
         unbounded = {name: stored[fold(name)].type for name in key}
         for name, kind in database.key_types(unbounded).items():
             if kind != unbounded[name]:
-                self._convert(stored[fold(name)].name, kind)
-        self._clear(stored[fold(key[0])].name, " OR ".join(self._repetitions()))
+                self._convert(stored[fold(name)].name, kind, can_stay=False, widens=True)
+        repeats = " OR ".join(self._repetitions())
+        may_lose = self._allows(partial(Risk.of_new_key, key=key), repeats)
+        self._clear(stored[fold(key[0])].name, repeats, may_lose=may_lose)
         names = [stored[fold(name)].name for name in key]
         lacks = self._has_rows(" OR ".join(f"{self._quoted(name)} IS NULL" for name in names))
         is_primary = not (lacks or database.primary_key(connection, table))
@@ -425,6 +505,14 @@ class MigratingTable:
     def _has_rows(self, condition: str) -> bool:
         query = self.target.database.first_row_sql(f"SELECT 1 FROM {self._table} WHERE {condition}")
         return execute(self.connection, query).first() is not None
+
+    def _count(self, condition: str) -> int:
+        query = f"SELECT count(*) FROM {self._table} WHERE {condition}"
+        return int(execute(self.connection, query).scalar_one())
+
+    def _allows(self, risk_of: Callable[[int], Risk], condition: str) -> bool:
+        """Ask the guard whether the rows with this condition may lose values."""
+        return self.sharing.is_routine or self.sharing.allows(risk_of(self._count(condition)))
 
     def _run(self, failure: str, statements: Sequence[str]) -> None:
         database = self.target.database

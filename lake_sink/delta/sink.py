@@ -65,8 +65,8 @@ class DeltaSink(LakeSink):
         storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
             Default: those in the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
-        other_rows: For "apply_changes" and "history", what happens to rows that the source's copy
-            lacks, if they may be from elsewhere: "remove" or "keep". Default: the run asks.
+        other_rows: For "apply_changes" and "history", whether to "keep" or "remove" data that may
+            be from elsewhere, in a copy, truncation or migration. Default: the run asks.
 
     Raises:
         BadArgument: An argument is invalid.

@@ -73,8 +73,8 @@ class IcebergSink(LakeSink):
         keep_snapshots: Expire the kit's earlier snapshots except so many, and except those that
             the table's settings, branches and tags keep. Default: expire none.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
-        other_rows: For "apply_changes" and "history", what happens to rows that the source's copy
-            lacks, if they may be from elsewhere: "remove" or "keep". Default: the run asks.
+        other_rows: For "apply_changes" and "history", whether to "keep" or "remove" data that may
+            be from elsewhere, in a copy, truncation or migration. Default: the run asks.
 
     Raises:
         BadArgument: An argument is invalid.

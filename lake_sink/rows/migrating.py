@@ -15,9 +15,11 @@ from pyarrow import types
 
 from lake_sink.rows.columns import conform, evolved, find_field, stored_type
 from lake_sink.rows.text_lengths import has_lengths
+from windowlog.ownership.guard import Verdict
+from windowlog.ownership.sharing import Risk, Sharing
 from windowlog.rows.conversion import is_text
 from windowlog.rows.history import CONFIRMED_AT, VALID_FROM, VALID_TO
-from windowlog.rows.migrations import kept_name
+from windowlog.rows.migrations import holds_type, kept_name
 from windowlog.rows.pieces import ROW_BYTES, by_key, slices
 from windowlog.rows.row_numbers import filtered
 from windowlog.rows.spill import Spill
@@ -59,11 +61,16 @@ class Rewrite:
         frame: pyarrow.Schema,
         read: Read,
         smallest_bits: int,
+        sharing: Sharing,
         *,
         is_history: bool,
     ) -> None:
         self._table, self._frame, self._read, self._is_history = table, frame, read, is_history
         self._smallest_bits = smallest_bits
+        self._sharing = sharing
+        # The steps that lose what others may have written, with the user's consent.
+        self._removals: list[Risk] = []
+        self._keeps_unkeyed_rows = False
         # Each new column with the stored one that has its values, or else their constant.
         self._fields = list(table)
         self._origins: list[Any] = list(table.names)
@@ -85,6 +92,20 @@ class Rewrite:
         self.kept[name] = kept_name(name, [*self.columns.names, *self._frame.names])
         return self.kept[name]
 
+    def _allows(self, risk: Risk) -> bool:
+        """Ask the guard about a step. Raises OtherRows."""
+        verdict = self._sharing.decide(risk)
+        if verdict is Verdict.TELL:
+            self._removals.append(risk)
+        elif verdict is Verdict.KEEP:
+            self._sharing.warn_of_kept(risk)
+        return verdict.allows
+
+    def report_removals(self) -> None:
+        """Report what others may lose. Call it in the attempt that commits the `rows`."""
+        for risk in self._removals:
+            self._sharing.report_removal(risk)
+
     def follow_names(self, migration: Migration, key: Sequence[str]) -> None:
         """Rename and add columns, and set aside those whose name is used again."""
         places = ((self._place(old), new) for old, new in migration.renamed.items())
@@ -94,19 +115,60 @@ class Rewrite:
             is_new = name in migration.added and name not in migration.dropped
             if at is not None and at not in names and (not is_new or self._has_values(at)):
                 names[at] = self._kept_name(name)
-        for at, new in names.items():
+        for at, new in self._guard_names(names, key).items():
             evolve = "add_columns" if new in self.kept.values() else "widen"
             finding = f"column {self._fields[at].name!r} must be renamed to {new!r}"
             self.steps.append(Step(finding, evolve, copy_does_it=new not in key))
             self._fields[at] = self._fields[at].with_name(new)
         for name, value in migration.added.items():
-            if (at := self._place(name)) is None:
-                self._add(name, value)
-            elif value is not None:
-                self._origins[at] = value
-            if value is not None:
-                evolve = "add_columns" if at is None else "fail"
-                self.steps.append(Step(f"column {name!r} must get a default", evolve, True))
+            self._fill(name, value)
+
+    def _guard_names(self, names: dict[int, str], key: Sequence[str]) -> dict[int, str]:
+        """Return the new names that the guard allows. The other columns are copied instead.
+
+        A renaming loses values only for another job, which looks for them under the old name.
+        """
+        if not (names and self._sharing.writers):
+            return names
+        old = [self._fields[at].name for at in names]
+        if self._allows(Risk.of_renaming(self._count_filled(old), old)):
+            return names
+        self.kept.clear()
+        allowed = {}
+        for at, new in names.items():
+            if new in key and self._place(new) is None:
+                allowed[at] = new
+            elif new in self._frame.names:
+                self._copy_column(self._table.field(at), new)
+        return allowed
+
+    def _copy_column(self, old: pyarrow.Field, new: str) -> None:
+        """Copy a column's values, unless the other column has some already."""
+        if (at := self._place(new)) is None:
+            self._fields.append(pyarrow.field(new, old.type))
+            self._origins.append(old.name)
+        elif self._has_values(at):
+            return
+        else:
+            self._origins[at] = old.name
+        self.steps.append(Step(f"column {old.name!r} must be copied to {new!r}", copy_does_it=True))
+
+    def _fill(self, name: str, value: pyarrow.Scalar | None) -> None:
+        """Give a new column its constant. One that still has values was kept by the guard."""
+        if (at := self._place(name)) is None:
+            self._add(name, value)
+        elif value is None or self._has_values(at):
+            return
+        else:
+            self._origins[at] = value
+        if value is not None:
+            evolve = "add_columns" if at is None else "fail"
+            self.steps.append(Step(f"column {name!r} must get a default", evolve, True))
+
+    def _count_filled(self, names: Sequence[str]) -> int:
+        """Count the rows that have a value in any of these stored columns."""
+        pieces = self._read(pyarrow.schema(map(self._table.field, names)))
+        return sum(_count(reduce(compute.or_, map(compute.is_valid, rows))) for rows in pieces)
 
     def _add(self, name: str, value: pyarrow.Scalar | None) -> None:
         with suppress(TypeError):  # `frame_findings` names the column
@@ -138,16 +200,32 @@ class Rewrite:
                 stored = stored_type(altered.field(at).type)
                 is_roomy = is_wider(stored, kind) and not types.is_floating(stored)
                 if (kind != stored and not is_roomy) or (has_lengths(theirs) and is_text(kind)):
-                    self.steps.append(Step(f"column {name!r} must become {kind}"))
-                    if (self._is_history or not is_copied) and self._loses_values(at, kind):
-                        self._keep(at)
-                    self._fields[at] = pyarrow.field(theirs.name, kind)
+                    self._convert(at, kind, is_copied=is_copied)
 
-    def _loses_values(self, at: int, kind: pyarrow.DataType) -> bool:
-        if not isinstance(origin := self._origins[at], str):
-            return False
-        pieces = self._read(pyarrow.schema([self._table.field(origin)]))
-        return any(converted(rows[0], kind).null_count > rows[0].null_count for rows in pieces)
+    def _convert(self, at: int, kind: pyarrow.DataType, *, is_copied: bool) -> None:
+        field = self._fields[at]
+        may_lose = True
+        if not self._sharing.is_routine:
+            count = self._count_changed(at, kind)
+            may_lose = self._allows(Risk.of_retyping(count, field.name, kind, can_stay=False))
+        self.steps.append(Step(f"column {field.name!r} must become {kind}"))
+        if (self._is_history or not (is_copied and may_lose)) and any(self._unfit_counts(at, kind)):
+            self._keep(at)
+        self._fields[at] = pyarrow.field(field.name, kind)
+
+    def _count_changed(self, at: int, kind: pyarrow.DataType) -> int:
+        """Count the values that a new type would blank, or that another job would find changed."""
+        stored, origin = self._fields[at].type, self._origins[at]
+        widens = holds_type(kind, stored) or (is_text(stored) and is_text(kind))
+        if self._sharing.writers and not widens and isinstance(origin, str):
+            return self._count_filled([origin])
+        return sum(self._unfit_counts(at, kind))
+
+    def _unfit_counts(self, at: int, kind: pyarrow.DataType) -> Iterator[int]:
+        """Yield for each piece of a column how many of its values a type cannot hold."""
+        if isinstance(origin := self._origins[at], str):
+            for rows in self._read(pyarrow.schema([self._table.field(origin)])):
+                yield converted(rows[0], kind).null_count - rows[0].null_count
 
     def _keep(self, at: int) -> None:
         field = self._fields[at]
@@ -157,7 +235,8 @@ class Rewrite:
     def rekey(self, key: Sequence[str], now: datetime) -> None:
         """Remove the rows that lack or repeat the key, which no merge could.
 
-        A history closes them instead, and keeps a repeated key in another column.
+        A history closes them instead, and keeps a repeated key in another column. If the guard
+        keeps the rows, both modes only move a repeated key.
         """
         for name in (name for name in key if self._place(name) is None):
             self._add(name, None)
@@ -165,15 +244,16 @@ class Rewrite:
         if len(places) < len(key):
             return
         self._key, self._now = [self._fields[at].name for at in places], now
-        lacks = repeats = False
+        lacks = repeats = 0
         for rows in self._ranges([*self._key, *[VALID_TO] * self._is_history]):
-            lacks |= compute.any(self._lacks(rows)).as_py()
-            repeats |= compute.any(self._repeats(rows)).as_py()
-        if not (lacks or repeats):
+            lacks += _count(self._lacks(rows))
+            repeats += _count(self._repeats(rows))
+        self._keeps_unkeyed_rows = not self._allows(Risk.of_new_key(lacks + repeats, key))
+        if not repeats and (self._keeps_unkeyed_rows or not lacks):
             self._key = ()
             return
         self.steps.append(Step(f"some rows lack or repeat the new key ({', '.join(key)})"))
-        if self._is_history and repeats:
+        if repeats and (self._is_history or self._keeps_unkeyed_rows):
             self._keep(places[0])
             self._fields[places[0]] = self._fields[places[0]].with_nullable(True)
 
@@ -185,9 +265,11 @@ class Rewrite:
 
     def _keyed(self, rows: pyarrow.Table) -> pyarrow.Table:
         repeats, first = self._repeats(rows), self._key[0]
-        if not self._is_history:
+        if not (self._is_history or self._keeps_unkeyed_rows):
             return rows.filter(compute.invert(compute.or_(repeats, self._lacks(rows))))
         rows = _with(rows, first, compute.if_else(repeats, None, rows[first]))
+        if self._keeps_unkeyed_rows:
+            return rows
         end, last = (_field(rows, name) for name in (VALID_TO, CONFIRMED_AT))
         is_instant = types.is_timestamp(end.type) and end.type.tz
         now = pyarrow.scalar(self._now, end.type) if is_instant else rows[last.name]
@@ -247,6 +329,10 @@ class Rewrite:
         everywhere = pyarrow.repeat(True, len(rows))
         current = _repeated(rows.select(own), is_current)
         return compute.if_else(is_current, current, _repeated(rows.select(self._key), everywhere))
+
+
+def _count(marks: pyarrow.Array | pyarrow.ChunkedArray) -> int:
+    return int(compute.sum(marks, min_count=0).as_py())
 
 
 def _field(rows: pyarrow.Table, name: str) -> pyarrow.Field:

@@ -14,7 +14,6 @@ SEVERAL_EVENTS = {
     "lake_sink/sink.py held",
     "windowed/jobs/batch.py write_once",
     "windowlog/storage/mirror_sides.py begin",
-    "windowlog/sweeps.py allows",
 }
 FOREIGN = {"Warning", "UserWarning", "RuntimeWarning", "DeprecationWarning", "FutureWarning"}
 

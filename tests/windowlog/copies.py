@@ -10,6 +10,7 @@ from windowed import Pipeline, windows
 from windowed.testing import RowsInput
 from windowlog.contracts import FrameNews, InputIdentity, ReportsNews, TableCopy
 from windowlog.log import WindowLog
+from windowlog.news import Migration
 from windowlog.rows.changes import with_change_columns
 
 START = datetime(2026, 3, 1, tzinfo=UTC)
@@ -23,6 +24,7 @@ class Script(RowsInput, ReportsNews):
     def __init__(self, key_type="int64"):
         super().__init__([], schema=pyarrow.schema({"id": key_type, "state": "string"}))
         self.copies, self.position, self.may_ask = [], 0, True
+        self.migrations, self.key = {}, None
 
     def identity(self):
         return InputIdentity("script", "here")
@@ -32,13 +34,21 @@ class Script(RowsInput, ReportsNews):
 
     def news(self, plan, skips):
         copy = self.copies[plan.end - 1] if plan.parts and not skips else None
-        return {"orders": FrameNews(copy=copy)} if copy else {}
+        migration = self.migrations.get(plan.end - 1) if plan.parts else None
+        return {"orders": FrameNews(migration, copy)} if copy or migration else {}
+
+    def migrate(self, columns, key=None, **migration):
+        """Give the next windows these columns and this key."""
+        self.schema, self.key = pyarrow.schema(columns), key
+        self.migrations[len(self.windows)] = Migration(**migration)
+        return self
 
     def _frame(self, rows):
         operations, positions, *values = zip(*rows, strict=True) if rows else [[]] * 4
         times = [START + timedelta(seconds=at) for at in positions]
         table = pyarrow.table(list(map(list, values)), schema=self.schema)
-        return with_change_columns(table, self.schema.names[:1], operations, positions, times, None)
+        key = self.key or self.schema.names[:1]
+        return with_change_columns(table, key, operations, positions, times, None)
 
     def _numbered(self, step):
         """A step is one change, such as ("delete", 1), or a dict of rows that are copied."""

@@ -90,6 +90,9 @@ class Writer:
     held: Held
     claim: Claim
 
+    def __str__(self) -> str:
+        return f"sink {self.sink} of pipeline {self.pipeline}"
+
     @property
     def key(self) -> str:
         """Its name in `Claim.deleted`."""

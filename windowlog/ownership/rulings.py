@@ -75,7 +75,7 @@ def judge_start_over(target: Target) -> Ruling:
 def describe_start_over(target: Target, count: int | None, where: str) -> str:
     """Say which rows a start-over deletes, and who else has written them."""
     line = f"delete {'all rows' if count is None else rows_text(count)} of {where}"
-    if writers := [f"sink {one.sink} of pipeline {one.pipeline}" for one in target.other_writers()]:
+    if writers := list(map(str, target.other_writers())):
         return f"{line}. It is also written by {' and '.join(writers)}, whose rows are deleted too"
     owner, whose = _find_owner(target)
     return line if owner is Owner.THIS_JOB else f"{line}, including those {whose}"

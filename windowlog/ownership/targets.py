@@ -164,7 +164,8 @@ class Target:
 
     def note_sweep(self, claim: Claim) -> Claim:
         """Add to a claim that a mirror has removed rows from elsewhere, as the user has asked."""
-        return self.note_deletion(claim, self.rivals(), None, is_confirmed=True)
+        emptied = None if self.mode.name == "history" else self
+        return self.note_deletion(claim, self.rivals(), emptied, is_confirmed=True)
 
     def note_deletion(
         self, claim: Claim, writers: Sequence[Writer], earlier: Target | None, *, is_confirmed: bool

@@ -91,6 +91,18 @@ def are_records(changes: pyarrow.Table) -> bool:
     return is_marked or "upsert" in compute.unique(changes[OPERATION]).to_pylist()
 
 
+def has_truncation(changes: pyarrow.Table) -> bool:
+    """Tell whether a frame empties its table."""
+    if OPERATION not in changes.column_names:
+        return False
+    return "truncate" in compute.unique(changes[OPERATION]).to_pylist()
+
+
+def without_truncations(changes: pyarrow.Table) -> pyarrow.Table:
+    """Return all other changes."""
+    return filtered(changes, lambda _: ~compute.field(OPERATION).isin(["truncate"]))
+
+
 def key_of(schema: pyarrow.Schema) -> tuple[str, ...]:
     """Return the names of the source's key, or none if the frame does not say."""
     is_known = KEY in schema.names and pyarrow.types.is_struct(schema.field(KEY).type)

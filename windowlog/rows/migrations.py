@@ -6,7 +6,10 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import count
 
+import pyarrow
+
 from windowlog.news import Migration
+from windowlog.rows.widening import is_wider
 
 # PostgreSQL's limit is the lowest.
 _NAME_BYTES_MAX = 63
@@ -30,6 +33,11 @@ def confirmed(migration: Migration, names: Sequence[str]) -> Migration:
     others = {*renamed.values(), *added} - {*moved.values(), *reused}
     rewritten = (*migration.rewritten, *sorted(others))
     return replace(migration, renamed=moved, added=reused, rewritten=rewritten)
+
+
+def holds_type(stored: pyarrow.DataType, new: pyarrow.DataType) -> bool:
+    """Tell whether a column has room for all values of another type."""
+    return is_wider(stored, new) and not pyarrow.types.is_floating(stored)
 
 
 def kept_name(name: str, taken: Collection[str]) -> str:
