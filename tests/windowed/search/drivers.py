@@ -177,8 +177,9 @@ def identified(run_id: str) -> Iterator[None]:
     """A log that this run begins has an id made of the run's, what it stages is counted: no chance
     is left."""
     tokens = count()
+    logs = count(1)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(uuid, "uuid4", lambda: f"log of {run_id}")
+        patch.setattr(uuid, "uuid4", lambda: f"log {next(logs)} of {run_id}")
         token = lambda: SimpleNamespace(hex=f"{next(tokens):032x}")  # noqa: E731
         patch.setattr(records_module, "uuid4", token)
         yield

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
@@ -44,7 +45,8 @@ class Found:
 
 class Search:
     """One search. `power`: every world is also looked at after a power cut. `rows_only`: after a
-    backup came back a refusal is in order; rows must still be right."""
+    backup came back a refusal is in order; rows must still be right. `shortest`: go breadth
+    first, which meets a problem later, but by the fewest steps."""
 
     def __init__(
         self,
@@ -53,11 +55,13 @@ class Search:
         *,
         power: bool = False,
         rows_only: bool = False,
+        shortest: bool = False,
     ) -> None:
         self.setting = setting
         self.drivers = list(drivers)
         self.power = power
         self.rows_only = rows_only
+        self.shortest = shortest
         self.universe = Universe()
         self.places: list[Place] = []
         self.runs = [
@@ -114,17 +118,17 @@ class Search:
 
     def _from_state(self, first: int) -> None:
         self.parents.setdefault(first, first)
-        stack = [first]
-        while stack and self.found.problem is None:
+        waiting = deque([first])
+        while waiting and self.found.problem is None:
             assert self.found.states < STATES_MAX, "a search larger than any planned"
-            state = stack.pop()
+            state = waiting.popleft() if self.shortest else waiting.pop()
             self.found.states += 1
             at, places = self._unpack(state)
             self._check(state, at)
             for successor in self._successors(at, places):
                 if successor not in self.parents:
                     self.parents[successor] = state
-                    stack.append(successor)
+                    waiting.append(successor)
 
     def _successors(self, world: int, places: list[int]) -> Iterator[int]:
         for driver, number in enumerate(places):
