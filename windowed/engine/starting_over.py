@@ -144,7 +144,8 @@ def _finish(
 ) -> None:
     """Clear each sink and give it its entry. A ledger may go together with its target."""
     evidence = "it has moved the ledger of sink {} while this pipeline was beginning anew"
-    for name, sink in sorted(parts.sinks.items()):
+    # Drivers commit to the first sink first, so its fence must stay until the others are ready.
+    for name, sink in sorted(parts.sinks.items(), reverse=True):
         if _ledgers({name: sink}).get(name) not in (None, fences[name]):
             raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
         if purpose not in _KEEPING_ROWS:

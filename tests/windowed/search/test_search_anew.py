@@ -183,7 +183,7 @@ def test_another_driver_breaks_no_promise(name, check):
     check(name)
 
 
-TWO_SINKS_IN_CI = ("start-over", "same log")
+TWO_SINKS_IN_CI = ("start-over", "same log", "same log, failure")
 
 
 @pytest.mark.parametrize(
@@ -191,8 +191,6 @@ TWO_SINKS_IN_CI = ("start-over", "same log")
     [
         pytest.param(name, marks=pytest.mark.slow if name in TWO_SINKS_IN_CI else pytest.mark.soak)
         for name in CASES
-        # It fails: a live driver can commit to the first sink while the second is still fenced.
-        if name != "same log, failure"
     ],
 )
 def test_another_driver_breaks_no_promise_with_two_sinks(name, check):
@@ -226,6 +224,7 @@ DELETED = "deletes the committed rows [0]"
 REMOVALS = [
     (weakened.no_fence, "start-over", "a", f"{STUCK} LogMismatch"),
     (weakened.no_fence, "new log", "a", f"{STUCK} LogMismatch"),
+    (weakened.no_fence, "same log", "ab", f"{STUCK} TargetChanged"),
     (weakened.fence_from_any_entry, "new log", "a", REPEATED),
     (weakened.fence_from_any_entry, "same log", "a", REPEATED),
     (weakened.fence_last_sink_first, "same log", "ab", f"{STUCK} LogMismatch"),
