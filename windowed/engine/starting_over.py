@@ -112,7 +112,10 @@ def _begin_log(
 def _keep_log(parts: Parts, run_id: str, facts: Facts) -> None:
     """Take steps 1, 4 and 5 for a log of which no row is committed."""
     held, entries = {sink.name: sink.held for sink in facts.sinks}, _kept_entries(facts, run_id)
-    _finish(parts, _fence(parts, held, entries, HOLDS_NOTHING), entries, HOLDS_NOTHING)
+    fences = _fence(parts, held, entries, HOLDS_NOTHING)
+    if facts.header.first > 1:
+        parts.log.mark(facts.header.first)  # A kill in step 3 may have left only the header.
+    _finish(parts, fences, entries, HOLDS_NOTHING)
 
 
 def _kept_entries(facts: Facts, run_id: str) -> dict[str, Held]:
