@@ -79,7 +79,9 @@ def after_refusal(parts: Parts, facts: Facts) -> Way | None:
     }
     mendable = {TargetChanged, TargetLost, InputChanged}
     if kinds <= {*mendable, LogMismatch} and (found := unbound(parts, facts)):
-        if found.may_drop_plans and (facts.has_windows or not facts.header.exists):
+        # The run that has fenced a ledger for another log may still create that log's header.
+        is_contested = any(s.held and s.held.log_id != facts.header.log_id for s in facts.sinks)
+        if found.may_drop_plans and (facts.has_windows or not facts.header.exists or is_contested):
             return Way.NEW_LOG
         if InputChanged not in kinds:
             return Way.SAME_LOG

@@ -198,7 +198,7 @@ def test_another_driver_breaks_no_promise_with_two_sinks(name, check):
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("name", ["start-over", "same log", "full load"])
+@pytest.mark.parametrize("name", ["start-over", "new log", "same log", "full load"])
 def test_a_restart_beside_another_driver_breaks_no_promise(name, check):
     check(name, runs=2, power=True)
 
