@@ -93,6 +93,7 @@ nav:
       - Monitoring: monitoring.md
       - Memory: memory.md
       - Recovery: recovery.md
+      - What the kit deletes: deleting.md
       - Redoing windows: redo.md
       - Speed: performance.md
   - Storage:
