@@ -78,6 +78,11 @@ def _empty_tables(run: Committer) -> None:
 
 
 def _empty_table(run: Committer, frame: str, connection: Connection) -> list[Any]:
+    held = run.ledger.read(connection, locked=True)
+    if run.adopted and held and held.run_id != run.adopted.run_id:
+        raise run.fenced(
+            f"it has moved the ledger of sink {run.context.sink} during the start-over"
+        )
     table = run.tables.targets[frame]
     before = run.owners.survey_in(connection, [frame])[frame]
     refuse_losses([judge_start_over(before)])

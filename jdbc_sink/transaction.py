@@ -74,6 +74,8 @@ class Committer:
     has_cleared: bool = field(default=False, init=False)
     # The copies in the window that was announced last, if it has any.
     sweeper: Sweeper | None = field(default=None, init=False)
+    # The entry that `adopt` has last written, which in a start-over is its fence.
+    adopted: Held | None = field(default=None, init=False)
     # The newest window at which this run has seen the ledger.
     _seen: int = field(default=-1, init=False)
     _has_told_of_stale_rows: bool = field(default=False, init=False)
@@ -133,6 +135,7 @@ class Committer:
         except sql.exc.IntegrityError as error:
             raise self.fenced(evidence) from error
         self.has_cleared = False
+        self.adopted = after
 
     def _named_before(self, before: Held) -> list[str]:
         """Return the frames of a mirror whose tables a template takes over from `tables=`."""

@@ -113,6 +113,8 @@ class Run:
         owners: Owners,
     ) -> None:
         self.owners = owners
+        # The entry that `adopt` has last written, which in a start-over is its fence.
+        self.adopted: Held | None = None
         self.table = table
         self._mode = table.mode
         self._derived: Derived | None = None
@@ -611,6 +613,10 @@ class Run:
 
         def empty() -> None:
             before, context = self.loaded().held, self.table.context
+            if self.adopted and before and before.run_id != self.adopted.run_id:
+                before = (
+                    self.adopted
+                )  # Another driver has come in between, so the commit is fenced.
             # Every commit has an entry. No log matches that of a sink which had none.
             after = before or Held(context.log_id, 0, "", context.run_id, identity)
             change = Change(replaces_all=True)

@@ -210,6 +210,7 @@ class LakeSink(
         """Move the ledger in a commit without rows."""
         run = self._opened()
         run.either_way(lambda: run.commit(lambda found: found == before, after, Change()))
+        run.adopted = after
 
     def follows_migrations(self, table: str | None) -> bool:
         """Accept `apply_changes` and `history`, if the library can write all rows again."""

@@ -104,7 +104,7 @@ def _other_targets(line: Line) -> Iterator[tuple[str, Line]]:
     for number in count(2):
         if target.kind in ("database", "iceberg"):
             table = f"{target.tables[0]}_{number}"
-            yield f"table {table}", line.but(from_table=from_table, table=(table,))
+            yield table, line.but(from_table=from_table, table=(table,))
         else:
             above, slash, name = line.target.rstrip("/").rpartition("/")
             stem, dot, ending = name.partition(".")

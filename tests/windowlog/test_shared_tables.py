@@ -7,10 +7,8 @@ from datetime import date
 
 import pyarrow
 import pytest
-from lake_sink.sharing import SharedTable
 
 from jdbc_sink import JdbcSink, changes
-from jdbc_sink.sharing import SharedTables
 from jdbc_sink.writing.clearing import Clearing
 from lake_sink.run import Run
 from tests.windowlog.copies import Job
@@ -313,8 +311,13 @@ def test_a_job_that_joins_just_before_the_commit_keeps_its_rows(place, owner, st
 
 @on("sqlite", "delta")
 def test_ordinary_windows_do_not_look_for_other_writers(place, monkeypatch):
-    monkeypatch.delattr(SharedTables, "find_writers")
-    monkeypatch.delattr(SharedTable, "find_writers")
     join(job := alone(place))
-    job.script.change(("delete", 1), ("insert", 2, "20"))
-    assert job.run() == {2: "20", **dict(THEIRS)}
+    job.script.change(("insert", 2, "20")).change(("delete", 1))
+    with job.pipeline().open(None) as own:
+        window = own.next()
+        own.hold(window, window.frames["orders"])
+        monkeypatch.delattr("jdbc_sink.owners.Owners.survey_in")
+        monkeypatch.delattr("lake_sink.owners.Owners.survey")
+        window = own.next()
+        own.hold(window, window.frames["orders"])
+    assert job.rows() == {2: "20", **dict(THEIRS)}

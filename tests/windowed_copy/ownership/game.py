@@ -12,6 +12,8 @@ from pathlib import Path
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import put
 from tests.windowed_copy.ownership.stores import deliver, insert
+from tests.windowlog.copies import Job
+from windowed import KitError
 
 PERSON = "person"
 APPEND, REPLACE, BY_SHOP = "", "--replace", "--replace-by shop"
@@ -62,6 +64,7 @@ class Game:
         # For each table, the copies that have written it since it last lost all rows.
         self.writers = defaultdict(set)
         self.ever_wrote = set()
+        self.mirror = Job(store.url) if store.has_tables else None
         self.modes = [APPEND, REPLACE, *[BY_SHOP] * store.can_be_shared]
         has_pattern = store.has_tables and seed % 2 == 1
         self.copies = [
@@ -82,6 +85,7 @@ class Game:
             self.forget_consent: 2,
             self.start_over: 1,
             self.download_error_page: 1,
+            self.truncate_mirror: self.store.has_tables,
         }
         for move in self.random.choices(list(weights), list(weights.values()), k=steps):
             copy = self.random.choice(self.copies)
@@ -143,6 +147,19 @@ class Game:
         put("download/export.csv", ERROR_PAGE)
         self._type(self._command(copy).replace(f"{copy.name}/", "download/", 1))
         self._require(self._stored() == before, "an error page has changed rows")
+
+    def truncate_mirror(self, _):
+        """A mirror with other_rows="keep" shares the table `orders` with the person."""
+        self.mirror.script.change(("insert", next(self.ids), "mirrored"))
+        self.mirror.run(other_rows="keep")
+        by_hand = next(self.ids)
+        ask(self.store.url, f"INSERT INTO orders VALUES ({by_hand}, 'by hand')")
+        self.mirror.script.change(("truncate",))
+        try:
+            rows = self.mirror.run(other_rows="keep")
+        except KitError:
+            self._require(False, "a run has stopped without need")
+        self._require(by_hand in rows, f"table orders has lost {by_hand}")
 
     def run(self, copy, *, starts_over=False):
         before = self._stored()

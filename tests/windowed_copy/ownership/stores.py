@@ -98,7 +98,7 @@ def open_store(kind, request):
     """Return an empty target. Printed commands find a server's URL in a variable."""
     if kind in ("postgresql", "mariadb"):
         url = request.getfixturevalue(f"{kind}_url")
-        request.getfixturevalue("monkeypatch").setenv("WAREHOUSE", url)
+        request.getfixturevalue("monkeypatch").setenv("WINDOWED_TARGET", url)
         return Database(url)
     stores = {
         "sqlite": Database(LITE),

@@ -1,6 +1,8 @@
 """Each way to meet rows from elsewhere stops once, and both of its remedies give the right rows."""
 
 import json
+import re
+import subprocess
 from pathlib import Path
 
 import pyarrow
@@ -274,3 +276,12 @@ def test_a_folder_loses_only_the_files_of_this_copy_and_of_spark(copy, flags):
     assert "part-00000-c000.csv" in copy.said
     assert kept < set(Path("out").rglob("*.csv"))
     assert not Path(of_spark).exists()
+
+
+def test_the_example_in_the_manual_prints_what_it_shows(copy):
+    page = (Path(__file__).parents[3] / "docs/deleting.md").read_text()
+    script, shown = re.findall(r"(?s)```(?:sh|text)\n(.*?)\n```", page)
+    setup, first, second = script.split("\nwindowed copy ")
+    subprocess.run(["sh", "-ec", setup], check=True)
+    copy(first)
+    assert copy(second, 1) == shown

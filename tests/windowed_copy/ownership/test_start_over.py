@@ -1,5 +1,6 @@
 """A start-over looks at the source, the reload and the log before it deletes."""
 
+import runpy
 import shutil
 import warnings
 from pathlib import Path
@@ -9,6 +10,7 @@ import pytest
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import LITE, put
 from tests.windowed_copy.ownership.stores import KINDS, Database, deliver, open_store, sales
+from windowed import Fenced
 from windowed.commands.app import main
 
 ROWS = sales([1, 2, 3])
@@ -120,3 +122,25 @@ def test_a_restored_copy_of_the_target_does_not_drop_its_slot(copy, source, log)
         copy(f"{staging} --start-over --apply", int(log == "log"))
     copy(production)
     assert Database(LITE).rows() == [(1, "north", 6)]
+
+
+@pytest.mark.parametrize("database", KINDS[:5])
+def test_a_paused_start_over_does_not_delete_what_another_has_reloaded(copy, store, line):
+    [saved] = Path(".windowed").glob("*/job.py")
+    paused = runpy.run_path(str(saved))["pipeline"]
+    sink = paused.sinks["target"]
+
+    def clearing_late(*, keeps_rows, clearing=sink.clearing):
+        lines, clear = clearing(keeps_rows=keeps_rows)
+
+        def clear_late():
+            sink.idle()
+            copy(f"{line} --start-over --apply")
+            clear()
+
+        return lines, clear_late
+
+    sink.clearing = clearing_late
+    with pytest.raises(Fenced):
+        paused.start_over(apply=True)
+    assert store.rows() == ROWS
