@@ -82,7 +82,7 @@ def find_columns(
         if "tz=" not in str(known.schema.types) or TIMESTAMP_TYPE in known.options:
             return known
         # Earlier versions wrote INT96 on Spark 4.0 and 4.1, without recording that.
-        last = _inspect(tree, join_path(path, names[-1]), settings)
+        last = inspect_file(tree, join_path(path, names[-1]), settings)
         return replace(known, options={**last.options, **known.options})
     options = dict(known.options)
     if recorded is None and names and settings.format == "csv":
@@ -93,7 +93,7 @@ def find_columns(
     if is_sparks and settings.format == "csv":
         options["escape"] = "\\"  # The folder's readers expect Spark's way of quoting.
     for name in names or filter(None, [foreign]):
-        found = _inspect(tree, join_path(path, name), settings)
+        found = inspect_file(tree, join_path(path, name), settings)
         options.update(found.options)
         if not names:
             return FolderColumns(None, options, found.schema)
@@ -114,7 +114,7 @@ def _sample(tree: Tree, path: str, settings: Settings) -> list[str]:
     return names
 
 
-def _inspect(tree: Tree, path: str, settings: Settings) -> FolderColumns:
+def inspect_file(tree: Tree, path: str, settings: Settings) -> FolderColumns:
     """Read a footer or a header. A file that is damaged or was just deleted tells nothing."""
     headed = path.endswith(".csv") and settings.is_enabled("header") and not other_lines(settings)
     if settings.format not in COUNTED and not headed:

@@ -46,6 +46,7 @@ def read_files(
         return None
 
     def pieces() -> Iterator[pyarrow.Table]:
+        """Open one file at a time."""
         for path in paths:
             with tree.open(path) as stream:
                 yield from _read_file(stream, path, settings, schema)

@@ -187,7 +187,13 @@ class SinkRun:
         by_copy = self._context.is_copy and (newest is None or newest.by_copy)
         adds = by_copy if settings.evolve == WARN else settings.evolve != FAIL
         is_free = settings.replaces_all or settings.format in ("csv", "json")
-        return TargetColumns(types, follows=adds and is_free, adds=adds)
+        published = self._published_schema(found)
+        filled = ((*published.names, *settings.partition_by),) if published else ()
+        return TargetColumns(types, follows=adds and is_free, adds=adds, filled=filled)
+
+    def _published_schema(self, found: FolderColumns) -> pyarrow.Schema | None:
+        """Return the columns of the files that are there, whoever has written them."""
+        return found.schema or found.foreign
 
     def survey(self) -> Target:
         """Describe the folder or file for the guard."""

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 import pyarrow
 
 from file_sink.clearing import delete_files
-from file_sink.columns import Conforming, FolderColumns
+from file_sink.columns import Conforming, FolderColumns, inspect_file
 from file_sink.errors import FolderTaken, FolderUnsuitable, RollUpRefused, RowsLost
 from file_sink.joining import join
 from file_sink.layout import join_path, parent_of
@@ -184,6 +184,11 @@ class SingleFileRun(SinkRun):
 
     def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
         return FolderColumns.from_json(recorded) if recorded else FolderColumns()
+
+    def _published_schema(self, found: FolderColumns) -> pyarrow.Schema | None:
+        if not self._size():
+            return None
+        return found.schema or inspect_file(self._tree, self._places.path, self._settings).schema
 
     def _columns_to_keep(self, schema: pyarrow.Schema) -> FolderColumns:
         """Text has no types, so there only the names and their order count."""

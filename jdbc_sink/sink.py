@@ -78,6 +78,7 @@ from windowlog.findings import Findings
 from windowlog.location import Location
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guard import Verdict
+from windowlog.ownership.guesses import Preview
 from windowlog.ownership.rulings import (
     Ruling,
     refuse_losses,
@@ -450,7 +451,8 @@ class JdbcSink(
 
         def describe(connection: Connection) -> TargetColumns:
             is_free = starting_over.find_renewable(run, connection, [table or ONLY])
-            return target.described(None if is_free else connection)
+            columns = target.described(None if is_free else connection)
+            return replace(columns, filled=()) if run.context.starts_over else columns
 
         return self._connections.run(describe, reads=True)
 
@@ -498,6 +500,10 @@ class JdbcSink(
         if news.copies and run.context.log_storage is not None:
             run.sweeper = Sweeper(run.context, window, news, self._tables)
 
+    def preview_rows(self, window: Window, previews: Mapping[str | None, Preview]) -> bool:
+        """Let the values decide on inferred types, and alter tables together with their rows."""
+        return self._tables.preview_rows(previews)
+
     def prepare(self, schema: Schema) -> None:
         """Create or check the tables, once for each schema."""
         committer = self._usable()
@@ -527,8 +533,6 @@ class JdbcSink(
         with self._turn():
             ready, held, wanted = self._connections.create(create)
         self._tables.accept(ready)
-        for writer in ready.writers.values():
-            writer.target.report_changes()
         if self._ledger.name != self._ledger_name:
             self._open_loads(context, self._ledger.name)  # Staging tables go beside the ledger.
         self._compare_with_spark(context, ready)
@@ -686,6 +690,8 @@ class JdbcSink(
         # Dead letters are found by trials among all rows.
         if not is_large or self._letters is not None:
             return False
+        if any(writer.target.spared for writer in self._tables.ready.writers.values()):
+            return False  # Any of the values may need a wider column.
         with self._staging(window, may_replace=replaces) as early:
             self._opened().owners.judge_whole_tables([ONLY])
             self._tables.ignored = 0
@@ -769,6 +775,9 @@ class JdbcSink(
         with self._turn():
             committer.hold(window, self._staged, self._early.take() if self._early else None)
         self._counts = committer.counts
+        for key in self._staged.rows or self._tables.ready.writers:
+            self._tables.ready.writers[key].target.report_changes()
+        self._tables.preview_rows({})  # This frees the rows.
         self._unstage()
         self._loads.drop()
         if is_large:

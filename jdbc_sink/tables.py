@@ -31,6 +31,7 @@ from jdbc_sink.writing.writer import Writer
 from windowlog.access.urls import redacted
 from windowlog.errors import warn
 from windowlog.news import Migration
+from windowlog.ownership.guesses import Preview
 from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.row_numbers import filtered
@@ -166,6 +167,8 @@ class Tables:
         self._noted: Mapping[str, str] = {}
         self.migrations = Migrations(None, {})
         self.ready = Ready({}, {}, {})
+        self._previews: dict[str, Preview] = {}
+        self._outdated: set[str] = set()
         # The connection on which each table was last checked.
         self._seen: dict[str, Connection] = {}
         for key in () if self.template else self._modes:
@@ -191,6 +194,16 @@ class Tables:
         found = {t or ONLY: each for t, each in news.tables.items() if self.follows_migrations(t)}
         is_mirror = any(mode.name in DERIVED for _, mode in self._modes.values())
         self.migrations = Migrations(window if is_mirror else None, found)
+
+    def preview_rows(self, previews: Mapping[str | None, Preview]) -> bool:
+        """Keep these previews for `prepare`, and return whether a table needs it again."""
+        self._previews = {table or ONLY: preview for table, preview in previews.items()}
+        self._outdated = {
+            key
+            for key, preview in self._previews.items()
+            if key in self.ready.writers and self.ready.writers[key].target.is_outdated(preview)
+        }
+        return bool(self._outdated)
 
     def recall(self, noted: Mapping[str, str]) -> None:
         """Take the tables of a template from the ledger. Those that are prepared stay."""
@@ -332,7 +345,7 @@ class Tables:
         """Return whether the tables were already prepared for this schema."""
         # The source's key may change while its columns stay the same.
         known, given = self.ready.schemas, self.schemas(schema)
-        if not self.migrations.due.keys().isdisjoint(given):
+        if self._outdated or not self.migrations.due.keys().isdisjoint(given):
             return False
         if not known or any(
             key not in known or known[key] != own or _declared(known[key]) != _declared(own)
@@ -386,7 +399,8 @@ class Tables:
         return ready
 
     def accept(self, fresh: Ready) -> None:
-        """Add the result of `prepare` to `ready`."""
+        """Add the result of `prepare` to `ready`, and tell the changes that it has committed."""
+        self._outdated.clear()
         old = self.ready
         self.ready = Ready(
             {**old.schemas, **fresh.schemas},
@@ -394,6 +408,9 @@ class Tables:
             old.definitions | fresh.definitions,
             fresh.order,
         )
+        for writer in fresh.writers.values():
+            if not writer.target.defers:
+                writer.target.report_changes()
 
     def parents_first(self, connection: Connection) -> dict[str, TargetTable]:
         """Return the tables, each after those that its foreign keys refer to, apart from cycles."""
@@ -441,7 +458,7 @@ class Tables:
             return
         if database.definition(connection, target.name) in ("", ready.definitions[key]):
             return
-        writer = self._writer(connection, target, ready.schemas[key])
+        writer = self._writer(connection, target, ready.schemas[key], self._previews.get(key))
         if not writer.accepts_rows_of(ready.writers[key]):
             types = [each.finding for each in writer.conversions.values()]
             target.refuse([*types, "it was altered while the rows were computed: start again"])
@@ -490,7 +507,10 @@ class Tables:
         """Follow the table's migration if it has one, and return its writer."""
         target, due = self._targets[key], self.migrations.due.get(key)
         if not (due and columns.names and self._database.is_table(connection, target.name)):
-            return self._writer(connection, target, columns)
+            # A mirror reads its stored rows, with the new columns, before its transaction begins.
+            if key in self._previews and key not in self._derived:
+                target = target.deferring()
+            return self._writer(connection, target, columns, self._previews.get(key))
         self._targets[key] = target = replace(target, stored={})
         mode = self.mode_of(key)[1]
         table = MigratingTable(
@@ -507,10 +527,14 @@ class Tables:
         return table.follow(lambda each: self._writer(connection, each, columns))
 
     def _writer(
-        self, connection: Connection, target: TargetTable, columns: pyarrow.Schema
+        self,
+        connection: Connection,
+        target: TargetTable,
+        columns: pyarrow.Schema,
+        preview: Preview | None = None,
     ) -> Writer:
         target = target.resolved(connection, columns)
-        kinds, conversions = target.prepare(connection, columns)
+        kinds, conversions = target.prepare(connection, columns, preview)
         never_null = target.never_null(connection)
         checks = target.value_checks(kinds)
         checked = [target.stored[fold(column)] for column in checks]
@@ -519,6 +543,7 @@ class Tables:
             and target.mode.on_conflict == "fail"
             and target.planned is None
             and not target.retyped
+            and not target.deferred
         )
         database, sent = self._database, converted_schema(columns, conversions)
         casts = bool(target.casts(connection, kinds))
@@ -639,7 +664,7 @@ class Tables:
             if not isinstance(mode, Overwrite) or rows.num_rows or mode.allow_empty or harmless:
                 continue
             rejects = [each for each in staged.rejects if each.table == str(target.name)]
-            if rejects or _may_have_rows(connection, target):
+            if rejects or target.may_have_rows(connection):
                 what = "source" if self._is_copy else "frame"
                 reason = "all rows were rejected" if rejects else f"the {what} has no rows"
                 effect = "write nothing" if mode.by else "empty the table"
@@ -667,6 +692,8 @@ class Tables:
         derived = dict(self._derived_of(staged))
         for key in sorted(derived):
             derived[key].lock(connection, writers[key].target, self.shared)
+        for writer in writers.values():
+            writer.target.alter_for_window(connection)
         emptied = {
             key: writer.target.name
             for key, writer in writers.items()
@@ -755,15 +782,6 @@ def by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:
 
 def _declared(schema: pyarrow.Schema) -> list[object]:
     return [declared_type(field) for field in schema]
-
-
-def _may_have_rows(connection: Connection, target: TargetTable) -> bool:
-    try:
-        return target.exists(connection) and target.has_rows(connection)
-    except sql.exc.DBAPIError as error:
-        if error.connection_invalidated:
-            raise
-        return True  # An overwrite needs no right to read.
 
 
 def _empties(mode: Mode, rows: Rows, window: Window) -> bool:

@@ -34,7 +34,7 @@ from lake_sink.rows.columns import (
     retyped,
     type_remarks,
 )
-from lake_sink.rows.widening import as_widened, widened
+from lake_sink.rows.widening import as_widened, widened, with_allowed_types
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, write_in_tasks
 from windowlog.caller import words
@@ -50,6 +50,7 @@ from windowlog.errors import (
 )
 from windowlog.news import FrameNews, Migration, SinkNews
 from windowlog.ownership.claims import Claim
+from windowlog.ownership.guesses import Preview
 from windowlog.ownership.rulings import (
     describe_start_over,
 )
@@ -134,6 +135,9 @@ class Run:
         self._unfit: tuple[object, pyarrow.Schema] | None = None
         self._announced: tuple[Window, SinkIdentity] | None = None
         self._due: Due | None = None
+        self._previewed: tuple[Window, Preview] | None = None
+        # The frame's columns and those of `_allowed`, as of the last `prepare`.
+        self._followed: tuple[pyarrow.Schema, pyarrow.Schema] | None = None
         self._staged: Change | None = None
         self._unsent: Sequence[Any] = ()
 
@@ -209,8 +213,37 @@ class Run:
     # ------------------------------------------------------------------------
     # Columns
 
+    def preview_rows(self, window: Window, preview: Preview) -> bool:
+        """Implement `Sink.preview_rows`."""
+        self._previewed = window, preview
+        if self._followed is None:
+            return True
+        frame, allowed = self._followed
+        return not preview.in_batches and allowed != frame and self._allowed(frame) != allowed
+
+    def _allowed(self, frame: pyarrow.Schema) -> pyarrow.Schema:
+        """Return the frame's columns, without the types that the table must not follow."""
+        columns = self.table.columns
+        is_asked = self._options.evolve == "widen"
+        if columns is None or not (self._is_copys or is_asked):
+            return frame
+        preview = self._previewed[1] if self._previewed else None
+        return with_allowed_types(columns, frame, preview, is_own=self._is_copys, is_asked=is_asked)
+
+    def _try_before_altering(self, frame: pyarrow.Schema) -> None:
+        """Refuse unfit rows first, because new columns need a commit of their own."""
+        if self._previewed is None or self._derived is not None:
+            return
+        window, preview = self._previewed
+        alters = self._widened(frame) or self._evolved(frame) != self.table.columns
+        if alters and preview.rows is not None:
+            self.try_rows(window, preview.rows)
+
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create or evolve the table for a frame with these columns, or refuse it."""
+        self._followed = None
+        if self._previewed and self._previewed[1].in_batches:
+            return  # The sink takes no batches, so it is prepared once the rows are known.
         table, given = self.table, schema
         schema = self._load_for(given)
         stored = table.mode.stored(schema)
@@ -226,6 +259,8 @@ class Run:
             self._is_loaded = False
             self.patiently(lambda: self._renew(stored))
             self.load()
+        stored = self._allowed(stored)
+        self._try_before_altering(stored)
         if wider := self._widened(stored):
             self._refuse_unfit(schema, wider)
             self._widen(stored)
@@ -238,6 +273,7 @@ class Run:
             self._tell_of_columns(before, table.columns)
         self._refuse_unfit(schema, self._next_columns or table.columns)
         self._schema, self._layout = given, table.layout
+        self._followed = table.mode.stored(schema), stored
         tell_of_decimals_as_text(self._where, given, known)
 
     def expect(self, window: Window, news: SinkNews, identity: SinkIdentity) -> None:
@@ -280,7 +316,11 @@ class Run:
         columns = self.loaded().columns
         fields = () if columns is None or self.patiently(self._is_unbound) else columns
         types = {field.name: normalized(field.type) for field in fields}
-        return TargetColumns(types, follows=self._retypes, adds=self._evolve != "fail")
+        keeps_rows = bool(types) and not self.table.context.starts_over
+        filled = (tuple(types),) if keeps_rows and self.patiently(self.table.has_rows) else ()
+        return TargetColumns(
+            types, follows=self._retypes, adds=self._evolve != "fail", filled=filled
+        )
 
     @property
     def _is_copys(self) -> bool:
@@ -375,7 +415,7 @@ class Run:
             for field in after
             if field.name not in before.names or field != before.field(field.name)
         ]
-        if changes and self._is_copys:
+        if changes:
             tell(f"{self._where} follows its source: column {', '.join(changes)}.{more}", logger)
 
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
@@ -392,7 +432,9 @@ class Run:
         """Raise what `prepare` and `stage` would, and change nothing."""
         table, schema = self.table, self._load_for(rows.schema)
         stored = table.mode.stored(schema)
-        columns = self.patiently(lambda: self._renewed(stored)) or self._retyped(stored)
+        columns = self.patiently(lambda: self._renewed(stored))
+        stored = self._allowed(stored)
+        columns = columns or self._retyped(stored)
         if columns is None:
             widening = self.patiently(lambda: self._widening(stored))
             columns = widening.columns if widening else self._evolved(stored)
@@ -569,6 +611,7 @@ class Run:
             self._tell_of_columns(before, change.columns)
         self.row_count = self.table.written_count if change.row_count is None else change.row_count
         self.abandon()
+        self._previewed = None
         every = self._options.compact_every
         self._is_compaction_due |= every is not None and window.id % every == 0
 

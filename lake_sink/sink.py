@@ -43,6 +43,7 @@ from windowlog.errors import (
 from windowlog.findings import Findings
 from windowlog.location import Location, locate_path
 from windowlog.ownership.claims import Claim
+from windowlog.ownership.guesses import Preview
 from windowlog.ownership.sharing import choose_answer
 from windowlog.ownership.targets import Target
 from windowlog.retry import check_seconds
@@ -226,6 +227,10 @@ class LakeSink(
         if news.copies and context.log_storage is not None:
             sweeps = Sweeps(context, window, news, lambda _: run.owners.answer)
             run.sweeper = Sweeper(sweeps, self._name, run.owners)
+
+    def preview_rows(self, window: Window, previews: Mapping[str | None, Preview]) -> bool:
+        """Let the values decide on inferred types, and try them before the table is altered."""
+        return self._opened().preview_rows(window, previews[None])
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create the table, or check that it fits. Raises TableUnsuitable with all problems."""

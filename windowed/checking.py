@@ -17,6 +17,7 @@ import pyarrow
 from windowed.components import Parts, close_quietly
 from windowed.engine import lifecycle, starting_over
 from windowed.engine.dropped import DroppedChanges
+from windowed.engine.staging import previews_of
 from windowed.progress import count_text
 from windowed.recovery.facts import Facts, read_facts
 from windowed.recovery.refusals import InputChanged
@@ -402,4 +403,6 @@ class PipelineCheck:
             why = "no new rows were read" if is_idle else "it may have these rows already"
             self._findings.add("unchecked", f"Only the columns were tried, because {why}.")
             window, rows = _without_input(window), _each_frame(rows, lambda one: one.slice(0, 0))
+        if rows is not None:
+            sink.preview_rows(window, previews_of(self._parts, window, rows, {}))
         try_sink(self._findings, sink, window, rows)

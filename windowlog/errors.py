@@ -26,7 +26,8 @@
     ├── ObjectStoreRefused            WL22  wrong bucket, permissions or settings
     ├── RecordingLost                 WL23  recorded rows are missing or damaged
     ├── OtherRows                     WL25  a table would lose rows that others may have written
-    └── WouldDelete                   WL26  an overwrite would delete rows that may not come back
+    ├── WouldDelete                   WL26  an overwrite would delete rows that may not come back
+    └── UnrelatedColumns              WL27  a filled target has none of the inferred columns
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 `windowlog.words` has the terms that a template can name.
@@ -346,6 +347,15 @@ class WouldDelete(KitError):
     delete them, pass the Pipeline protection=Protection(take_over={names})."""
 
     code = "WL26"
+
+
+class UnrelatedColumns(KitError):
+    """Input {input}: {source} has none of the target's columns ({stored}), but {inferred}. It may
+    be an error message in place of the data. Nothing was changed or consumed. Correct the source
+    and run again. If all columns are really new, declare them with {words.schema}, or use
+    {start_over}, which deletes the target's rows."""
+
+    code = "WL27"
 
 
 class KitWarning(UserWarning):

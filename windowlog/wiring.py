@@ -117,12 +117,14 @@ class TargetColumns:
         follows: True if the target gets new columns and wider types when the rows have them.
         adds: True if it gets new columns, even if it cannot widen. `follows` implies it.
         nests_as_json: True if it stores a nested value as JSON, which is best passed on as text.
+        filled: The names of all columns, for each of the targets that has rows.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
     follows: bool = False
     adds: bool = False
     nests_as_json: bool = False
+    filled: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
 
 
 @known_arguments

@@ -22,6 +22,7 @@ from functools import partial
 from itertools import accumulate
 from typing import Any, TypeAlias
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.times import parse_time, zone_named
 
 # ----------------------------------------------------------------------------
@@ -342,7 +343,7 @@ def _parse_timestamp(given: Any, name: str, options: JsonOptions) -> datetime:
         except ValueError:
             raise Unfit("is not a moment like 2001-02-03T04:05:06Z") from None
     if finer and not options.truncate_nanos:
-        raise Unfit("is more exact than microseconds")
+        raise Unfit(Reason("is more exact than microseconds", Flaw.NANOSECONDS))
     return found
 
 

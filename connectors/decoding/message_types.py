@@ -204,6 +204,11 @@ class MessageTypes:
     _needed: list[Any] = field(default_factory=list)
     _tried: int = 0
 
+    @property
+    def has_schemas(self) -> bool:
+        """Whether a record has declared its own types, in Connect's envelope."""
+        return self._declared is not None
+
     def see_schemas(self, schemas: Iterable[Any]) -> None:
         """Take the schemas of records in Connect's envelope."""
         keys = self.options.unwrap

@@ -582,7 +582,12 @@ class FileInput(Input, InfersSchema):
                 return plan
         end = schemas.widened(plan.end, pieces, request.default_zone)
         plan, request = self._request(replace(plan, end=end), pieces, is_new=True)
-        self._reader.read_ahead(self._spark, request, checker)
+        try:
+            self._reader.read_ahead(self._spark, request, checker)
+        except _MAY_NEED_WIDER_TYPES:
+            # The remedies of these errors would have an error page consumed.
+            schemas.check_related(plan.end, pieces)
+            raise
         return plan
 
     def _noting_no_records(self, plan: Plan, pieces: Sequence[FileRange]) -> Plan:
@@ -628,6 +633,10 @@ class FileInput(Input, InfersSchema):
             return False
         infers = self._schemas is not None and self._settings.schema is None
         return not infers or logged_schema(plan.end) is not None
+
+    def guesses_type(self, plan: Plan, column: str) -> bool:
+        """Tell whether the column's type was inferred from CSV or JSON."""
+        return self._schemas is not None and self._schemas.guesses_type(plan.end, column)
 
     def schema_at(self, position: Json) -> str | None:
         """Return the schema that was inferred or extended, as DDL."""

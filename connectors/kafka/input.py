@@ -18,6 +18,7 @@ from connectors.decoding.messages import (
     MAX_REJECTS,
     checked_json_options,
 )
+from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import (
     Offsets,
@@ -406,6 +407,14 @@ class KafkaInput(Input, ReadsBatches):
         if self._windows is not None:
             return self._windows.knows_columns(plan.end)
         return self._columns.knows(plan.end)
+
+    def guesses_type(self, plan: Plan, column: str) -> bool:
+        """Tell whether the column's type is inferred from JSON records without a schema."""
+        decoding = self._settings.decoding
+        if decoding.value != JSON or self._changes or (self._windows or self._columns).has_schemas:
+            return False
+        declared = map(decoding.shape.renamed, fields_in(decoding.schema))
+        return decoding.schema is None or (decoding.adds_columns and column not in declared)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread offsets of all partitions."""

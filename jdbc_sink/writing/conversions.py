@@ -23,8 +23,8 @@ from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
-from jdbc_sink.modes import OwnFunction, OwnStatements
-from jdbc_sink.values import VALUE_BYTES
+from jdbc_sink.modes import Mode, OwnFunction, OwnStatements
+from jdbc_sink.values import VALUE_BYTES, findings_by_column
 from jdbc_sink.writing.widening import has_wider_sizes
 from windowlog.caller import words
 from windowlog.errors import warn
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.modes import Mode
     from jdbc_sink.policy import ValuePolicy
 
 _EXACT = Fix("", target={"exact": True})
@@ -213,6 +212,25 @@ def for_columns(
         widens = database.can_widen and is_wider(field.type, database.arrow_type(there.type))
         conversions[field.name] = replace(found, can_widen=widens)
     return conversions
+
+
+def holds_values(
+    column: Column, database: Database, policy: ValuePolicy, values: pyarrow.ChunkedArray
+) -> bool:
+    """Return whether the column takes all of these values without rounding any."""
+    name = column.name
+    schema = pyarrow.schema({name: values.type})
+    careful = replace(policy, exact=policy.exact or None, own_types=True)
+    conversions = for_columns(schema, {fold(name): column}, database, careful, Mode())
+    if name in conversions:
+        try:
+            values = converted_column(conversions[name], values)
+        except Changed:
+            return False
+    rows = pyarrow.table({name: values})
+    kinds, _ = database.column_types(rows.schema)
+    check = database.value_check(kinds.get(name, ""), column)
+    return check is None or not findings_by_column(rows, [name], check)
 
 
 def _is_printed_for(field: pyarrow.Field, column: Column) -> bool:

@@ -6,6 +6,7 @@ import logging
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from dataclasses import field as dataclass_field
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -18,7 +19,13 @@ from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, Overwrite, OwnStatements, ReplaceWindow
 from jdbc_sink.policy import ValuePolicy
 from jdbc_sink.statements import RANK, Terms
-from jdbc_sink.writing.conversions import Conversion, converted_schema, for_columns, for_database
+from jdbc_sink.writing.conversions import (
+    Conversion,
+    converted_schema,
+    for_columns,
+    for_database,
+    holds_values,
+)
 from jdbc_sink.writing.widening import (
     changed_by_double,
     has_values,
@@ -29,9 +36,10 @@ from jdbc_sink.writing.widening import (
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import tell, warn
+from windowlog.ownership.guesses import Preview, may_retype
 from windowlog.rows.conversion import completed, is_text, lacks_type, leaves, normalized, shape_of
 from windowlog.rows.declared import Declared, declared_key, declared_type
-from windowlog.rows.widening import covering, is_wider
+from windowlog.rows.widening import covering, is_wider, may_hold_values
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 
@@ -70,7 +78,11 @@ class TargetTable:
         declared: The types that the frame's columns have in their source.
         source_key: The primary key that a new table takes from its source.
         retyped: The columns that get another type when an overwrite deletes the rows.
-        changes: What `prepare` has changed, for the user.
+        defers: Columns are added and widened in the window's transaction, so that a window that
+            fails changes nothing.
+        deferred: The columns that `alter_for_window` must add or widen.
+        spared: The frame's columns whose inferred types no value has needed so far.
+        changes: What `prepare` has changed or deferred, and the user has not been told yet.
     """
 
     name: TableName
@@ -87,6 +99,9 @@ class TargetTable:
     declared: Mapping[str, Declared] = dataclass_field(default_factory=dict)
     source_key: Sequence[str] = ()
     retyped: dict[str, Column] = dataclass_field(default_factory=dict)
+    defers: bool = False
+    deferred: dict[str, Column] = dataclass_field(default_factory=dict)
+    spared: list[pyarrow.Field] = dataclass_field(default_factory=list)
     changes: list[str] = dataclass_field(default_factory=list)
     # The columns as one `prepare` has read them since its last DDL.
     _read: dict[str, Column] = dataclass_field(default_factory=dict)
@@ -108,9 +123,15 @@ class TargetTable:
             # A transform may repeat a key, and so may the groups of `by` over time.
             source_key=declared_key(schema) if self.is_copy and self.mode.replaces_all else (),
             retyped={},
+            deferred={},
+            spared=[],
             changes=[],
             _read={},
         )
+
+    def deferring(self) -> TargetTable:
+        """Return the target that `defers`, if its database can roll back ALTER TABLE."""
+        return replace(self, defers=self.database.transactional_ddl and self.planned is None)
 
     @property
     def _is_copied(self) -> bool:
@@ -134,8 +155,12 @@ class TargetTable:
         types = {name: kind for name, kind in types.items() if not lacks_type(kind)}
         # SQLite's JSON takes a struct, but no text.
         takes_text = all(each.name in types for each in stored.values() if each.type == "JSON")
+        names = tuple(column.name for column in stored.values())
+        # This is the last query, because a refusal aborts the transaction.
+        is_filled = connection is not None and self.may_have_rows(connection)
         return TargetColumns(
             types,
+            filled=(names,) if is_filled else (),
             follows=is_table and target.evolve == WIDEN and database.can_widen,
             adds=is_table and target.evolve != FAIL,
             nests_as_json=database.nests_as_json
@@ -158,6 +183,15 @@ class TargetTable:
         query = sql.select(sql.literal_column("1", sql.Integer).label("one")).select_from(table)
         return connection.execute(query.limit(1)).first() is not None
 
+    def may_have_rows(self, connection: Connection) -> bool:
+        """Return False only if it is certain that the table is missing or empty."""
+        try:
+            return self.exists(connection) and self.has_rows(connection)
+        except sql.exc.DBAPIError as error:
+            if error.connection_invalidated:
+                raise
+            return True  # An append or an overwrite needs no right to read.
+
     def exists(self, connection: Connection) -> bool:
         """Return whether a table or view of this name exists."""
         database = self.database
@@ -176,7 +210,7 @@ class TargetTable:
             return dict(self.planned or {})
         if not self._read:
             self._read.update(self.database.columns(connection, self.name))
-        return self._read | self.retyped | (self.planned or {})
+        return self._read | self.deferred | self.retyped | (self.planned or {})
 
     def _plan(self, column: Column, kind: str) -> None:
         if self.planned is not None:
@@ -187,12 +221,17 @@ class TargetTable:
             logger.info("Sink %s: %s", self.sink, message % values)
 
     def report_changes(self) -> None:
-        """Say in one line what `prepare` has changed. A copy may not have been asked to."""
-        text = f"Table {self.name} follows its source: {'; '.join(self.changes)}."
-        if self.changes and self._is_copied:
-            tell(text, logger)
-        elif self.changes:
-            logger.info("Sink %s: in table %s, %s.", self.sink, self.name, "; ".join(self.changes))
+        """Say in one line what has changed, once that is committed."""
+        if self.changes:
+            tell(f"Table {self.name} follows its source: {'; '.join(self.changes)}.", logger)
+            self.changes.clear()
+
+    def is_outdated(self, preview: Preview) -> bool:
+        """Return whether the table must be prepared again for these rows of the same columns."""
+        return bool(self.deferred) or not all(
+            self._is_only_guessed(field, self.stored[fold(field.name)], preview)
+            for field in self.spared
+        )
 
     def keys_among(self, connection: Connection, columns: Iterable[str]) -> list[list[str]]:
         """Return the table's unique keys that consist of these columns, in their spelling."""
@@ -270,7 +309,7 @@ class TargetTable:
         self.refuse(findings)
 
     def prepare(
-        self, connection: Connection, schema: pyarrow.Schema
+        self, connection: Connection, schema: pyarrow.Schema, preview: Preview | None = None
     ) -> tuple[dict[str, str], dict[str, Conversion]]:
         """Create or check the table, or raise TargetUnsuitable with all findings.
 
@@ -292,7 +331,7 @@ class TargetTable:
                     and database.can_widen
                     and database.is_table(connection, self.name)
                 ):
-                    self._follow(connection, converted_schema(schema, conversions))
+                    self._follow(connection, converted_schema(schema, conversions), preview)
             given = pyarrow.schema(field for field in schema if field.name != self.mode.flag)
             stored = self._columns(connection)
             ignores = self.mode.on_conflict == "ignore"
@@ -309,7 +348,7 @@ class TargetTable:
 
     def _warn_of_time_forms(self, connection: Connection, kinds: Mapping[str, str]) -> None:
         for name in (*self.mode.key, *self.mode.by):
-            if fold(name) in (self.planned or ()):
+            if fold(name) in (self.planned or self.deferred):
                 continue
             column = self.stored[fold(name)]
             if value := self.database.other_time_form(connection, self.name, column, kinds[name]):
@@ -322,7 +361,9 @@ class TargetTable:
                 logged = f"Sink {self.sink}: {self.name}.{column.name} has times in another form."
                 warn(KeyFormDiffers(text), logged=logged)
 
-    def _follow(self, connection: Connection, schema: pyarrow.Schema) -> None:
+    def _follow(
+        self, connection: Connection, schema: pyarrow.Schema, preview: Preview | None
+    ) -> None:
         """Give the frame's types to the columns that are narrower, or whose rows all go."""
         found = self._columns(connection)
         is_replaced = self._is_copied and self.mode.replaces_all
@@ -330,17 +371,59 @@ class TargetTable:
             there = found.get(fold(field.name))
             if there is None or there.generated or field.name == self.mode.flag:
                 continue
-            if is_replaced and (kind := self._replacing_type(field, there)):
-                self.changes.append(f"column {there.name} becomes {kind}")
-                self._plan(there, kind)
+            is_guess = preview is not None and self._is_only_guessed(field, there, preview)
+            # Only a copy's own table gets here without the user's evolve="widen".
+            if not may_retype(
+                is_own=self._is_copied, is_asked=not self._is_copied, is_guess=is_guess
+            ):
+                self.spared.append(field)
+            elif is_replaced and (kind := self._replacing_type(field, there)):
                 if self.database.transactional_ddl:
+                    self._note_type(there, kind)
                     self.retyped[fold(there.name)] = replace(there, type=kind)
                 else:
-                    self._alter(connection, there, kind)
+                    self._widen(connection, there, kind)
             elif kind := self.wider_type(connection, field, there):
-                self.changes.append(f"column {there.name} becomes {kind}")
-                self._plan(there, kind)
-                self._alter(connection, there, kind)
+                self._widen(connection, there, kind)
+
+    def _is_only_guessed(self, field: pyarrow.Field, there: Column, preview: Preview) -> bool:
+        """Return whether the field has another type than its column, which no value needs."""
+        database = self.database
+        # A sum may outgrow a column that holds each of its summands.
+        if field.name in self.mode.sums() or field.name in self.declared:
+            return False
+        if database.fits(self.kind_of(field.type), there.type):
+            return False
+        if not may_hold_values(field.type, database.arrow_type(there.type)):
+            return False
+        fit = partial(holds_values, there, database, self.policy)
+        return preview.is_only_guessed(field.name, fit)
+
+    def _note_type(self, column: Column, kind: str) -> None:
+        self.changes.append(f"column {column.name} becomes {kind}")
+        self._plan(column, kind)
+
+    def _widen(self, connection: Connection, column: Column, kind: str) -> None:
+        if not self.database.widening_statements(connection, self.name, column, kind):
+            return  # The database cannot, so the values must fit the present type.
+        self._note_type(column, kind)
+        if self.defers:
+            self.deferred[fold(column.name)] = replace(column, type=kind)
+        else:
+            self._alter(connection, column, kind)
+        self._warn_if_text(column.name, kind, column.type)
+
+    def _add_column(self, connection: Connection, definition: str) -> None:
+        self._define(connection, "ALTER", f"{self.database.add_column} {definition}")
+
+    def alter_for_window(self, connection: Connection) -> None:
+        """Add and widen the `deferred` columns, in the transaction that writes the rows."""
+        for folded, wanted in self.deferred.items():
+            there = self.database.columns(connection, self.name).get(folded)
+            if there is None:
+                self._add_column(connection, f"{quote(connection, wanted.name)} {wanted.type}")
+            elif there.type != wanted.type:
+                self._alter(connection, there, wanted.type)
 
     def kind_of(self, given: pyarrow.DataType) -> str:
         """Return the column type for an Arrow type, or "" if there is none."""
@@ -397,7 +480,6 @@ class TargetTable:
     def _alter(self, connection: Connection, column: Column, kind: str) -> None:
         for statement in self.database.widening_statements(connection, self.name, column, kind):
             self._run_ddl(connection, statement, _RETYPE.format(column.name, kind))
-        self._warn_if_text(column.name, kind, column.type)
 
     def _warn_if_text(self, column: str, kind: str, before: str = "") -> None:
         if self.planned is None and kind.startswith(AS_TEXT) and not before.startswith(AS_TEXT):
@@ -458,7 +540,7 @@ class TargetTable:
             self._create(connection, {each.name: each.type for each in found.values()} | kinds)
             return
         for column, kind in kinds.items():
-            self._plan(found[fold(column)], self._stored_type(column, kind))
+            self._note_type(found[fold(column)], self._stored_type(column, kind))
             change = database.retype_sql(quote(connection, column), self._stored_type(column, kind))
             self._define(connection, "ALTER", change)
 
@@ -528,11 +610,13 @@ class TargetTable:
         if self._is_copied and self.mode.replaces_all:
             self._note_lost_columns(connection, found.keys() - set(map(fold, kinds)), found)
         for column in new:
-            definition = self._definition(
-                connection, column, self._stored_type(column, kinds[column])
-            )
+            kind = self._stored_type(column, kinds[column])
+            definition = self._definition(connection, column, kind)
             self.changes.append(f"column {column} is added")
-            self._define(connection, "ALTER", f"{database.add_column} {definition}")
+            if self.defers:
+                self.deferred[fold(column)] = Column(column, kind, optional=True)
+            else:
+                self._add_column(connection, definition)
 
     def _note_lost_columns(
         self, connection: Connection, lost: Iterable[str], found: Mapping[str, Column]

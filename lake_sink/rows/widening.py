@@ -6,15 +6,51 @@ Neither format can change most types in place, so the rows are written again.
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 
 import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
 from lake_sink.rows.columns import conform, evolved, find_field, stored_type
+from windowlog.ownership.guesses import Preview, may_retype
 from windowlog.rows.conversion import Changed, convert, first_value, is_text, unchanged
 from windowlog.rows.declared import declared_type
-from windowlog.rows.widening import covering, is_wider
+from windowlog.rows.pieces import slices
+from windowlog.rows.widening import covering, is_wider, may_hold_values
+
+
+def with_allowed_types(
+    table: pyarrow.Schema,
+    frame: pyarrow.Schema,
+    preview: Preview | None,
+    *,
+    is_own: bool,
+    is_asked: bool,
+) -> pyarrow.Schema:
+    """Return the frame's columns, with the table's type wherever `may_retype` keeps that."""
+    fields = list(frame)
+    for at, ours in enumerate(fields):
+        theirs = find_field(table, ours.name)
+        if theirs is None or theirs.type == ours.type:
+            continue
+        is_guess = (
+            preview is not None
+            and may_hold_values(ours.type, theirs.type)
+            and preview.is_only_guessed(ours.name, partial(_holds_values, theirs.type))
+        )
+        if not may_retype(is_own=is_own, is_asked=is_asked, is_guess=is_guess):
+            fields[at] = ours.with_type(theirs.type)
+    return pyarrow.schema(fields, frame.metadata)
+
+
+def _holds_values(kind: pyarrow.DataType, values: pyarrow.ChunkedArray) -> bool:
+    try:
+        for some in slices(pyarrow.table([values], ["values"])):
+            convert(some["values"], kind)
+    except Changed:
+        return False
+    return True
 
 
 def widened(table: pyarrow.Schema, frame: pyarrow.Schema, smallest_bits: int) -> pyarrow.Schema:

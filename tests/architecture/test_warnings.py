@@ -10,7 +10,6 @@ CHANNELS |= dict.fromkeys(("logger.warning", "logger.info", "logger.log", "self.
 SEVERAL_EVENTS = {
     "connectors/files/errors.py give",
     "file_sink/state.py checkpoints",
-    "jdbc_sink/writing/table.py report_changes",
     "lake_sink/sink.py held",
     "windowed/jobs/batch.py write_once",
     "windowlog/storage/mirror_sides.py begin",

@@ -12,7 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
+
+import pyarrow
 
 from windowed.engine.announcing import news_for, with_passed_on
 from windowed.engine.decisions import TwoPhases
@@ -22,6 +25,7 @@ from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowlog.contracts import NeedsWhole, stages_as_given
 from windowlog.errors import RecordingLost
+from windowlog.ownership.guesses import Preview
 from windowlog.window import Window
 
 if TYPE_CHECKING:
@@ -30,10 +34,28 @@ if TYPE_CHECKING:
     from windowed.components import Parts
     from windowed.engine.timing import Timing
     from windowed.state import Made, State
-    from windowlog.contracts import Frame, Sink
+    from windowlog.contracts import Frame, Output, Sink
 
     # Steps 3 and 4. Returns the inputs' frames, and what the transform has made of them.
     Compute = Callable[[], tuple[Mapping[str, Frame], Made]]
+
+
+def previews_of(
+    parts: Parts, window: Window, output: Output, known_rows: Mapping[int, pyarrow.Table]
+) -> dict[str | None, Preview]:
+    """Describe a sink's output for `Sink.preview_rows`. `known_rows` is as in `Stager.stage`."""
+    is_guessed = partial(_is_guessed, parts, window)
+    previews: dict[str | None, Preview] = {}
+    for table, frame in output.items() if isinstance(output, Mapping) else [(None, output)]:
+        rows = frame if isinstance(frame, pyarrow.Table) else known_rows.get(id(frame))
+        previews[table] = Preview(rows, is_guessed)
+    return previews
+
+
+def _is_guessed(parts: Parts, window: Window, column: str) -> bool:
+    """Go by the name, which a transform usually keeps. A mistake only delays a widening."""
+    names = window.plans.keys() & parts.inputs.keys()
+    return any(parts.inputs[name].guesses_type(window.plans[name], column) for name in names)
 
 
 class Staging:
@@ -116,6 +138,9 @@ class Staging:
             batches = source.read_batches(window.plans[input_name], window.skips)
             if batches is None:
                 return False
+            preview = Preview(None, partial(_is_guessed, self._parts, window), in_batches=True)
+            if sink.preview_rows(window, {None: preview}):
+                self._stager.forget(name)
             try:
                 return self._stager.stage_batches(name, sink, window, batches)
             except NeedsWhole:
@@ -146,6 +171,10 @@ class Staging:
 
     def _stage_made(self, window: Window, sinks: Mapping[str, Sink], made: Made) -> None:
         with self._timing.step("stage"):
+            for name, sink in sinks.items():
+                previews = previews_of(self._parts, window, made.outputs[name], made.known_rows)
+                if sink.preview_rows(window, previews):
+                    self._stager.forget(name)
             if self._stage_small_change(window, sinks, made):
                 return
             with computed_once(made.frames()):

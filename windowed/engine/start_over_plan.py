@@ -11,6 +11,7 @@ from windowed.copying import Copy
 from windowed.engine import lifecycle, owners
 from windowed.engine.first_window import FirstWindow, as_first_run, read_first_window
 from windowed.engine.owners import Ledgers
+from windowed.engine.staging import previews_of
 from windowed.progress import count_text
 from windowed.recovery.facts import fence_purpose, furthest
 from windowed.recovery.refusals import sink_location
@@ -100,7 +101,10 @@ def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
     window = replace(first.window, plans=dict.fromkeys(parts.inputs, Plan((), None)))
     for name in owners.locate_sinks(parts):
         sink = parts.sinks[name]
-        sink.preflight(findings, window, outputs.get(name) if has_fitting_preflight(sink) else None)
+        rows = outputs.get(name) if has_fitting_preflight(sink) else None
+        if rows is not None:
+            sink.preview_rows(window, previews_of(parts, first.window, rows, {}))
+        sink.preflight(findings, window, rows)
 
 
 def _refuse_errors(parts: Parts, findings: Findings) -> None:
@@ -158,6 +162,7 @@ def plan_removals(
         return StartOverPlan([line], lambda: None)
 
     def let_go() -> None:
+        """Remove what the inputs keep at their sources."""
         for remove in removals:
             remove()
 

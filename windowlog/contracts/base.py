@@ -84,6 +84,7 @@ _SHORTCUTS = {
     "read_batches": ("read", "read_aside"),
     "stage_batches": ("stage",),
     "target_columns": ("stage",),
+    "preview_rows": ("prepare", "stage"),
 }
 
 

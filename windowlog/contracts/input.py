@@ -265,6 +265,10 @@ class Input(InputDefaults, Interface):
         """
         return True
 
+    def guesses_type(self, plan: Plan, column: str) -> bool:
+        """Tell whether a column's type is inferred, so that only its values may widen a table."""
+        return False
+
     def watch(self, wake: Callable[[], None]) -> bool:
         """Arrange for `wake()` to be called once the source holds more than the last `bounds`.
 

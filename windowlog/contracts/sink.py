@@ -21,6 +21,7 @@ from windowlog.contracts.input import Input
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
 from windowlog.location import NO_DATABASE, Location
+from windowlog.ownership.guesses import Preview
 from windowlog.ownership.protection import Protection
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
@@ -133,6 +134,13 @@ class Sink(SinkDefaults, Interface):
         """
         findings.add("unchecked", "Rights and rows were not tried, since it has no preflight().")
 
+    def preview_rows(self, window: Window, previews: Mapping[str | None, Preview]) -> bool:
+        """Learn of each table's rows before a pipeline prepares and stages them. Changes nothing.
+
+        None is the sole table. Return True to have `prepare` called even for the same columns.
+        """
+        return False
+
     def files(self) -> Sequence[str]:
         """Return a sample path or URL of each kind of file written, for `Input.reads`."""
         return ()
@@ -213,7 +221,7 @@ class SinkContext:
 
     `log_storage` is that of a pipeline's log, where the kit's sinks note the keys of a copy.
 
-    `protection` is the pipeline's argument. `find_source(table)` returns the database from which a
+    `protection` is the pipeline's argument. `find_source` returns the database from which a
     copy fills one of `tables`, or for None the sole target. With `starts_over`, `target_columns`
     and `preflight` answer for the target as it will be once it is cleared.
     """

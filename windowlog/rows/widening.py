@@ -5,7 +5,7 @@ from __future__ import annotations
 import pyarrow
 import pyarrow.types as arrow
 
-from windowlog.rows.conversion import inner_types, shape_of
+from windowlog.rows.conversion import inner_types, is_number, shape_of
 
 # Inference and sums give this many digits. A narrower decimal was chosen for its purpose.
 DIGITS_MAX = 38
@@ -35,6 +35,15 @@ def is_wider(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
         and places >= scale
         and (digits >= room or (is_full and places > scale))
     )
+
+
+def may_hold_values(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:
+    """Return whether only the values decide if a column of type `stored` must become `given`.
+
+    That is never so for text: the code 01067 would pass for a number, and lose its zero.
+    """
+    are_numbers = is_number(given) and is_number(stored)
+    return given != stored and (are_numbers or is_wider(given, stored))
 
 
 def covering(given: pyarrow.DataType, stored: pyarrow.DataType) -> pyarrow.DataType:

@@ -12,6 +12,7 @@ from functools import partial
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.notation import AmbiguousValue, BadValue
 from connectors.decoding.text.parser import (
     GLANCE_ROWS,
@@ -97,10 +98,11 @@ def without_currency(texts: pa.Array, currency: str) -> pa.Array:
 def _why_no_number(text: str, currency: str) -> str:
     if currency:
         return f"is not a number, or an amount with currency={currency!r}"
-    if sign := re.search(f"[A-Z]*{CURRENCY_SIGN}", text):
-        return (
+    if sign := find_currency(text):
+        return Reason(
             "has a currency sign (if all amounts are in this currency, pass"
-            f" options={ {'currency': sign[0]} }; otherwise read the column as a string)"
+            f" options={ {'currency': sign} }; otherwise read the column as a string)",
+            Flaw.CURRENCY,
         )
     if "%" in text:
         return "has a unit, which a number cannot keep (read it as a string)"
@@ -355,6 +357,12 @@ class NumberParser(Parser):
         return DECIMAL
 
 
+def find_currency(text: str) -> str | None:
+    """Return the currency sign in a text, such as € or US$."""
+    found = re.search(f"[A-Z]*{CURRENCY_SIGN}", text)
+    return found[0] if found else None
+
+
 def with_scale(scale: int) -> pa.DataType:
     """Return the decimal that has as many digits before its mark as DECIMAL, so it can widen."""
     return pa.decimal128(DECIMAL.precision - DECIMAL.scale + scale, scale)
@@ -385,7 +393,8 @@ def _as_integer(number: Decimal, target: pa.DataType) -> int:
         raise BadValue("is not a whole number")
     limit = 2 ** (target.bit_width - 1)
     if not -limit <= number < limit:
-        raise BadValue(f"is outside the column's range of {-limit} to {limit - 1}")
+        why = f"is outside the column's range of {-limit} to {limit - 1}"
+        raise BadValue(Reason(why, Flaw.INTEGER_RANGE))
     return int(number)
 
 

@@ -10,6 +10,7 @@ from contextlib import suppress
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.notation import AmbiguousValue, BadValue
 
 # Spreadsheets pad and group with no-break and thin spaces too.
@@ -63,12 +64,12 @@ class Parser(ABC):
     def _parse_distinct(self, texts: pa.Array) -> tuple[pa.Array, dict[int, str]]:
         encoded = texts.dictionary_encode()
         values: list[object] = [None] * len(encoded.dictionary)
-        reasons = {}
+        reasons: dict[int, str] = {}
         for code, text in enumerate(encoded.dictionary.to_pylist()):
             try:
                 values[code] = self.parse(text)
             except BadValue as error:
-                reasons[code] = f"{error}{_null_hint(text)}"
+                reasons[code] = _explain_value(text, Reason.of(error.args[0]))
             except AmbiguousValue as error:
                 row = encoded.indices.index(code).as_py()
                 raise AmbiguousValue(error.reason, error.remedy, text, row, error.fixes) from None
@@ -80,10 +81,11 @@ class Parser(ABC):
         return pa.array(values, self.type).take(encoded.indices), bad
 
 
-def _null_hint(text: str) -> str:
+def _explain_value(text: str, why: Reason) -> Reason:
     if text.lower() not in _NULL_WORDS:
-        return ""
-    return f" (if it stands for a missing value, set options={ {'nullValue': text} })"
+        return Reason(why, why.kind, value=text)
+    hint = f"if it stands for a missing value, set options={ {'nullValue': text} }"
+    return Reason(f"{why} ({hint})", Flaw.NULL_WORD, value=text)
 
 
 def matches(texts: pa.Array, form: str) -> pa.Array:

@@ -11,6 +11,7 @@ from functools import partial
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
 from connectors.decoding.text.parser import GLANCE_ROWS, Parser, Shortcut, any_matches
 from connectors.decoding.times import parse_time
@@ -74,9 +75,10 @@ class TimeParser(Parser):
                 raise BadValue("has a time, which a date cannot keep (use the type timestamp)")
             return found.date()
         if finer and not self._truncates:
-            raise BadValue(
+            why = (
                 "is more exact than microseconds (a timestampFormat with SSSSSSSSS drops the rest)"
             )
+            raise BadValue(Reason(why, Flaw.NANOSECONDS))
         if self._has_zone:
             return self._in_utc(found)
         if found.tzinfo:

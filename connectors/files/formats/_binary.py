@@ -12,6 +12,7 @@ import pyarrow.compute
 
 from connectors.decoding.arrow_types import map_leaves, spark_type
 from connectors.decoding.inference import name_key
+from connectors.decoding.reasons import Reason
 from connectors.decoding.text.converter import OPTION_PARSERS, Converter, Notation
 from connectors.decoding.text.notation import OptionParser
 from connectors.files.filesystems.file_readers import Read
@@ -125,7 +126,9 @@ class BinaryFormat(TypedFormat):
             if faults or self.with_offsets:
                 first = earlier() + done
                 good = pyarrow.array([n for n in range(len(rows)) if n not in faults], "int64")
-                bad = [Bad(first + n, faults[n], as_json(stored[n])) for n in sorted(faults)]
+                bad = [
+                    Bad(first + n, Reason.of(faults[n]), as_json(stored[n])) for n in sorted(faults)
+                ]
                 yield Decoded(rows.take(good), pyarrow.compute.add(good, first), bad)
             else:
                 yield Decoded(rows)

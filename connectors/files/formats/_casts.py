@@ -13,6 +13,7 @@ from typing import Any
 import pyarrow
 from pyarrow import compute, types
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.converter import NOT_AS_INFERRED, AmbiguousValue, Converter, Notation
 from connectors.decoding.text.notation import Guesses
 from connectors.decoding.text.numbers import rounded_rows
@@ -99,10 +100,11 @@ class Caster:
         converted, faults = self._scalars(values, target, name)
         if self.inferred and kind != target:
             faults = dict.fromkeys(self._changed(values, converted), NOT_AS_INFERRED) | faults
-        return converted, {
-            row: f"Column {name}: {as_json(values[row])[:_VALUE_CHARACTERS_SHOWN]} {reason}"
-            for row, reason in faults.items()
-        }
+        reasons: dict[int, str] = {}
+        for row, fault in faults.items():
+            value = as_json(values[row])
+            reasons[row] = Reason.of(fault).in_column(name, value, value[:_VALUE_CHARACTERS_SHOWN])
+        return converted, reasons
 
     def _changed(self, values: pyarrow.Array, converted: pyarrow.Array) -> list[int]:
         """Find the values that only a declared type may parse or round."""
@@ -190,7 +192,7 @@ class Caster:
                 "has nanoseconds (if they may be dropped, pass options={'truncateNanos': True})"
             )
             micros = pyarrow.timestamp("us", values.type.tz)
-            values, bad = _checked(values, micros, compute.cast, reason)
+            values, bad = _checked(values, micros, compute.cast, Reason(reason, Flaw.NANOSECONDS))
         reason = ""
         if _has_zone(values.type) != _has_zone(target):
             # Dropping a zone loses the instant, so the user has to ask for it.

@@ -13,6 +13,7 @@ from itertools import accumulate
 import pyarrow.compute
 import pyarrow.csv
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.parser import without
 from connectors.files.formats._csv_layout import Layout, first_value, is_empty
 from connectors.files.formats._csv_syntax import Record, Syntax
@@ -114,27 +115,33 @@ class Cells:
             self._offsets.append(record.start)
         return [pyarrow.array(values[at::count], pyarrow.string()) for at in range(count)]
 
-    def _fault(self, record: Record, fields: list[str]) -> str | None:
+    def _fault(self, record: Record, fields: list[str]) -> Reason | None:
         layout, syntax, count = self._layout, self._layout.syntax, len(self._layout.names)
         if not record.text.isascii() and _INVALID.search(record.text):
             self._advice = self._advice or encoding_advice(self._data)
-            return f"The record is not valid {syntax.encoding.name}; {self._advice}"
+            reason = f"The record is not valid {syntax.encoding.name}; {self._advice}"
+            return Reason(reason, Flaw.ENCODING)
         if record.malformed:
+            kind = Flaw.QUOTE
             advice = "If quotes have no special meaning in this file, pass options={'quote': ''}"
             if not syntax.escape and "\\" + syntax.quote in record.text:
+                kind = Flaw.BACKSLASH
                 advice = (
                     r"If a backslash escapes quotes, as in Spark, pass options={'escape': '\\'}"
                 )
-            return f"A quoted field is not closed, or text follows its closing quote. {advice}"
+            reason = f"A quoted field is not closed, or text follows its closing quote. {advice}"
+            return Reason(reason, kind)
         if layout.least <= len(fields) <= layout.width and is_empty(fields[count:]):
             return None
         found = f"{len(fields)} field{'s' if len(fields) > 1 else ''}"
         reason = f"The record has {found} instead of {count}, with the separator {syntax.sep!r}"
         if len(fields) < count:
             reason += ". To read the missing ones as NULL, pass options={'padRows': True}"
-        elif all(fields) and not first_value(fields):
+            return Reason(reason, Flaw.FEW_FIELDS)
+        if all(fields) and not first_value(fields):
             reason += ". If it is the header and follows N lines, pass options={'skipRows': N}"
-        return reason
+            return Reason(reason, Flaw.LATE_HEADER)
+        return Reason(reason)
 
 
 def printable(text: str) -> str:

@@ -29,6 +29,7 @@ from connectors.decoding.json_values import (
     other_type,
     scalar_of,
 )
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.converter import (
     NOT_AS_INFERRED,
     AmbiguousValue,
@@ -49,6 +50,7 @@ _CELLS_MAX = 5 * 10**7
 # Column names ignore case, so the key E beside e has the column E__2.
 _NUMBERED = re.compile(r"__\d+\Z")
 _CHARACTERS_SHOWN = 60
+_EPOCH_HINT = "; for a time since 1970, pass options={'epochUnit': 's'} or 'ms'"
 _NULL = type(None)
 _TEXT = pyarrow.string()
 
@@ -96,7 +98,8 @@ class Columns:
         return pyarrow.record_batch(arrays, schema=schema), self._bad
 
     def _reject(self, column: Column, row: int, why: str) -> None:
-        reason = f"Column {column.name}: {_shown(column.values[row])} {why}"
+        value = column.values[row]
+        reason = Reason.of(why).in_column(column.name, _as_text(value), _shown(value))
         self._bad.setdefault(column.offsets[row], reason)
 
     def _array(self, column: Column, kind: pyarrow.DataType) -> pyarrow.Array:
@@ -207,8 +210,7 @@ class Columns:
         """Read numbers as times since 1970 if their unit is given, or else like 20261224."""
         unit = self._format.options.get("epochUnit")
         if unit is None:
-            hint = "; for a time since 1970, pass options={'epochUnit': 's'} or 'ms'"
-            return self._parsed(numbers, self.strings, kind, hint)
+            return self._parsed(numbers, self.strings, kind, may_be_epoch=True)
         truncates = types.is_timestamp(kind) and self._format.options.get("truncateNanos", False)
         moment = scalar_of("timestamp_ntz", JsonOptions(epoch_unit=unit, truncate_nanos=truncates))
         if types.is_timestamp(kind):
@@ -217,7 +219,12 @@ class Columns:
         return self._one_by_one(numbers, lambda value: day(moment(value).isoformat()), kind)
 
     def _parsed(
-        self, column: Column, converter: Converter, kind: pyarrow.DataType, hint: str = ""
+        self,
+        column: Column,
+        converter: Converter,
+        kind: pyarrow.DataType,
+        *,
+        may_be_epoch: bool = False,
     ) -> pyarrow.Array:
         inferred = column.inferred and converter is self.strings
         try:
@@ -227,7 +234,8 @@ class Columns:
             reason = f"{_shown(fault.value)} in column {column.name} {fault.reason}"
             raise Ambiguous(reason, fault.remedy, column.offsets[fault.row], fault.fixes) from None
         for row, why in sorted(bad.items()):
-            self._reject(column, row, why + hint)
+            cause = Reason(why + _EPOCH_HINT, Flaw.NUMBER_AS_TIME) if may_be_epoch else why
+            self._reject(column, row, cause)
         return array
 
     def _one_by_one(
@@ -298,6 +306,10 @@ def _texts(values: Sequence[str | None]) -> pyarrow.StringArray:
     return pyarrow.array(values, _TEXT)
 
 
+def _as_text(value: Any) -> str:
+    return value if type(value) is str else json_text(value)
+
+
 def _shown(value: Any) -> str:
-    text = value if type(value) is str else json_text(value)
+    text = _as_text(value)
     return repr(text[:_CHARACTERS_SHOWN] + ("…" if len(text) > _CHARACTERS_SHOWN else ""))

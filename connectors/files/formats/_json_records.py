@@ -12,6 +12,7 @@ from itertools import accumulate, chain
 import pyarrow
 import pyarrow.compute as arrow
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._typed import NotThisFormat, read_exactly
 
@@ -102,7 +103,7 @@ class Source:
             try:
                 yield decoder.decode(read_exactly(self._read, low, high), high == self._end)
             except UnicodeDecodeError as error:
-                reason = f"it is not valid {self._encoding}"
+                reason = Reason(f"it is not valid {self._encoding}", Flaw.ENCODING)
                 remedy = "correct the file, or pass its encoding="
                 raise NotThisFormat(reason, remedy, low + error.start) from None
 

@@ -14,6 +14,7 @@ from urllib.parse import unquote
 import pyarrow
 
 from connectors.decoding.inference import name_key
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.converter import (
     NOT_AS_INFERRED,
     AmbiguousValue,
@@ -56,12 +57,42 @@ class Problem(NamedTuple):
     text: str = ""
     # The attributes of each Fix, because a task sends this as JSON.
     fixes: Sequence[Mapping[str, Any]] = ()
+    # The attributes of the Reason, likewise.
+    flaw: str = Flaw.OTHER
+    column: str = ""
+    value: str = ""
 
     @classmethod
     def of(cls, fault: FileFault, path: str, start: int) -> Problem:
         """Describe the fault of a file."""
         fixes = tuple(map(vars, fault.fixes))
-        return cls(path, start, fault.offset, fault.kind, fault.reason, fault.remedy, "", fixes)
+        reason = Reason.of(fault.reason)
+        return cls(
+            path,
+            start,
+            fault.offset,
+            fault.kind,
+            reason,
+            fault.remedy,
+            fixes=fixes,
+            flaw=reason.kind,
+        )
+
+    @classmethod
+    def of_record(cls, bad: Bad, path: str, start: int) -> Problem:
+        """Describe a bad record."""
+        reason = Reason.of(bad.reason)
+        return cls(
+            path,
+            start,
+            bad.offset,
+            BAD_RECORD,
+            reason,
+            text=bad.text,
+            flaw=reason.kind,
+            column=reason.column,
+            value=reason.value[:_TEXT_SHOWN],
+        )
 
 
 class Stopped(Exception):
@@ -243,7 +274,7 @@ class Rows(Format):
         return pyarrow.record_batch(columns, schema=self.schema)
 
     def _problems(self, bad: Sequence[Bad], path: str, start: int) -> pyarrow.RecordBatch:
-        found = [Problem(path, start, at, BAD_RECORD, why, text=text) for at, why, text in bad]
+        found = [Problem.of_record(record, path, start) for record in bad]
         if not self.sets_aside:
             text = found[0].text
             shown = text[:_TEXT_SHOWN] + "…" * (len(text) > _TEXT_SHOWN)

@@ -10,6 +10,7 @@ from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
+from connectors.decoding.reasons import Reason
 from connectors.decoding.text.notation import Guesses, OptionParser
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
@@ -17,10 +18,10 @@ from windowlog.words import Fix
 
 
 class Bad(NamedTuple):
-    """A record that cannot become a row. `reason` names the column and the value."""
+    """A record that cannot become a row. `reason` has the kind, the column and the value."""
 
     offset: int
-    reason: str
+    reason: Reason
     text: str
 
 

@@ -17,6 +17,7 @@ from typing import Any, ClassVar
 
 import pyarrow.compute
 
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.converter import (
     OPTION_PARSERS,
     AmbiguousValue,
@@ -199,7 +200,7 @@ class Csv(TypedFormat):
         layout = self._layout(read, end)
         header, at = layout.syntax.sep.join(layout.names), layout.header_start
         if printable(header) != header:
-            reason = f"its header is not valid {layout.syntax.encoding.name}"
+            reason = Reason(f"its header is not valid {layout.syntax.encoding.name}", Flaw.ENCODING)
             raise NotThisFormat(reason, encoding_advice(read(min(end, _HEAD_BYTES * 32), 0)), at)
         if len(layout.names) > FIELDS_MAX:
             raise NotThisFormat(f"it has more than {FIELDS_MAX} columns", "check format=", at)
@@ -329,7 +330,7 @@ class _Range:
             if is_empty(syntax.fields(line)):
                 left_out.append(LeftOut(record.start, "an empty row", line))
             elif not skips and self._is_record(record, positions):
-                bad.append(Bad(record.start, _ABOVE_HEADER, line))
+                bad.append(Bad(record.start, Reason(_ABOVE_HEADER, Flaw.LATE_HEADER), line))
             else:
                 what = "a comment" if record.comment else "a title"
                 left_out.append(LeftOut(record.start, what, line))
@@ -360,7 +361,7 @@ class _Range:
         for block in islice(syntax.blocks(self._read, start, self._end, with_tail=True), 1):
             if (rest := next(syntax.records(*block))).text:
                 self._start = rest.end
-                return Bad(start, _CONTINUED, printable(rest.text))
+                return Bad(start, Reason(_CONTINUED), printable(rest.text))
         return None
 
     def _cells(self, start: int, end: int) -> Iterator[Cells]:
@@ -409,7 +410,7 @@ class _Range:
 
     def _convert(self, cells: Cells, positions: Sequence[int | None]) -> Decoded:
         schema, columns = self._csv.schema, []
-        reasons: dict[int, str] = {}
+        reasons: dict[int, Reason] = {}
         for field, at in zip(schema, positions, strict=True):
             if at is None:
                 columns.append(pyarrow.nulls(len(cells), field.type))
@@ -430,7 +431,7 @@ class _Range:
 
     def _convert_column(
         self, cells: Cells, at: int, field: pyarrow.Field
-    ) -> tuple[pyarrow.Array, dict[int, str]]:
+    ) -> tuple[pyarrow.Array, dict[int, Reason]]:
         texts = cells.columns[at]
         if self._csv.options.get("ignoreLeadingWhiteSpace"):
             texts = pyarrow.compute.utf8_ltrim_whitespace(texts)
@@ -443,13 +444,16 @@ class _Range:
             raise Ambiguous(reason, error.remedy, cells.offsets()[error.row], error.fixes) from None
         if field.type == pyarrow.string():
             values = self._with_empty_texts(cells, at, field.name, values)
-        reasons = {
-            row: f"Column {field.name}: {texts[row].as_py()[:_VALUE_CHARACTERS_SHOWN]!r} {fault}"
-            for row, fault in faults.items()
-        }
+        reasons = {}
+        for row, fault in faults.items():
+            value = texts[row].as_py()
+            shown = repr(value[:_VALUE_CHARACTERS_SHOWN])
+            reasons[row] = Reason.of(fault).in_column(field.name, value, shown)
         if not field.nullable and values.null_count:
             for row in rows_of(values.is_null()):
-                reasons.setdefault(row, f"Column {field.name} is NOT NULL, but has no value")
+                reasons.setdefault(
+                    row, Reason(f"Column {field.name} is NOT NULL, but has no value")
+                )
         return values, reasons
 
     def _with_empty_texts(

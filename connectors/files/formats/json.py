@@ -18,6 +18,7 @@ from connectors.decoding.inference import merged_type, name_key
 from connectors.decoding.json_batches import read_objects
 from connectors.decoding.json_values import JsonParser, Unfit, other_type
 from connectors.decoding.options import epoch_unit
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
 from connectors.decoding.text.notation import OptionParser, flag
 from connectors.files.filesystems.file_readers import Read
@@ -179,7 +180,7 @@ def _parsed(block: Block, encoding: str | None) -> tuple[Column, dict[int, str]]
             reasons[offset] = f"The record{why}"
         except UnicodeEncodeError:
             advice = advice or encoding_advice(Encoding(encoding).encode("".join(block.texts)))
-            reasons[offset] = f"The record has invalid bytes; {advice}"
+            reasons[offset] = Reason(f"The record has invalid bytes; {advice}", Flaw.ENCODING)
         else:
             objects.append(value)
             offsets.append(offset)
@@ -201,7 +202,7 @@ def _decoded(block: Block, objects: Column, reasons: dict[int, str], columns: Co
     reasons |= unfit
     good = [offset not in unfit for offset in objects.offsets]
     bad = [
-        Bad(offset, reasons[offset], _SURROGATES.sub("\ufffd", text))
+        Bad(offset, Reason.of(reasons[offset]), _SURROGATES.sub("\ufffd", text))
         for offset, text in block
         if offset in reasons
     ]

@@ -6,7 +6,6 @@ the file is read again with each fix, and what that still needs is added to it.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -15,7 +14,9 @@ from typing import Any
 
 import pyarrow
 
+from connectors.decoding.reasons import Flaw
 from connectors.decoding.text.notation import Guesses
+from connectors.decoding.text.numbers import find_currency
 from connectors.files.errors import NotText
 from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
 from connectors.files.filesystems.compression import Undecodable
@@ -37,18 +38,17 @@ _FIXES_MAX = 3
 _STEPS_MAX = 6
 # Larger files get the fix for their first problem only, because each trial reads the file.
 _TRIAL_BYTES_MAX = 8 * SAMPLE_BYTES
-# What a bad record's reason says, and the options that answer it. {0} is the pattern's group.
-_ANSWERS: tuple[tuple[str, str, str, object], ...] = (
-    (r"'padRows': True", "read missing fields as NULL", "padRows", True),
-    (r"'escape': ", "let a backslash escape quotes", "escape", "\\"),
-    (r"'quote': ''", "read quotes as text", "quote", ""),
-    (r"'currency': '(.+?)'", "read amounts in {0}", "currency", "{0}"),
-    (r"'epochUnit'", "read times as seconds since 1970", "epochUnit", "s"),
-    (r"'epochUnit'", "read times as milliseconds since 1970", "epochUnit", "ms"),
-    (r"more exact than micro|has nanoseconds", "drop nanoseconds", "truncateNanos", True),
-)
-_NULL_WORD = re.compile(r"'nullValue': '(.+?)'")
-_COLUMN = re.compile(r"Column ([^:\[]+): ")
+# The options that answer a kind of bad record, whatever its value is.
+_ANSWERS: Mapping[str, list[Fix]] = {
+    Flaw.FEW_FIELDS: [Fix("read missing fields as NULL", {"options.padRows": True})],
+    Flaw.BACKSLASH: [Fix("let a backslash escape quotes", {"options.escape": "\\"})],
+    Flaw.QUOTE: [Fix("read quotes as text", {"options.quote": ""})],
+    Flaw.NUMBER_AS_TIME: [
+        Fix("read times as seconds since 1970", {"options.epochUnit": "s"}),
+        Fix("read times as milliseconds since 1970", {"options.epochUnit": "ms"}),
+    ],
+    Flaw.NANOSECONDS: [Fix("drop nanoseconds", {"options.truncateNanos": True})],
+}
 
 
 @dataclass(frozen=True)
@@ -116,30 +116,28 @@ class _Trials:
 
     def answers(self, problem: Problem, before: Fix) -> list[Fix]:
         """Return the fixes for one problem of the file, which was read with the fix `before`."""
-        if re.search(
-            r"(is not valid|has invalid bytes).*encoding", problem.reason + problem.remedy
-        ):
+        if problem.flaw == Flaw.ENCODING:
             return [] if "encoding" in before.source else self.encodings(problem.offset or 0)
         if problem.kind != BAD_RECORD:
             return [Fix(**fix) for fix in problem.fixes]
         file_format = self._sampler(before).format
         fixes = self._around_table(problem, before)
-        if word := _NULL_WORD.search(problem.reason):
+        if problem.flaw == Flaw.NULL_WORD:
             known = file_format.options.get("nullValue", [])
-            words = [*([known] if isinstance(known, str) else known), word[1].replace("\\\\", "\\")]
+            words = [*([known] if isinstance(known, str) else known), problem.value]
             value = words if known else words[0]
             fixes.append(Fix(f"read {words[-1]} as NULL", {"options.nullValue": value}))
-        for pattern, why, option, answer in _ANSWERS:
-            if found := re.search(pattern, problem.reason):
-                filled = answer.format(*found.groups()) if isinstance(answer, str) else answer
-                fixes.append(Fix(why.format(*found.groups()), {f"options.{option}": filled}))
-        if (column := _COLUMN.match(problem.reason)) and self._may_be_text(column[1]):
-            fixes.append(Fix(f"read {column[1]} as text", {f"types.{column[1]}": "string"}))
+        if problem.flaw == Flaw.CURRENCY and (sign := find_currency(problem.value)):
+            fixes.append(Fix(f"read amounts in {sign}", {"options.currency": sign}))
+        fixes += _ANSWERS.get(problem.flaw, [])
+        if (column := problem.column) and self._may_be_text(column):
+            fixes.append(Fix(f"read {column} as text", {f"types.{column}": "string"}))
         return fixes
 
     def _may_be_text(self, name: str) -> bool:
         """Tell whether `types` can name this column, and the target would then take it."""
-        if self.given is not None or ("." in name and not isinstance(self.sampler.format, Csv)):
+        is_nested = ("." in name or "[" in name) and not isinstance(self.sampler.format, Csv)
+        if self.given is not None or is_nested:
             return False
         target = self.sampler.target()
         wanted = TargetTypes(self.sampler.format, target).of(name)
@@ -176,7 +174,7 @@ class _Trials:
             if below:
                 why = f"leave out the {below} line(s) below the table"
                 fixes.append(Fix(why, {"options.skipFooter": below}))
-            elif "'skipRows'" in problem.reason:
+            elif problem.flaw == Flaw.LATE_HEADER:
                 above = LineFinder().line_at(self.file, encoding, max(at, header_start)) - 1
                 why = f"leave out the {above} line(s) above the header"
                 fixes.append(Fix(why, {"options.skipRows": above}))

@@ -22,7 +22,7 @@ from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.locator import Locator
 from connectors.files.formats._columns import ALLOWS_MISSING
-from connectors.files.formats._rows import BAD_RECORD, Problem, with_folder_columns
+from connectors.files.formats._rows import Problem, with_folder_columns
 from connectors.files.formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
 from connectors.files.formats.csv import WITH_HEADER, WITHOUT_HEADER
 from connectors.files.planning.index import FileRange, printable
@@ -46,7 +46,8 @@ from connectors.files.reading.sampled_texts import (
 )
 from connectors.files.reading.target_types import TargetTypes
 from windowlog.caller import words
-from windowlog.errors import KitError, KitWarning, warn
+from windowlog.errors import KitError, KitWarning, UnrelatedColumns, warn
+from windowlog.ownership.guesses import refuse_unrelated_columns
 from windowlog.wiring import TargetColumns
 
 # The driver reads the sample before the first window, which should not take more than seconds.
@@ -97,6 +98,7 @@ class Sampler:
         declared: The argument `types`: the types of some columns, or one type for all.
         target: As in `InputContext`.
         warn: Issues a warning.
+        is_planning: The window is not logged yet, so a file with unrelated columns is refused.
     """
 
     name: str
@@ -107,6 +109,7 @@ class Sampler:
     declared: pyarrow.Schema | pyarrow.DataType | None = None
     target: Callable[[], TargetColumns] = TargetColumns
     warn: Callable[[KitWarning], None] = warn
+    is_planning: bool = False
 
     def declared_type(self, name: str) -> pyarrow.DataType | None:
         """Return the type that `types` gives to a column, if any."""
@@ -130,8 +133,8 @@ class Sampler:
     def infer(self, listed: Mapping[FileId, Seen], planned: Sequence[FileRange]) -> Inferred | None:
         """Sample the planned files and the whole folder. Return None if no file has a value.
 
-        Files that cannot be read are left out, because their window reports them. If no other file
-        has a value, the error of a planned one is raised.
+        Files that cannot be read are left out, because their window reports them. The error of a
+        planned one is raised if its columns are unrelated, or if no other file has a value.
         """
         listed = dict(islice(listed.items(), _CONSIDERED_MAX))
         due = {piece.file: piece.path for piece in planned}
@@ -143,6 +146,9 @@ class Sampler:
         rest = [(i, seen.path) for i, seen in listed.items() if seen.size and i not in files]
         files.update(_spread(sorted(rest, key=lambda file: file[1]), SAMPLE_FILES - len(files)))
         heads, errors = self._heads(files)
+        for file_id, error in errors.items():
+            if file_id in due and isinstance(error, UnrelatedColumns):
+                raise error
         if not heads:
             for file_id in filter(due.__contains__, errors):
                 raise errors[file_id]
@@ -210,7 +216,7 @@ class Sampler:
                 try:
                     if file is not None and (head := self._head(file)) is not None:
                         heads[path] = head
-                except _FAULTS as error:
+                except (*_FAULTS, UnrelatedColumns) as error:
                     errors[file_id] = error
         return heads, errors
 
@@ -230,13 +236,34 @@ class Sampler:
             reporter = Reporter(self.name, self.format, LineFinder())
             error = reporter.error(Problem.of(fault, file.path, 0), file, encoding)
             if texts.bad and not has_values:
-                offset, reason, _ = texts.bad
-                error.problem = Problem(file.path, 0, offset, BAD_RECORD, reason)
+                error.problem = Problem.of_record(texts.bad, file.path, 0)
             raise error
+        self._refuse_if_unrelated(file.path, schema)
         cut = (
             f"{file.status.id}@{file.status.size}" if SAMPLE_BYTES < end < file.status.size else ""
         )
         return _Head(schema, texts, cut) if has_values else None
+
+    def check_related(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> None:
+        """Raise UnrelatedColumns for a new file that shares no column with schema and target."""
+        sampler = replace(self, format=self.format.replace(schema=schema))
+        for _ in sampler._ranges([piece for piece in planned if not piece.start]):
+            pass  # Sampling a file checks it.
+
+    def _refuse_if_unrelated(self, path: str, found: pyarrow.Schema) -> None:
+        known = _keys(self.format.schema) | set(map(name_key, self.format.columns))
+        is_positional = bool(known) and self.format.options.get("header") is False
+        if not self.is_planning or is_positional:
+            return
+        of_folders = _keys(with_folder_columns(self.format, pyarrow.schema([]), path))
+        names = [name for name in found.names if name_key(name) not in of_folders]
+        if known.isdisjoint(map(name_key, names)):
+            refuse_unrelated_columns(self.name, printable(path), names, self._target, name_key)
+
+    @cached_property
+    def _target(self) -> TargetColumns:
+        """The target is asked once for all files of a sample."""
+        return self.target()
 
     def _fault(self, path: str, texts: Texts, *, has_values: bool) -> FileFault | None:
         """Return the reason why no schema can be inferred from a file that has records."""
@@ -283,6 +310,8 @@ class Sampler:
         else:
             end = self._sample_end(file, piece.encoding, piece.end, complete=True)
         schema = infer_file(self.name, self.format, file, piece.encoding, end)
+        if not piece.start:
+            self._refuse_if_unrelated(file.path, schema)
         texts = Texts({}, None)
         if self.format.is_text and _keys(schema) - _keys(self.format.schema):
             texts = read_texts(self.format.with_encoding(piece.encoding), schema, file.read, end)

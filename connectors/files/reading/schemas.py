@@ -114,9 +114,23 @@ class Schemas:
         """What the target may become does not change during a run, unlike its types."""
         return self.sampler.target()
 
-    def _sampler(self, *, may_widen: bool = True) -> Sampler:
+    def _sampler(self, *, may_widen: bool = True, is_planning: bool = True) -> Sampler:
         keeps_scale = may_widen and self.given is None and self._target.follows
-        return replace(self.sampler, format=self.sampler.format.replace(keeps_scale=keeps_scale))
+        file_format = self.sampler.format.replace(keeps_scale=keeps_scale)
+        return replace(self.sampler, format=file_format, is_planning=is_planning)
+
+    def check_related(self, position: Any, pieces: Sequence[FileRange]) -> None:
+        """Raise UnrelatedColumns if that is why a new window does not fit an inferred schema."""
+        if self.given is None and "declared" not in position:
+            self._sampler().check_related(_parsed(position["schema"]), pieces)
+
+    def guesses_type(self, position: Any, column: str) -> bool:
+        """Tell whether neither the user nor the files have declared the type of this column."""
+        ddl = logged_schema(position)
+        if ddl is None or not self.sampler.format.is_text:
+            return False
+        guessed = self.guesses(position, _parsed(ddl)).columns
+        return column in guessed or column in position.get("taken", ())
 
     def follows(self, position: Any) -> bool:
         """Tell whether the window that ends here may have other columns than the one before."""
@@ -269,7 +283,7 @@ class Schemas:
         if ddl is None or plan.end != with_zone(self._planned or {}, logged_zone(plan.end)):
             # The arguments may have changed since the window was logged, to get it through.
             self._notes = {}
-            ddl = self._resolve(self._for_replay(plan), pieces)
+            ddl = self._resolve(self._for_replay(plan), pieces, is_planning=False)
             if ddl is None:
                 raise self._no_records()
             self._replayed = plan.end, ddl
@@ -288,13 +302,15 @@ class Schemas:
     def _kept(self) -> list[Any]:
         return [plan.end for _, plan in self.plans_after(0) if logged_schema(plan.end)]
 
-    def _resolve(self, ddl: str | None, pieces: Sequence[FileRange]) -> str | None:
+    def _resolve(
+        self, ddl: str | None, pieces: Sequence[FileRange], *, is_planning: bool = True
+    ) -> str | None:
         if self.given is not None:
             ddl = to_ddl(with_columns(self.given, _parsed(ddl) if ddl else ()))
         elif ddl is not None and self.sampler.declared is not None:
             ddl = self._checked(pyarrow.schema(self.sampler.with_types(_parsed(ddl))))
         elif ddl is None:
-            inferred = self._sampler().infer(self.listed(), pieces)
+            inferred = self._sampler(is_planning=is_planning).infer(self.listed(), pieces)
             if inferred is None:
                 return None
             ddl = self._checked(inferred.schema)
@@ -302,18 +318,20 @@ class Schemas:
             self._tell_inferred(inferred, ddl)
         chosen = list(self.sampler.format.columns) if self.given is None else []
         are_others_chosen = chosen and chosen != _parsed(ddl).names
-        return self._extended(ddl, pieces) if pieces and (self._adds or are_others_chosen) else ddl
+        if pieces and (self._adds or are_others_chosen):
+            return self._extended(ddl, pieces, is_planning=is_planning)
+        return ddl
 
     def _tell_inferred(self, inferred: Inferred, ddl: str) -> None:
         self._tell(f"inferred from {inferred.sample}: {words().passing(Fix('', {'schema': ddl}))}")
         for warning in inferred.warnings:
             self._tell(warning)
 
-    def _extended(self, ddl: str, pieces: Sequence[FileRange]) -> str:
+    def _extended(self, ddl: str, pieces: Sequence[FileRange], *, is_planning: bool = True) -> str:
         """Add the columns that these ranges bring."""
         known = _parsed(ddl)
         may_widen = "widens" in self._notes or self._widens
-        extended = self._sampler(may_widen=may_widen).extend(known, pieces)
+        extended = self._sampler(may_widen=may_widen, is_planning=is_planning).extend(known, pieces)
         before = {(column.name, column.type) for column in known}
         if extended.schema != known:
             ddl = self._checked(extended.schema)

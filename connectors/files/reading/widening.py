@@ -13,6 +13,7 @@ import pyarrow
 from pyarrow import types
 
 from connectors.decoding.inference import may_widen, name_key, wider_declared
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.converter import DECIMAL, merge_types
 from connectors.decoding.text.numbers import with_scale
 from connectors.files.filesystems.base import Gone
@@ -24,9 +25,10 @@ from connectors.files.formats._typed import Bad, FileFault, TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.inference import range_with_header, settled_type
 
-# A bad record's reason quotes its value. Only a fraction, a long number or a time can widen a type.
+# Of the values of bad records, only a fraction, a long number or a time can widen a type.
 _MAY_WIDEN = re.compile(r"\d[.,:eE][-+]?\d|\d{19}|NaN|Inf")
-_LONG_INTEGER = re.compile(r"(?<![\d.,])[1-9]\d{18,28}\b(?![.,]\d).*outside")
+# Beyond bigint, but within an inferred decimal.
+_LONG_INTEGER = re.compile(r"[-+]?[1-9]\d{18,28}")
 _RECORDS_TRIED = 100
 
 
@@ -93,7 +95,7 @@ class Widening:
                 fits &= not decoded.bad and all(
                     rows[n].null_count == len(rows) for n in self.untyped
                 )
-                hopeful = (bad for bad in decoded.bad if _MAY_WIDEN.search(bad.reason))
+                hopeful = (bad for bad in decoded.bad if _may_widen(Reason.of(bad.reason)))
                 found += islice(hopeful, _RECORDS_TRIED - len(found))
                 if len(found) == _RECORDS_TRIED:
                     break
@@ -107,12 +109,11 @@ class Widening:
         head_read, head_end = range_with_header(file_format, read, piece.end, piece.end)
         head = head_read(head_end, 0)
         for record in bad:
-            if _LONG_INTEGER.search(record.reason):
+            reason = record.reason
+            if reason.kind is Flaw.INTEGER_RANGE and _LONG_INTEGER.fullmatch(reason.value):
                 # Alone, it would be taken for an id.
-                names = (f.name for f in self.format.schema if types.is_integer(f.type))
-                named = (n for n in names if re.search(rf"\b{re.escape(n)}\b:", record.reason))
                 kind = with_scale(0) if self.format.keeps_scale else DECIMAL
-                yield pyarrow.schema((name, kind) for name in named)
+                yield pyarrow.schema({reason.column: kind})
             data = head + f"{record.text}\n".encode(piece.encoding or "utf-8", "replace")
             with suppress(FileFault):
                 yield file_format.infer(_reader_of(data), len(data))
@@ -153,6 +154,10 @@ class Widening:
             return known
         wider = merge_types(known, found) if self.format.is_text else wider_declared(known, found)
         return wider if any_type or may_widen(known, wider) else known
+
+
+def _may_widen(reason: Reason) -> bool:
+    return reason.kind is Flaw.INTEGER_RANGE or bool(_MAY_WIDEN.search(reason.value))
 
 
 def _reader_of(data: bytes) -> Read:

@@ -77,7 +77,8 @@ class TopicFrame:
     def __init__(self, connection: Connection, context: InputContext, topic: str | None) -> None:
         self._connection = connection
         self._topic = topic
-        self._target = cache(partial(context.target_of, topic) if topic else context.target)
+        self._ask_target = partial(context.target_of, topic) if topic else context.target
+        self._target = cache(self._ask_target)
         self._is_copy = context.is_copy
         self.ignored_count = 0
         self.columns = self._columns()
@@ -85,7 +86,7 @@ class TopicFrame:
     def _columns(self, **options: Any) -> TopicColumns:
         connection, decoding = self._connection, self._connection.settings.decoding
         given: dict[str, Any] = {"topic": self._topic, "is_copy": self._is_copy, **options}
-        return TopicColumns(connection, decoding, target=self._target, **given)
+        return TopicColumns(connection, decoding, target=self._ask_target, **given)
 
     def plan(
         self,

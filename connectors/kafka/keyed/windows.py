@@ -71,6 +71,11 @@ class TopicWindows:
         self._fetched: tuple[set[OffsetRange], pyarrow.Table] | None = None
         self.reject_count = self.ignored_count = 0
 
+    @property
+    def has_schemas(self) -> bool:
+        """Whether the values of all frames of the last read have declared their own types."""
+        return all(frame.columns.has_schemas for frame in self._active)
+
     def _frame(self, topic: str | None) -> TopicFrame:
         if topic not in self._frames:
             given = self._connection, self._context, topic

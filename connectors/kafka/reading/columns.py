@@ -33,7 +33,7 @@ from connectors.decoding.message_types import (
 )
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
 from connectors.decoding.shaping import Shape
-from connectors.decoding.survey import OTHER, fields_in
+from connectors.decoding.survey import OTHER, SEEN, fields_in
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.cluster.ranges import BATCHES_HELD, Chunks
@@ -50,6 +50,7 @@ from connectors.kafka.reading.field_reports import FieldReports
 from connectors.kafka.reading.readers import Reading
 from windowlog.access.threads import ThreadPool
 from windowlog.errors import SourceChanged
+from windowlog.ownership.guesses import refuse_unrelated_columns
 from windowlog.rows.spill import Spill
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
@@ -125,6 +126,8 @@ class TopicColumns:
             for role in decoding.roles(JSON)
             if decoding.kind(role) is None or (role == "value" and decoding.adds_columns)
         ]
+        # Whether the values of the last planned window have declared their own types.
+        self.has_schemas = False
         self._kept: _Kept | None = None
         # A logged state that lacked columns, and the one with which its window was read.
         self._replayed: tuple[State, State] | None = None
@@ -166,7 +169,7 @@ class TopicColumns:
             widens = before is None and self._is_copy and self.avro.derives and self._target.follows
             state |= self.avro.pinned(state, widens=widens)
         if self._learned:
-            learned = self._learn(state, pieces, snapshot, records)
+            learned = self._learn(state, pieces, snapshot, records, is_planning=True)
             if learned is None:
                 self._reports.waiting("no record has a value to take them from")
                 return None
@@ -193,9 +196,16 @@ class TopicColumns:
         return extended(given, kind_from_ddl(ddl))
 
     def _learn(
-        self, state: State, pieces: Sequence[OffsetRange], snapshot: Snapshot, records: Records
+        self,
+        state: State,
+        pieces: Sequence[OffsetRange],
+        snapshot: Snapshot,
+        records: Records,
+        *,
+        is_planning: bool = False,
     ) -> State | None:
-        learner = _Learner(self._types(state), lambda kinds: self._decoder(state, kinds))
+        types = self._types(state)
+        learner = _Learner(types, lambda kinds: self._decoder(state, kinds))
         try:
             if pieces:
                 with closing(self._decoded(learner.take, records())) as steps:
@@ -213,12 +223,32 @@ class TopicColumns:
             if learner.reason is not None and (learner.gives_up or not self._decoding.sets_aside):
                 raise self._unknown(learner.reason)
             return None
+        self.has_schemas = "value" in types and types["value"].has_schemas
+        if is_planning and "value" in types and not self.has_schemas:
+            self._refuse_if_unrelated(state, learner)
         found = state | {_LOGGED[role]: kind_to_ddl(kind) for role, kind in learner.kinds.items()}
         for role, kind in learner.kinds.items():
             self._reports.changed(role, self._kind(role, state), kind)
         if learner.kept is not None and pieces:
             self._kept = _Kept(found, tuple(pieces), learner.decoder, learner.kept)
         return found
+
+    def _refuse_if_unrelated(self, state: State, learner: _Learner) -> None:
+        """Compare the window's fields with the target's columns, if all of them are new."""
+        decoding = self._decoding
+        kind = learner.kinds["value"]
+        known = fields_in(self._kind("value", state))
+        fields = kind.get("fields", ()) if isinstance(kind, dict) else ()
+        new = [field for field in fields if field["name"] not in known]
+        if not new or decoding.shape.columns or not learner.seen.isdisjoint(known):
+            return
+        names = list(fields_in(decoding.shape.kind(kind | {"fields": new})))
+        if decoding.flat is None:
+            names.append("value")
+        source = f"the next window of topic {self._place}"
+        refuse_unrelated_columns(
+            self._connection.name, source, names, self._ask_target(), str.lower
+        )
 
     def _types(self, state: State) -> dict[str, MessageTypes]:
         decoding, found = self._decoding, {}
@@ -424,6 +454,7 @@ class _Learner:
         decoder: None until a record has given the types.
         kept: The decoded batches, or None if the types have changed since the first.
         reason: Why a record gave no types.
+        seen: The outermost fields that the window's values have had.
     """
 
     def __init__(
@@ -436,6 +467,7 @@ class _Learner:
         self.reason: str | None = None
         self._heeded: set[Note] = set()
         self._useless = 0
+        self.seen: set[str] = set()
 
     @property
     def gives_up(self) -> bool:
@@ -478,6 +510,8 @@ class _Learner:
         parser = self.decoder.parsers[role]
         assert isinstance(parser, MessageDecoder), "the role is JSON"
         types.see_schemas(parser.schemas)
+        if role == "value":
+            self.seen.update(note[1] for note in parser.notes if note[0] == SEEN)
         others = {(role, *note) for note in parser.notes if note[0] == OTHER} - self._heeded
         if others and (types.adds or types.known is None) and types.kind() == self.kinds[role]:
             self._heeded |= others

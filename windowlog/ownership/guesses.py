@@ -1,0 +1,100 @@
+"""A guess changes no table: what the guard is asked about inferred columns and types."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from windowlog.caller import words
+from windowlog.errors import UnrelatedColumns
+from windowlog.ownership import guard
+from windowlog.ownership.guard import Loss, Owner, Request
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from windowlog.wiring import TargetColumns
+
+# A web page that is read as CSV can have thousands of long names.
+_NAMES_SHOWN = 5
+_NAME_CHARACTERS_SHOWN = 40
+
+
+@dataclass(frozen=True, slots=True)
+class Preview:
+    """What a sink learns of a table's next rows before it alters the table for them.
+
+    Attributes:
+        rows: All of the window's rows, or None if they are not in the driver.
+        is_guessed: Tells whether an input has inferred the type of the column of this name.
+        in_batches: The rows are offered to `stage_batches`. If it declines, a preview follows.
+    """
+
+    rows: pyarrow.Table | None
+    is_guessed: Callable[[str], bool]
+    in_batches: bool = False
+
+    def is_only_guessed(self, column: str, fit: Callable[[pyarrow.ChunkedArray], bool]) -> bool:
+        """Tell whether a column's type is inferred, and its values `fit` the stored type."""
+        if not self.is_guessed(column):
+            return False
+        if self.rows is None:
+            return self.in_batches
+        return column in self.rows.column_names and fit(self.rows[column])
+
+
+def may_retype(*, is_own: bool, is_asked: bool, is_guess: bool) -> bool:
+    """Tell whether a column may get the frame's type. Otherwise the values must fit its own.
+
+    Args:
+        is_own: A copy has made the table, and a copy fills it.
+        is_asked: The user has passed evolve="widen".
+        is_guess: The type is inferred, and no value needs it.
+    """
+    loss = Loss(
+        owner=Owner.THIS_JOB if is_own else Owner.UNKNOWN,
+        request=Request.CONFIRMED if is_asked else Request.NONE,
+        is_guess=is_guess,
+        is_optional=True,
+    )
+    return guard.decide(loss).allows
+
+
+def refuse_unrelated_columns(
+    input_name: str,
+    source: str,
+    inferred: Sequence[str],
+    target: TargetColumns,
+    fold: Callable[[str], str],
+) -> None:
+    """Raise UnrelatedColumns if a filled target has none of the inferred columns.
+
+    An input calls this while it plans, so that the stop consumes nothing.
+
+    Args:
+        input_name: For the message.
+        source: The file or topic, for the message.
+        inferred: The names in the records themselves, without metadata and partition folders.
+        target: Where the copy writes the records.
+        fold: Returns the form in which names are compared.
+    """
+    names = set(map(fold, inferred))
+    for stored in target.filled:
+        is_unrelated = bool(names and stored) and names.isdisjoint(map(fold, stored))
+        # The sink asks whose rows they are. A guess must not even change the job's own.
+        loss = Loss(Owner.THIS_JOB, Request.NAMED, is_guess=is_unrelated)
+        if not guard.decide(loss).allows:
+            raise UnrelatedColumns(
+                input=input_name,
+                source=source,
+                inferred=_list_names(inferred),
+                stored=_list_names(stored),
+                start_over="--start-over" if words().has_flags else "start_over()",
+            )
+
+
+def _list_names(names: Sequence[str]) -> str:
+    shown = ", ".join(repr(name[:_NAME_CHARACTERS_SHOWN]) for name in names[:_NAMES_SHOWN])
+    hidden_count = len(names) - _NAMES_SHOWN
+    return f"{shown} and {hidden_count:,} more" if hidden_count > 0 else shown
