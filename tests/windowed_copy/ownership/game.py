@@ -78,7 +78,7 @@ class Game:
         weights = {
             self.run: 10,
             self.deliver: 5,
-            self.clear_away: 3,
+            self.clear_away: 5,
             self.add_by_hand: 2,
             self.change_mode: 2,
             self.take_over: 1,
@@ -87,8 +87,12 @@ class Game:
             self.download_error_page: 1,
             self.truncate_mirror: self.store.has_tables,
         }
-        for move in self.random.choices(list(weights), list(weights.values()), k=steps):
-            copy = self.random.choice(self.copies)
+        moves = [self.add_by_hand] * self.random.choice([0, 3])
+        moves += self.random.choices(list(weights), list(weights.values()), k=steps)
+        # One copy is alone at first. Otherwise the other's rows would explain nearly every stop.
+        first = self.random.choice(self.copies)
+        for number, move in enumerate(moves):
+            copy = first if number < steps // 3 else self.random.choice(self.copies)
             self.story.append(f"# {copy.name}: {move.__name__}")
             move(copy)
 
@@ -124,6 +128,7 @@ class Game:
     def change_mode(self, copy):
         if not copy.has_pattern:
             copy.mode = self.random.choice([REPLACE, *self.modes])
+            self.run(copy)
 
     def take_over(self, copy):
         copy.consent = (self.random.choice(list(copy.tables())),)
