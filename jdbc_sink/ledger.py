@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import TableName, fold
+from jdbc_sink.databases.base import TableName
 from jdbc_sink.errors import LedgerUnsuitable
 from jdbc_sink.ledger_notes import Notes, joined_positions, split_positions
 from jdbc_sink.ledger_site import RUN, Site
@@ -103,9 +103,7 @@ class LedgerRow:
                 yield label, TableName(name, schema or self.notes.schemas.get(label))
 
 
-def read_sink_rows(connection: Connection, database: Database, name: TableName) -> list[LedgerRow]:
-    """Return the rows of a ledger table, without those of batch runs and redos."""
-    table = _table(name, database)
+def _read_sink_rows(connection: Connection, table: sql.Table) -> list[LedgerRow]:
     columns = [column for column in table.c if column.name != "updated_at"]
     query = sql.select(*columns).where(table.c.sink.not_like(f"%{RUN}%"))
     rows = []
@@ -369,13 +367,9 @@ class Ledger:
         )
         return {row.sink: row.window_id for row in connection.execute(query.order_by(table.c.sink))}
 
-    def other_tables(
-        self, connection: Connection, name: str
-    ) -> Iterator[tuple[str, int, TableName]]:
-        """Yield each other sink that writes a table of this name, its window, and that table."""
-        for row, found in self._others(connection):
-            if fold(found.name) == fold(name):
-                yield f"sink {row.sink} of pipeline {row.pipeline}", row.held.window_id, found
+    def tables_of_others(self, connection: Connection) -> list[TableName]:
+        """Return the tables of the other sinks that have committed a window."""
+        return [table for row, table in self._others(connection) if row.held.window_id]
 
     def tables_beside(self, connection: Connection) -> list[tuple[TableName, str]]:
         """Return the tables of this pipeline's sinks that have another target, with the sink."""
@@ -392,9 +386,14 @@ class Ledger:
         """Yield the row of every other sink with each of its tables."""
         if not self.exists(connection):
             return
-        for row in read_sink_rows(connection, self._database, self.name):
+        for row in self.sink_rows(connection, self.name):
             for _, table in () if self.is_own(row) else row.tables():
                 yield row, TableName(table.name, table.schema or self.name.schema)
+
+    def sink_rows(self, connection: Connection, name: TableName) -> list[LedgerRow]:
+        """Return the rows of this or another ledger, without those of batch runs and redos."""
+        table = self.table if name == self.name else _table(name, self._database)
+        return _read_sink_rows(connection, table)
 
     def is_own(self, row: LedgerRow) -> bool:
         """Tell whether this is the sink's row, or for a batch run the job's."""

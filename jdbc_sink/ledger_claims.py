@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.base import TableName, fold
-from jdbc_sink.ledger import LedgerRow, read_sink_rows
+from jdbc_sink.ledger import LedgerRow
 from windowlog.ownership.claims import Claim, Writer, inherit_claim
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ def read_claims(
     others: dict[TableName, list[Writer]] = defaultdict(list)
     for name in _ledgers_near(connection, database, ledger, places):
         home = database.place_of(connection, name).schema
-        for row in read_sink_rows(connection, database, name):
+        for row in ledger.sink_rows(connection, name):
             claims = _claims_in(row, home)
             if name == ledger.name and ledger.is_own(row):
                 own = claims

@@ -15,12 +15,19 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
+from jdbc_sink.databases.base import RowSecurity
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
 from jdbc_sink.ledger_claims import read_claims, write_claims
 from jdbc_sink.tables import ONLY, deletes_rows
 from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.writer import Writer
-from windowlog.access.sql.locating import KnownDatabase, is_in_file, locate_by_asking, locate_by_url
+from windowlog.access.sql.locating import (
+    KnownDatabase,
+    find_views_of,
+    is_known_by_url,
+    locate_by_asking,
+    locate_by_url,
+)
 from windowlog.access.sql.servers import discard_connection
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.groups import count_by_group
@@ -73,7 +80,7 @@ class Owners:
     def locate(self) -> Location:
         """Return the database. Call it outside transactions, since a server may refuse to say."""
         engine = self._connections.engine
-        if self._known is None and not is_in_file(engine):
+        if self._known is None and not is_known_by_url(engine):
             self._known = self._connections.run(locate_by_asking, reads=True)
         return (self._known or locate_by_url(engine)).location
 
@@ -84,7 +91,12 @@ class Owners:
         found = self._connections.run(partial(self.survey_in, frames=frames), reads=True)
         for frame, target in found.items():
             count = partial(count_rows, table=self._tables.target_of(frame))
-            found[frame] = replace(target, count_rows=cache(partial(self._try_count, count)))
+            find_views = partial(find_views_of, table=target.location)
+            found[frame] = replace(
+                target,
+                count_rows=cache(partial(self._try_count, count)),
+                find_views=partial(self._connections.run, find_views, reads=True),
+            )
         return found
 
     def survey_in(self, connection: Connection, frames: Iterable[str]) -> dict[str, Target]:
@@ -269,10 +281,18 @@ class Owners:
         self._judged = {}
 
 
-def count_rows(connection: Connection, table: TargetTable) -> int:
-    """Return the number of a table's rows, which is 0 if it is missing."""
+def may_hide_rows(connection: Connection, table: TargetTable) -> bool:
+    """Tell whether row-level security may hide rows from this user."""
+    security = table.database.row_security(connection, table.name)
+    return security in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED)
+
+
+def count_rows(connection: Connection, table: TargetTable) -> int | None:
+    """Return the number of a table's rows: 0 if it is missing, and None if some may be hidden."""
     if not table.exists(connection):
         return 0
+    if may_hide_rows(connection, table):
+        return None
     rows = sql.table(table.name.name, schema=table.name.schema)
     return int(connection.scalar(sql.select(sql.func.count()).select_from(rows)) or 0)
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from jdbc_sink.changes import DERIVED
 from jdbc_sink.databases.base import fold
 from jdbc_sink.ledger import UNFINISHED
-from jdbc_sink.starting_over import is_as_planned
+from jdbc_sink.starting_over import takes_reload
 from jdbc_sink.writing.preflight import RowTrial
 from jdbc_sink.writing.rejects import Staged
 from windowlog.access.sql.rights import need_rights
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from jdbc_sink.modes import Mode
     from jdbc_sink.transaction import Committer
-    from jdbc_sink.writing.writer import Writer
     from windowlog.contracts import Output
     from windowlog.findings import Findings
     from windowlog.window import Window
@@ -88,19 +87,20 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
     for key, frame in frames.items():
         writer = run.tables.ready.writers[key]
         with findings.trying():
-            read(partial(_check_definition, findings, writer))
+            read(partial(_check_definition, findings, run, key))
             trial = RowTrial(findings, run.connections, writer, window, most, may_have_window)
             trial.run(frame)
     read(partial(run.tables.refuse_empty, staged=Staged(window.id, frames), window=window))
 
 
-def _check_definition(findings: Findings, writer: Writer, connection: Connection) -> None:
+def _check_definition(findings: Findings, run: Committer, key: str, connection: Connection) -> None:
+    writer = run.tables.ready.writers[key]
     target, name = writer.target, str(writer.target.name)
     planned = ", ".join(f"{each.name} {each.type}" for each in (target.planned or {}).values())
     if not target.mode.makes_table:
         findings.add("unchecked", f"Your own SQL or function for table {name} was not run.")
     elif not target.exists(connection) and target.database.is_table(connection, target.name):
-        if not is_as_planned(connection, target):
+        if not takes_reload(run, connection, key, target):
             text = (
                 f"table {name} is created again as ({planned}), without the grants, indexes and"
                 " policies that it has now"

@@ -647,6 +647,8 @@ class JdbcSink(
             return
         if self._arguments["load"] == "executors":
             findings.add("unchecked", "Loading through the executors needs a write to try.")
+        if run.context.starts_over:
+            self._connections.run(partial(starting_over.check_emptying, run), reads=True)
         self._route(rows if isinstance(rows, Mapping) else ())
         with findings.trying():
             self._connections.run(partial(check_rights, findings, run), reads=True)

@@ -7,8 +7,8 @@ that window drops it while it is still empty.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -19,6 +19,7 @@ import sqlalchemy as sql
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import Origin, TableName, execute, fold
 from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
+from jdbc_sink.owners import may_hide_rows
 from jdbc_sink.writing.clearing import Clearing
 from windowlog.access.urls import redacted
 from windowlog.ownership import guard
@@ -51,7 +52,7 @@ def _describe(run: Committer, connection: Connection) -> Iterator[str]:
     place = partial(run.database.place_of, connection)
     own_places = {place(table.name) for table in tables.values()}
     for frame, target in run.owners.survey_in(connection, tables).items():
-        if not (count := target.count_rows()):
+        if (count := target.count_rows()) == 0:
             continue
         line = describe_start_over(target, count, f"{target.label} in {run.connections.name}")
         dependents = run.database.dependents(connection, tables[frame].name)
@@ -62,36 +63,86 @@ def _describe(run: Committer, connection: Connection) -> Iterator[str]:
         yield f"delete this sink's {count:,} dead letter(s) from {run.letters.name}"
 
 
+def check_emptying(run: Committer, connection: Connection) -> None:
+    """Raise what would fail a start-over once its old log is gone. The caller rolls back."""
+    database = run.database
+    place = partial(database.place_of, connection)
+    tables = _children_first(run, connection)
+    own_places = {place(table.name) for table in tables.values()}
+    for frame in tables.keys() - _find_truncatable(run, connection, tables):
+        table = tables[frame]
+        clearing = Clearing(connection, table, {}, 0)
+        clearing.refuse_hidden_rows()
+        referrers = set(map(place, database.referrers(connection, table.name)))
+        cascading = set(map(place, database.dependents(connection, table.name)))
+        # Only the attempt shows whether a row refers to this table. Own tables are emptied first.
+        if referrers - cascading and referrers.isdisjoint(own_places - {place(table.name)}):
+            with _explaining_references(table):
+                clearing.delete_all()
+
+
 def _empty_tables(run: Committer) -> None:
-    tables = run.connections.run(partial(_children_first, run), reads=True)
-    # DuckDB lets go of a referenced row only after the commit that deletes the referring one.
-    for frame, table in tables.items():
-        try:
-            run.owners.stored(run.connections.run(partial(_empty_table, run, frame)))
-        except sql.exc.IntegrityError as error:
-            reason = one_line(redacted(error.orig)).rstrip(".")
-            raise ClearingRefused(table=str(table.name), reason=reason) from error
+    for tables in run.connections.run(partial(_group_into_transactions, run), reads=True):
+        with _explaining_references(next(iter(tables.values()))):
+            run.owners.stored(run.connections.run(partial(_empty_together, run, tables)))
     if run.letters is not None:
         run.connections.run(partial(run.letters.delete, context=run.context, window_id=None))
     run.tables.reset(run.context)
     run.has_cleared = True
 
 
-def _empty_table(run: Committer, frame: str, connection: Connection) -> list[Any]:
+def _group_into_transactions(
+    run: Committer, connection: Connection
+) -> list[dict[str, TargetTable]]:
+    """DuckDB lets go of a referenced row only after the commit that deletes the referring one."""
+    groups: list[dict[str, TargetTable]] = []
+    for frame, table in _children_first(run, connection).items():
+        if not groups or run.database.referrers(connection, table.name):
+            groups.append({})
+        groups[-1][frame] = table
+    return groups
+
+
+def _empty_together(
+    run: Committer, tables: Mapping[str, TargetTable], connection: Connection
+) -> list[Any]:
     held = run.ledger.read(connection, locked=True)
     if run.adopted and held and held.run_id != run.adopted.run_id:
         raise run.fenced(
             f"it has moved the ledger of sink {run.context.sink} during the start-over"
         )
-    table = run.tables.targets[frame]
-    before = run.owners.survey_in(connection, [frame])[frame]
-    refuse_losses([judge_start_over(before)])
-    if table.has_rows(connection):
-        Clearing(connection, table, {}, 0).delete_all()
-    after = run.owners.survey_after_delete(connection, [frame])[frame]
-    if after.rivals() != before.rivals():
-        refuse_losses([judge_start_over(replace(after, count_rows=lambda: None))])
-    return run.owners.store(connection, {frame: after.claim_emptied(before)})
+    before = run.owners.survey_in(connection, tables)
+    refuse_losses(map(judge_start_over, before.values()))
+    truncatable = _find_truncatable(run, connection, tables)
+    for frame, table in tables.items():
+        if frame in truncatable:
+            execute(connection, f"TRUNCATE TABLE {table.name.quoted(connection)}")
+        elif may_hide_rows(connection, table) or table.has_rows(connection):
+            Clearing(connection, table, {}, 0).delete_all()
+    after = run.owners.survey_after_delete(connection, tables)
+    refuse_losses(
+        judge_start_over(replace(target, count_rows=lambda: None))
+        for frame, target in after.items()
+        if target.rivals() != before[frame].rivals()
+    )
+    claims = {frame: target.claim_emptied(before[frame]) for frame, target in after.items()}
+    return run.owners.store(connection, claims)
+
+
+def _find_truncatable(
+    run: Committer, connection: Connection, tables: Mapping[str, TargetTable]
+) -> list[str]:
+    """On a server, TRUNCATE logs no rows, and no policy or key to the table itself hinders it."""
+    return [] if run.database.in_file else _find_droppable(run, connection, tables)
+
+
+@contextmanager
+def _explaining_references(table: TargetTable) -> Iterator[None]:
+    try:
+        yield
+    except sql.exc.IntegrityError as error:
+        reason = one_line(redacted(error.orig)).rstrip(".")
+        raise ClearingRefused(table=str(table.name), reason=reason) from error
 
 
 def _children_first(run: Committer, connection: Connection) -> dict[str, TargetTable]:
@@ -118,14 +169,10 @@ def propose_dropping(run: Committer) -> RollUp:
 
 def _find_unused(run: Committer, connection: Connection) -> list[TargetTable]:
     tables = _children_first(run, connection)
-    unused: dict[TableName, TargetTable] = {}
-    for frame, target in run.owners.survey_in(connection, tables).items():
-        table = tables[frame]
-        was_emptied = target.claim is not None and target.claim.is_emptied
-        is_free = not was_emptied and _is_droppable(run, connection, table, unused)
-        if is_free and not table.has_rows(connection):
-            unused[run.database.place_of(connection, table.name)] = table
-    return list(unused.values())
+    targets = run.owners.survey_in(connection, tables)
+    emptied = {frame for frame, one in targets.items() if one.claim and one.claim.is_emptied}
+    unneeded = (tables[f] for f in _find_droppable(run, connection, tables) if f not in emptied)
+    return [table for table in unneeded if not table.has_rows(connection)]
 
 
 def _drop_unused(run: Committer, tables: Iterable[TargetTable]) -> None:
@@ -136,27 +183,35 @@ def _drop_unused(run: Committer, tables: Iterable[TargetTable]) -> None:
             run.connections.run(partial(_drop_if_empty, table))
 
 
-def _is_droppable(
-    run: Committer, connection: Connection, table: TargetTable, gone: Collection[TableName] = ()
-) -> bool:
-    """Tell whether the kit has created the table, and no view, foreign key or job needs it."""
+def _find_droppable(
+    run: Committer, connection: Connection, tables: Mapping[str, TargetTable]
+) -> list[str]:
+    """Return the tables that the kit has created, and that no view, foreign key or job needs."""
     database = run.database
-    if not table.takes_rows(connection) or database.origin(connection, table.name) is Origin.OTHER:
-        return False
     place = partial(database.place_of, connection)
-    referrers = set(map(place, database.referrers(connection, table.name)))
-    if referrers - {place(table.name), *gone} or database.has_views(connection, table.name):
-        return False
+    names = {fold(table.name.name) for table in tables.values()}
     # Another pipeline that has written the table would stop if it were missing.
-    others = list(run.ledger.other_tables(connection, table.name.name))
-    return not any(window_id and place(name) == place(table.name) for _, window_id, name in others)
+    needed = {
+        place(name) for name in run.ledger.tables_of_others(connection) if fold(name.name) in names
+    }
+
+    def is_droppable(table: TargetTable) -> bool:
+        if not table.takes_rows(connection) or place(table.name) in needed:
+            return False
+        referrers = set(map(place, database.referrers(connection, table.name)))
+        if referrers - {place(table.name)} or database.has_views(connection, table.name):
+            return False
+        return database.origin(connection, table.name) is not Origin.OTHER
+
+    return [frame for frame, table in tables.items() if is_droppable(table)]
 
 
 def _drop_if_empty(table: TargetTable, connection: Connection) -> bool:
     if not table.exists(connection):
         return False
     with table.database.sole_use(connection, table.name):
-        loss = Loss(Owner.UNKNOWN, Request.NONE, table.has_rows(connection), is_optional=True)
+        has_data = may_hide_rows(connection, table) or table.has_rows(connection)
+        loss = Loss(Owner.UNKNOWN, Request.NONE, has_data, is_optional=True)
         if is_allowed := guard.decide(loss).allows:
             execute(connection, f"DROP TABLE IF EXISTS {table.name.quoted(connection)}")
     return is_allowed
@@ -171,11 +226,8 @@ def find_renewable(run: Committer, connection: Connection, frames: Iterable[str]
         targets = run.owners.survey_in(connection, frames).items()
         frames = [frame for frame, target in targets if target.claim and target.claim.is_emptied]
     tables = {frame: run.tables.target_of(frame) for frame in frames}
-    return [
-        frame
-        for frame, table in tables.items()
-        if _is_droppable(run, connection, table) and (is_trial or not table.has_rows(connection))
-    ]
+    droppable = _find_droppable(run, connection, tables)
+    return [frame for frame in droppable if is_trial or not tables[frame].has_rows(connection)]
 
 
 def drop_outdated(
@@ -187,23 +239,28 @@ def drop_outdated(
     for frame in find_renewable(run, connection, (f for f in settled if schemas[f].names)):
         table = run.tables.target_of(frame)
         planned = run.tables.plan_new_table(connection, frame, schemas[frame])
-        if not is_as_planned(connection, planned) and _drop_if_empty(table, connection):
+        if not takes_reload(run, connection, frame, planned) and _drop_if_empty(table, connection):
             table.stored.clear()
             dropped.append(table.name)
     return dropped
 
 
-def is_as_planned(connection: Connection, planned: TargetTable) -> bool:
-    """Tell whether the stored table has the columns and the key that a new one would get."""
+def takes_reload(run: Committer, connection: Connection, frame: str, planned: TargetTable) -> bool:
+    """Tell whether the stored table has what a new one would. The user may have added to it."""
     database = planned.database
     stored = database.columns(connection, planned.name)
     wanted = planned.planned or {}
-    if stored.keys() != wanted.keys():
+    if wanted.keys() - stored.keys() or not all(
+        stored[name].optional for name in stored.keys() - wanted.keys()
+    ):
         return False
     if not all(_holds_type(database, stored[name], wanted[name]) for name in wanted):
         return False
-    key = planned.mode.key or planned.source_key
-    return set(map(fold, key)) == set(map(fold, database.primary_key(connection, planned.name)))
+    key = set(map(fold, planned.mode.key or planned.source_key))
+    if key == set(map(fold, database.primary_key(connection, planned.name))):
+        return True
+    claim = run.owners.survey_in(connection, [frame])[frame].claim
+    return not key and claim is not None and claim.is_keyless
 
 
 def _holds_type(database: Database, stored: Column, wanted: Column) -> bool:

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass, field
+import re
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from windowlog.redaction import redacted
 from windowlog.values import Json
 
 _DATABASE_FILES = ("sqlite:///", "duckdb:///")
+_DATE = re.compile(r"20\d\d([-_.]?)[01]\d\1[0-3]\d")
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,16 +20,20 @@ class Location:
 
     Attributes:
         address: A URL without secrets, or a real path.
-        id: What the server calls this database, or "" if it was not asked or does not say.
-        is_id_lasting: The id survives a failover, so another id proves another database.
+        instance: What the running server calls this database, or "" if it does not say.
+        lineage: An id that survives restarts, and that standbys and restored snapshots share.
+        is_standby: The server follows another one of its lineage.
+        login: A digest of the user's name, since row-level security may show each user other rows.
         schema: In lower case, or "" if it is not known.
         table: In lower case, or "" for a query or the whole database.
         query_words: The words of a query, which include the tables that it reads. Never stored.
     """
 
     address: str
-    id: str = ""
-    is_id_lasting: bool = False
+    instance: str = ""
+    lineage: str = ""
+    is_standby: bool = False
+    login: str = ""
     schema: str = ""
     table: str = ""
     query_words: frozenset[str] = field(default=frozenset(), compare=False)
@@ -38,9 +44,26 @@ class Location:
 
     def is_same_database(self, other: Location) -> bool:
         """Compare the servers' answers, and only failing that the addresses."""
-        if self.id and self.id == other.id:
+        if self.instance and self.instance == other.instance:
             return True
-        return self.address == other.address and not (self.is_id_lasting and other.is_id_lasting)
+        if not (self.lineage and other.lineage):
+            return self.address == other.address
+        # Two primaries of one lineage are clones, such as staging and production.
+        is_linked = self.address == other.address or self.is_standby or other.is_standby
+        return self.lineage == other.lineage and is_linked
+
+    def continues(self, earlier: Location) -> bool:
+        """Tell whether a job that has read `earlier` still has the same source."""
+        has_same_name = os.path.basename(self.address) == os.path.basename(earlier.address)
+        if self.address.startswith(_DATABASE_FILES):
+            is_next_export = _DATE.sub("", self.address) == _DATE.sub("", earlier.address)
+            is_moved = is_next_export or (has_same_name and earlier._is_gone())
+        else:
+            # Before 0.5.0 nobody asked the server, so another host name proves nothing.
+            is_moved = (
+                has_same_name and bool(self.instance) and earlier == Location(earlier.address)
+            )
+        return self.is_same_schema(replace(earlier, address=self.address) if is_moved else earlier)
 
     def is_same_schema(self, other: Location) -> bool:
         """Tell whether both are in one database and, as far as that is known, in one schema."""
@@ -69,7 +92,7 @@ class Location:
 
     def to_json(self) -> dict[str, Json]:
         """Return the stored form."""
-        names = ("id", "is_id_lasting", "schema", "table")
+        names = ("instance", "lineage", "is_standby", "login", "schema", "table")
         known = {name: getattr(self, name) for name in names if getattr(self, name)}
         return {"address": self.address, **known}
 

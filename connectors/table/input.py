@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import hashlib
-import re
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
@@ -211,10 +210,11 @@ class TableInput(Input, ReadsBatches):
 
     def locate_tables(self) -> Mapping[str, Location]:
         """Return each frame's table, or the database with the words of the query."""
+        from windowlog.access.sql.locating import find_words
+
         database = self._source.link.locate()
         if query := self._settings.query:
-            query_words = frozenset(re.findall(r"[\w$.]+", re.sub(r'["`]', "", query.lower())))
-            return {"": replace(database.location, query_words=query_words)}
+            return {"": replace(database.location, query_words=find_words(query))}
         tables = self._named_tables or {"": str(self._settings.table)}
         return {frame: database.locate_table(name) for frame, name in tables.items()}
 

@@ -54,7 +54,8 @@ class Link:
         """Ask the server who it is, on a connection of its own, since this one may be streaming."""
         if not self._in_file:
             with suppress(Exception):  # A replay needs no source, and a read reports any trouble.
-                connection = self.engine.connect()
+                # The user's pool may have no second connection.
+                connection = sql.Connection(self.engine, self.engine.pool.recreate().connect())
                 try:
                     return locate_by_asking(connection)
                 finally:

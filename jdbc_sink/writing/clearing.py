@@ -57,14 +57,14 @@ class Clearing:
 
     def delete_all(self) -> None:
         """Delete every row."""
-        self._refuse_hidden_rows()
+        self.refuse_hidden_rows()
         self._delete_where("")
 
     def delete_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> None:
         """Delete the stored rows of each group that these rows have."""
         if not rows.num_rows:
             return
-        self._refuse_hidden_rows()
+        self.refuse_hidden_rows()
         connection, target = self.connection, self.target
         if isinstance(target.database, Generic):
             assert not isinstance(rows, ServerRows)
@@ -97,7 +97,8 @@ class Clearing:
         with self.target.database.source(self.connection, distinct(rows.select(by))) as source:
             yield source
 
-    def _refuse_hidden_rows(self) -> None:
+    def refuse_hidden_rows(self) -> None:
+        """Raise DeleteFiltered if a DELETE might not reach every row."""
         if self._security() in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED):
             raise self._filtered("row-level security can hide its rows from this user's DELETE")
 
@@ -137,7 +138,7 @@ class Clearing:
         where = self._of_window(column)
         found = self.fingerprint(column, own.get("ends", {}) if own else ())
         if own and found["count"] < own["count"]:
-            self._refuse_hidden_rows()
+            self.refuse_hidden_rows()
         elif own is not None and (security := self._security()) is RowSecurity.CLOSED:
             raise self._filtered(_NO_DELETES)
         elif own == TRUSTED and security is RowSecurity.CONDITIONAL:

@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
+from windowed.copying import Copy
 from windowed.engine import lifecycle
 from windowed.spark.frames import own_frames, read_all
 from windowlog.caller import calling
+from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 from windowlog.values import Bounds, Lag, Plan
 from windowlog.window import Window
@@ -31,13 +33,13 @@ class FirstWindow:
     """The first window of a new log. It was neither logged nor written.
 
     Attributes:
-        frames: Its Arrow tables, or None if an input has nothing to infer its columns from.
+        outputs: What a copy gives each sink. It is empty with a transform, or without columns.
         expected_rows: By input, about how many rows a whole run reads. None if data is not ready.
         are_minimums: The inputs that may have any number of rows more.
     """
 
     window: Window
-    frames: Mapping[str, Any] | None
+    outputs: Mapping[str, Any]
     expected_rows: Mapping[str, int | None]
     are_minimums: frozenset[str]
 
@@ -102,8 +104,11 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
         expected[name] = count if total is None else total
         if total is None:
             are_minimums.add(name)
-    is_complete = readable.keys() == inputs.keys()
-    return FirstWindow(window, frames if is_complete else None, expected, frozenset(are_minimums))
+    outputs = {}
+    if parts.is_copy and readable.keys() == inputs.keys():
+        with suppress(BadArgument):  # A pipeline with a loop of the user's own is no copy.
+            outputs = Copy(parts).outputs(frames)
+    return FirstWindow(window, outputs, expected, frozenset(are_minimums))
 
 
 def _plan_when_ready(source: Input, bounds: Bounds, findings: Findings) -> Plan | None:

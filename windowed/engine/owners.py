@@ -5,11 +5,14 @@ The sinks judge each overwrite again when they commit it.
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import product
 from typing import TYPE_CHECKING
 
-from windowed.copying import REPEATABLE_MODES, Copy, is_full_load, takes_only_rejects
+import pyarrow
+
+from windowed.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
 from windowed.engine.announcing import keeps_history
 from windowed.engine.first_window import read_first_window
 from windowed.recovery.facts import resolved
@@ -47,14 +50,19 @@ def locate_sinks(parts: Parts) -> dict[str, Location]:
 
 
 def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries: bool) -> None:
-    """Raise ReadsOwnTarget if an input reads one of the tables, under any address."""
+    """Raise ReadsOwnTarget if an input reads one of the tables, under any address.
+
+    With `counts_queries`, so does a query or view. Only a start-over deletes before it reads.
+    """
     tables = [target for target in targets if target.location.table]
-    for source in parts.inputs.values() if tables else ():
-        for location in source.locate_tables().values():
-            for target in tables:
-                is_queried = counts_queries and location.may_query(target.location)
-                if is_queried or location.is_same_table(target.location):
-                    raise ReadsOwnTarget(target=target.label, source=location.address)
+    inputs = parts.inputs.values() if tables else ()
+    locations = [location for source in inputs for location in source.locate_tables().values()]
+    for target in tables:
+        near = [location for location in locations if location.is_same_database(target.location)]
+        views = target.find_views() if near and counts_queries else ()
+        for location, name in product(near, [target.location, *views]):
+            if location.is_same_table(name) or (counts_queries and location.may_query(name)):
+                raise ReadsOwnTarget(target=target.label, source=location.address)
 
 
 # ----------------------------------------------------------------------------
@@ -72,7 +80,7 @@ def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> l
         return rulings
     ledgers = {sink.name: sink.held for sink in facts.sinks}
     with read_first_window(parts, Findings(parts.pipeline)) as first:
-        outputs = Copy(parts).outputs(first.frames) if parts.is_copy and first.frames else {}
+        outputs = first.outputs
         return [
             judge_lacking_rows(
                 ruling.target, _count_lacking(parts, ruling.target, outputs, ledgers)
@@ -104,20 +112,31 @@ def _replaces_added_rows(parts: Parts, ruling: Ruling) -> bool:
     return not takes_only_rejects(parts, target.sink) and target.count_rows() != 0
 
 
+def _read_both_sides(
+    parts: Parts, target: Target, outputs: Mapping[str, Output]
+) -> tuple[pyarrow.Table, Iterator[pyarrow.Table]] | None:
+    """Return the rows for a target and those that it has, unless either cannot be read."""
+    if (rows := rows_for(target, outputs)) is None:
+        return None
+    stored = parts.sinks[target.sink].read_target(target.frame, rows.schema)
+    return None if stored is None else (rows, stored)
+
+
+def rows_for(target: Target, outputs: Mapping[str, Output]) -> pyarrow.Table | None:
+    """Return a target's part of the sinks' outputs, which are Arrow tables."""
+    output = outputs.get(target.sink)
+    return output.get(str(target.frame)) if isinstance(output, Mapping) else output
+
+
 def _count_lacking(
     parts: Parts, target: Target, outputs: Mapping[str, Output], ledgers: Ledgers
 ) -> int | None:
-    import pyarrow
-
     from windowed.lacking_rows import count_lacking_rows
     from windowlog.rows.declared import declared_key
 
-    output = outputs.get(target.sink)
-    rows = output.get(str(target.frame)) if isinstance(output, Mapping) else output
-    if not isinstance(rows, pyarrow.Table):
+    if (sides := _read_both_sides(parts, target, outputs)) is None:
         return None
-    if (stored := parts.sinks[target.sink].read_target(target.frame, rows.schema)) is None:
-        return None
+    rows, stored = sides
     held = ledgers[target.sink]
     earlier_key = stored_mode(held.identity, target.frame).key if held else ()
     try:
@@ -139,13 +158,33 @@ def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bo
         return False
     obstacle = _find_obstacle_to_reload(parts, targets, ledgers)
     if protection.if_deleted == RELOAD and obstacle is None:
-        return True
+        if not _are_rows_back(parts, hit):
+            return True
+        obstacle = "the target has them again, perhaps from a backup"
     remedy = "To load them again, pass Protection(if_deleted='reload')."
     raise RowsDeleted(
         finding="; ".join(map(_describe_deletion, hit)),
         obstacle=f", and they cannot just be loaded again, because {obstacle}" if obstacle else "",
         remedy="" if obstacle else remedy,
     )
+
+
+def _are_rows_back(parts: Parts, targets: Sequence[Target]) -> bool:
+    """Tell whether a target that is appended to has half of the reload's first rows already."""
+    from windowed.comparison import count_surplus
+
+    if not (appended := [one for one in targets if one.mode.name not in REPEATABLE_MODES]):
+        return False
+    with read_first_window(parts, Findings(parts.pipeline)) as first:
+        outputs = first.outputs
+        for target in appended:
+            if (sides := _read_both_sides(parts, target, outputs)) is None:
+                continue
+            rows, stored = sides
+            surplus = count_surplus(rows, stored, ())
+            if surplus is not None and 0 < len(rows) <= 2 * (surplus.stored - surplus.by_row):
+                return True
+    return False
 
 
 def _has_confirmed_deletion(target: Target) -> bool:

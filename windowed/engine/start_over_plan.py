@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from windowed.copying import Copy
+from windowed.copying import is_full_load
 from windowed.engine import lifecycle, owners
 from windowed.engine.first_window import FirstWindow, as_first_run, read_first_window
 from windowed.engine.owners import Ledgers
@@ -17,7 +17,7 @@ from windowed.recovery.facts import fence_purpose, furthest
 from windowed.recovery.refusals import sink_location
 from windowed.run_errors import CannotStartOver, LogServesOther, NothingToReload
 from windowlog.contracts import InputContext, has_fitting_preflight
-from windowlog.errors import BadArgument, KitError, TableRenewed
+from windowlog.errors import KitError, TableRenewed
 from windowlog.findings import Findings
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request
@@ -50,10 +50,10 @@ def plan_start_over(
     deletions = [line for name in parts.sinks for line in _clearing_lines(parts, name)]
     findings = Findings(parts.pipeline)
     first = _try_reload(parts, findings)
-    is_empty = first is not None and all(count == 0 for count in first.expected_rows.values())
+    final = [] if first is None else _find_final_deletions(parts, first, targets, deletions)
     request = Request.CONFIRMED if allow_empty else Request.NAMED
-    if not guard.decide(Loss(Owner.THIS_JOB, request, bool(deletions), not is_empty)).allows:
-        raise NothingToReload(pipeline=parts.pipeline, deletions="; ".join(deletions))
+    if not guard.decide(Loss(Owner.THIS_JOB, request, is_replaced=not final)).allows:
+        raise NothingToReload(pipeline=parts.pipeline, deletions="; ".join(final))
     _refuse_errors(parts, findings)
     source_lines = list(_source_lines(parts, window, first))
     removals = plan_removals(parts, window, held, targets)
@@ -93,18 +93,29 @@ def _try_reload(parts: Parts, findings: Findings) -> FirstWindow | None:
 
 
 def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
-    outputs = {}
-    if parts.is_copy and first.frames is not None:
-        with suppress(BadArgument):  # A pipeline with a loop of the user's own is no copy.
-            outputs = Copy(parts).outputs(first.frames)
     # Without parts, an overwrite may have no rows. Its target will be empty by then.
     window = replace(first.window, plans=dict.fromkeys(parts.inputs, Plan((), None)))
     for name in owners.locate_sinks(parts):
         sink = parts.sinks[name]
-        rows = outputs.get(name) if has_fitting_preflight(sink) else None
+        rows = first.outputs.get(name) if has_fitting_preflight(sink) else None
         if rows is not None:
             sink.preview_rows(window, previews_of(parts, first.window, rows, {}))
         sink.preflight(findings, window, rows)
+
+
+def _find_final_deletions(
+    parts: Parts, first: FirstWindow, targets: Sequence[Target], deletions: list[str]
+) -> list[str]:
+    """Describe the deletes after which no row comes back. A full load shows that for each table."""
+    if all(count == 0 for count in first.expected_rows.values()):
+        return deletions
+    found = []
+    for target in targets if is_full_load(parts) else ():
+        rows = owners.rows_for(target, first.outputs)
+        is_emptied = rows is not None and not len(rows) and not target.mode.allow_empty
+        if is_emptied and (count := target.count_rows()) != 0:
+            found.append(f"delete {rows_text(count)} of {target.label}")
+    return found
 
 
 def _refuse_errors(parts: Parts, findings: Findings) -> None:

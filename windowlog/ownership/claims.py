@@ -41,6 +41,7 @@ class Claim:
         replaces: "all" or "groups" if the rows came from an overwrite, or "" if they were added.
         counts: How many rows a protected overwrite has left in each group, by the group's digest.
         is_counted: `counts` has all of the job's rows.
+        is_keyless: The job gives its table no key, so any key that it has is the user's.
         is_emptied: The job has started over, and has written nothing since.
         paused_at: The job's progress, if its ledger has moved since without writing the target.
         deleted: What this job has deleted, by the other job's key.
@@ -52,6 +53,7 @@ class Claim:
     replaces: str = ""
     counts: Mapping[str, int] = field(default_factory=dict)
     is_counted: bool = False
+    is_keyless: bool = False
     is_emptied: bool = False
     paused_at: str = ""
     deleted: Mapping[str, Deletion] = field(default_factory=dict)
@@ -119,7 +121,8 @@ def inherit_claim(held: Held, table: str | None) -> Claim | None:
     if not (held.positions or held.window_id):
         return None
     mode = stored_mode(held.identity, table)
-    return Claim(replaces="all" if mode.replaces_all else "groups" if mode.by else "")
+    replaces = "all" if mode.replaces_all else "groups" if mode.by else ""
+    return Claim(replaces=replaces, is_keyless=mode.name == "append")
 
 
 def read_sole_claim(stored: Any, held: Held | None) -> Claim | None:

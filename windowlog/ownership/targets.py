@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from windowlog.location import Location
+from windowlog.location import NO_DATABASE, Location
 from windowlog.ownership.claims import (
     Claim,
     Deletion,
@@ -34,6 +34,7 @@ class Target:
         others: The other sinks that have a claim on it.
         find_source: Returns where its rows come from now. It may ask a server.
         count_rows: Returns how many rows it has, or None if it has some that cannot be counted.
+        find_views: Returns the views that may show its rows.
     """
 
     pipeline: str
@@ -49,6 +50,7 @@ class Target:
     others: Sequence[Writer] = ()
     find_source: Callable[[], Location]
     count_rows: Callable[[], int | None]
+    find_views: Callable[[], Sequence[Location]] = tuple
 
     @property
     def is_matched(self) -> bool:
@@ -98,12 +100,14 @@ class Target:
     def _loads_same_table(self, writer: Writer) -> bool:
         source = writer.claim.source
         are_full = self.mode.replaces_all and writer.claim.replaces == "all"
-        return are_full and source is not None and source.is_same_table(self.find_source())
+        if not are_full or source is None:
+            return False
+        return source.is_same_table(self.find_source()) and source.login == self.find_source().login
 
     def earlier_source(self) -> Location | None:
         """Return where this sink's rows came from, if that is not its source any more."""
         source = self.claim.source if self.claim and self.has_own_rows else None
-        return None if source is None or source.is_same_schema(self.find_source()) else source
+        return None if source is None or self.find_source().continues(source) else source
 
     def new_deletions(self) -> dict[str, Deletion]:
         """Return the deletions of this sink's rows that are not dealt with, by who made them."""
@@ -135,7 +139,10 @@ class Target:
         # Without the table, the claims of a mirror's tables are equal, and are stored only once.
         source = replace(self.find_source(), table="")
         site = replace(self.location, table="")
-        return Claim(source, site, deleted=before.deleted, accepted=before.accepted)
+        is_keyless = self.mode.name == "append"
+        return Claim(
+            source, site, is_keyless=is_keyless, deleted=before.deleted, accepted=before.accepted
+        )
 
     def claim_replaced_rows(self, groups: Mapping[str, int] | None) -> Claim:
         """Return the claim after an overwrite that has written these groups, if they are known."""
@@ -152,6 +159,7 @@ class Target:
             replaces="all" if self.mode.replaces_all else "groups",
             counts=counts if is_counted else groups or {},
             is_counted=is_counted and before.is_counted,
+            is_keyless=before.source == NO_DATABASE and (self.claim is None or before.is_keyless),
             is_emptied=False,
             paused_at="",
         )
@@ -159,7 +167,12 @@ class Target:
     def claim_emptied(self, earlier: Target) -> Claim:
         """Return the claim after a start-over. `earlier` is the target just before the delete."""
         before = self.accept_deletions()
-        claim = Claim(is_emptied=True, deleted=before.deleted, accepted=before.accepted)
+        claim = Claim(
+            is_emptied=True,
+            is_keyless=before.is_keyless,
+            deleted=before.deleted,
+            accepted=before.accepted,
+        )
         return self.note_deletion(claim, self.rivals(), earlier, is_confirmed=True)
 
     def note_sweep(self, claim: Claim) -> Claim:

@@ -285,3 +285,13 @@ def test_the_example_in_the_manual_prints_what_it_shows(copy):
     subprocess.run(["sh", "-ec", setup], check=True)
     copy(first)
     assert copy(second, 1) == shown
+
+
+@pytest.mark.parametrize("database", ["sqlite", "delta"])
+def test_rows_that_came_back_from_a_backup_are_not_loaded_again(copy, store):
+    copy(other_copy(copy, store, "--start-over --apply")[0])
+    store.add(OLD)
+    copy(f"north/ {store.target()} --name north", 1)
+    copy.paste(status=1)
+    assert "the target has them again" in copy.said
+    assert store.rows() == OLD + NEW

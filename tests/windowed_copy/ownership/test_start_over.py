@@ -4,14 +4,19 @@ import runpy
 import shutil
 import warnings
 from pathlib import Path
+from uuid import uuid4
 
+import duckdb
 import pytest
 
+from connectors import TableInput
+from jdbc_sink import JdbcSink
 from tests.connectors.table.gear import ask
-from tests.windowed_copy.gear import LITE, put
-from tests.windowed_copy.ownership.stores import KINDS, Database, deliver, open_store, sales
-from windowed import Fenced
+from tests.windowed_copy.gear import LITE, SHOP, put
+from tests.windowed_copy.ownership.stores import KINDS, Database, deliver, insert, open_store, sales
+from windowed import Fenced, Pipeline
 from windowed.commands.app import main
+from windowed.errors import ReadsOwnTarget
 
 ROWS = sales([1, 2, 3])
 
@@ -89,11 +94,12 @@ def test_a_table_that_stays_the_same_keeps_its_index(copy, store, flags):
 @pytest.mark.parametrize("database", ["postgresql"])
 def test_grants_and_policies_stay_and_the_dry_run_says_when_they_cannot(copy, store, line):
     ask(store.url, "GRANT SELECT ON sales TO PUBLIC", "ALTER TABLE sales ENABLE ROW LEVEL SECURITY")
+    ask(store.url, "ALTER TABLE sales ADD PRIMARY KEY (id), ADD loaded_at date DEFAULT now()")
     settings = "SELECT oid, relacl::text, relrowsecurity FROM pg_class WHERE relname = 'sales'"
     before = ask(store.url, settings)
     copy(f"{line} --start-over --apply")
     assert ask(store.url, settings) == before
-    assert "without the grants" in copy(f"{line} --key id --start-over")
+    assert "without the grants" in copy(f"{line} --key id,shop --start-over")
     copy.paste()
     assert store.rows() == ROWS
 
@@ -144,3 +150,58 @@ def test_a_paused_start_over_does_not_delete_what_another_has_reloaded(copy, sto
     with pytest.raises(Fenced):
         paused.start_over(apply=True)
     assert store.rows() == ROWS
+
+
+@pytest.mark.parametrize("database", KINDS[:4])
+def test_a_view_of_the_target_is_no_source_to_start_over_from(copy, store):
+    store.add(ROWS)
+    ask(
+        store.url,
+        "CREATE VIEW near AS SELECT * FROM sales",
+        "CREATE VIEW far AS SELECT * FROM near",
+    )
+    line = f"{store.url} {store.target()} --from-table far --replace --start-over --apply"
+    assert "[WD66]" in copy(line, 1)
+    assert store.rows() == ROWS
+
+
+def test_an_open_duckdb_connection_is_known_by_its_file():
+    Database(SHOP).add(ROWS)
+    with duckdb.connect("shop.duckdb") as connection:
+        sinks = {"out": JdbcSink(connection, table="sales", mode="overwrite")}
+        job = Pipeline(
+            "job", inputs={"rows": TableInput(SHOP, table="sales")}, sinks=sinks, log="log"
+        )
+        with pytest.raises(ReadsOwnTarget):
+            job.start_over(apply=True)
+
+
+@pytest.mark.parametrize("database", ["duckdb", "postgresql", "mariadb"])
+def test_a_row_that_refers_to_the_table_is_found_while_the_log_is_whole(copy, store):
+    deliver("north/a.csv", ROWS)
+    copy(line := f"north/ {store.target()} --key id")
+    ask(store.url, "CREATE TABLE refunds (id BIGINT, FOREIGN KEY (id) REFERENCES sales (id))")
+    ask(store.url, "INSERT INTO refunds VALUES (1)")
+    assert "[JS20]" in copy(f"{line} --start-over --apply", 1)
+    assert "nothing new" in copy(line)
+
+
+@pytest.mark.parametrize("database", ["postgresql"])
+def test_rows_that_a_policy_hides_are_not_repeated(copy, store):
+    role = f"loader_{uuid4().hex}"
+    ask(store.url, f"CREATE ROLE {role}", f"GRANT CREATE ON SCHEMA public TO {role}")
+    deliver("north/a.csv", ROWS)
+    copy(line := f"north/ '{store.url}?options=-crole%3D{role}' --table sales")
+    ask(store.url, "ALTER TABLE sales ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY")
+    ask(store.url, "CREATE POLICY loads ON sales FOR INSERT WITH CHECK (true)")
+    assert "delete all rows of table sales" in copy(f"{line} --start-over --apply")
+    assert store.rows() == ROWS
+
+
+def test_a_full_load_empties_no_table_whose_source_is_empty(copy):
+    for table in ("sales", "stock"):
+        insert("sqlite:///app.sqlite", table, ROWS)
+    copy(line := f"app.sqlite {LITE} --table '*' --replace")
+    ask("sqlite:///app.sqlite", "DELETE FROM stock")
+    assert "3 rows of table stock" in copy(f"{line} --start-over --apply", 1)
+    assert Database(LITE).rows("stock") == ROWS

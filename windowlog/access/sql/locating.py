@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -16,12 +18,34 @@ from windowlog.location import Location
 _CLUSTER = sql.text(
     "SELECT system_identifier || '/' || current_database() FROM pg_control_system()"
 )
+_INSTANCE = sql.text("""
+    SELECT extract(epoch FROM pg_postmaster_start_time()) || '/' || current_database(),
+        pg_is_in_recovery()
+""")
+_DUCKDB_FILE = sql.text(
+    "SELECT path FROM duckdb_databases() WHERE database_name = current_database()"
+)
+_STANDARD_VIEWS = "SELECT table_schema, table_name, view_definition FROM information_schema.views"
+# Each row has a relation, and a text that names those whose rows it shows.
+_VIEWS = {
+    "postgresql": """
+        SELECT schemaname::text, viewname::text, definition FROM pg_views
+        WHERE schemaname NOT IN ('pg_catalog', 'information_schema')
+        UNION ALL
+        SELECT relnamespace::regnamespace::text, relname::text, inhrelid::regclass::text
+        FROM pg_inherits JOIN pg_class ON oid = inhparent
+    """,
+    "sqlite": "SELECT 'main', name, sql FROM sqlite_master WHERE type = 'view'",
+    "duckdb": "SELECT schema_name, view_name, sql FROM duckdb_views() WHERE NOT internal",
+    "mysql": _STANDARD_VIEWS,
+    "mariadb": _STANDARD_VIEWS,
+}
 _LATER_IN_SEARCH_PATH = sql.text("""
     SELECT lower(relname), lower(nspname) FROM pg_class JOIN pg_namespace n ON n.oid = relnamespace
     WHERE nspname = ANY (current_schemas(false)) AND nspname <> current_schema()
     AND relkind IN ('r', 'p', 'v', 'm', 'f') AND pg_table_is_visible(pg_class.oid)
 """)
-# MySQL has the first, and MariaDB needs the others.
+# MariaDB has no UUID, and a snapshot of MySQL's disk keeps it.
 _SERVER = sql.text(
     "SHOW VARIABLES WHERE Variable_name IN ('server_uuid', 'server_uid', 'hostname', 'port')"
 )
@@ -41,19 +65,24 @@ class KnownDatabase:
         return replace(self.location, schema=schema, table=table)
 
 
-def is_in_file(engine: sql.Engine) -> bool:
-    """Tell whether the database is known by its path, and has no server to ask."""
-    return engine.dialect.name in ("duckdb", "sqlite")
+def is_known_by_url(engine: sql.Engine) -> bool:
+    """Tell whether the URL has the database's path. That of a user's open DuckDB has none."""
+    if engine.dialect.name == "duckdb":
+        return (engine.url.database or ":memory:") != ":memory:"
+    return engine.dialect.name == "sqlite"
 
 
 def locate_by_url(engine: sql.Engine) -> KnownDatabase:
     """Return what is known without a connection."""
-    if not is_in_file(engine):
+    if engine.dialect.name not in ("duckdb", "sqlite"):
         return KnownDatabase(Location(describe_engine(engine)))
-    name = engine.url.database or ":memory:"
+    return _locate_file(engine, engine.url.database or ":memory:")
+
+
+def _locate_file(engine: sql.Engine, name: str) -> KnownDatabase:
     if name == ":memory:":
         # Each engine has its own.
-        location = Location(name, id=str(id(engine)), is_id_lasting=True, schema="main")
+        location = Location(name, lineage=str(id(engine)), schema="main")
         return KnownDatabase(location)
     path = name.removeprefix("file:")
     if ":" not in path.partition("/")[0]:  # Otherwise it names a service.
@@ -64,14 +93,44 @@ def locate_by_url(engine: sql.Engine) -> KnownDatabase:
 def locate_by_asking(connection: sql.Connection) -> KnownDatabase:
     """Ask a server. It may refuse a question, so roll the transaction back afterwards."""
     dialect = connection.dialect
-    schema = (dialect.default_schema_name or "").lower()
-    location = Location(describe_engine(connection.engine), schema=schema)
+    engine = connection.engine
+    if dialect.name == "duckdb":
+        return _locate_file(engine, connection.scalar(_DUCKDB_FILE) or ":memory:")
+    location = Location(
+        describe_engine(engine),
+        login=hashlib.sha256((engine.url.username or "").encode()).hexdigest()[:8],
+        schema=(dialect.default_schema_name or "").lower(),
+    )
     schemas: dict[str, str] = {}
     with suppress(sql.exc.DBAPIError):
         if dialect.name == "postgresql":
             schemas = {row[0]: row[1] for row in connection.execute(_LATER_IN_SEARCH_PATH)}
-            location = replace(location, id=connection.scalar(_CLUSTER), is_id_lasting=True)
+            answer = connection.execute(_INSTANCE).one()
+            location = replace(location, instance=answer[0], is_standby=answer[1])
+            location = replace(location, lineage=connection.scalar(_CLUSTER))
         elif dialect.name in ("mysql", "mariadb"):
-            facts = {row[0]: row[1] for row in connection.execute(_SERVER)}
-            location = replace(location, id=facts.get("server_uuid") or "/".join(facts.values()))
+            facts = sorted(row[1] for row in connection.execute(_SERVER))
+            location = replace(location, instance="/".join(facts))
     return KnownDatabase(location, schemas)
+
+
+def find_words(query: str) -> frozenset[str]:
+    """Return the words of a query that may name a table, in lower case."""
+    unquoted = re.sub(r'["`]', "", query.lower())
+    return frozenset(re.findall(r"[\w$.]+", re.sub(r"\bas\s+\w+", "", unquoted)))
+
+
+def find_views_of(connection: sql.Connection, table: Location) -> list[Location]:
+    """Return the views and parent tables that may show rows of this table, also through others."""
+    query = _VIEWS.get(connection.dialect.name)
+    unseen = {
+        (replace(table, schema=row[0].lower(), table=row[1].lower()), find_words(row[2] or ""))
+        for row in (connection.execute(sql.text(query)) if query else ())
+    }
+    found = [table]
+    for shown in found:
+        names = {shown.table, f"{shown.schema}.{shown.table}"}
+        readers = {(view, words) for view, words in unseen if names & words}
+        unseen -= readers
+        found.extend(view for view, _ in readers)
+    return found[1:]
