@@ -453,6 +453,9 @@ class SinkRun:
                     f" because it deletes only {deleted}. Readers may take such files"
                     " for rows, or fail. Move them away, or begin their names with '_'."
                 )
+                if is_spared and words().has_flags:
+                    flags = f"--take-over {self._places.path.rpartition('/')[2]} --apply"
+                    text += f" To delete those in {self._settings.format} format, pass {flags}."
                 warn(ReadersMayDiffer(text))
                 return
 

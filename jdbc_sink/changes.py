@@ -142,6 +142,8 @@ class Changes:
         sharing = shared.read_sharing(connection, target)
         if sharing.is_routine:
             refuse_old_snapshot(connection, target)
+            if target.has_rows(connection):
+                sharing.tell_of_truncation()
             return
         risk = self._truncation_risk(connection, target)
         if not sharing.allows(risk):

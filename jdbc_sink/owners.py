@@ -118,6 +118,7 @@ class Owners:
                 mode=mode,
                 protection=self._context.protection,
                 is_by_template=template is not None and frame not in template.own_names,
+                other_rows=self._tables.shared.answer_for(str(name)),
                 claim=own.get(place),
                 others=others.get(place, ()),
                 find_source=partial(self._context.find_source, frame or None),
@@ -128,7 +129,7 @@ class Owners:
     def name_writers(self, connection: Connection, table: TargetTable) -> list[str]:
         """Name the other sinks that may have rows in a table."""
         [target] = self.survey_in(connection, [self._frame_of(table.name)]).values()
-        return list(map(str, target.other_writers()))
+        return list(map(str, target.distinct_writers()))
 
     def _frame_of(self, name: TableName) -> str:
         return next(frame for frame, table in self._tables.targets.items() if table.name == name)

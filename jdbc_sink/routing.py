@@ -91,7 +91,9 @@ class Template:
             frame=clashes[0],
             other=users[_folded(first)],
             names=repr(names),
-        ).fixed_by(Fix(f"give {clashes[0]} a table of its own", target={"table_names": names}))
+        ).fixed_by(
+            Fix(f"write to {', '.join(names.values())} instead", target={"table_names": names})
+        )
 
 
 def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) -> Ruling:

@@ -75,10 +75,8 @@ class Sweeper:
                 unseen = _unseen(StoredRows(connection, writer.target), writer, derived, sweep)
             if sweep.note.is_sure:
                 _warn_of_hidden_rows(connection, writer.target)
-            if not len(unseen):
-                continue
             sharing = self._tables.shared.read_sharing(connection, writer.target)
-            if not sharing.writers:
+            if len(unseen) and not sharing.writers:
                 refuse_old_snapshot(connection, writer.target)
             if not sweep.allows(unseen, sharing):
                 continue

@@ -80,6 +80,8 @@ class Derived(ABC):
         """Ask the guard about this version of the table. Raises OtherRows."""
         sharing = owners.read_sharing(table)
         if sharing.is_routine:
+            if table.has_rows():
+                sharing.tell_of_truncation()
             return True
         is_history = self.mode.name == "history"
         if is_history:

@@ -67,6 +67,7 @@ class Owners:
             location=self._location,
             mode=self._mode,
             protection=context.protection,
+            other_rows=self.answer,
             claim=table.claim,
             others=others,
             find_source=partial(context.find_source, None),
@@ -79,7 +80,7 @@ class Owners:
             sink=table.context.sink,
             table=self.where,
             answer=self.answer,
-            writers=sorted(map(str, self.survey(table).other_writers())),
+            writers=sorted(map(str, self.survey(table).distinct_writers())),
             on_removal=partial(self._note_removal, table),
         )
 

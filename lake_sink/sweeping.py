@@ -53,7 +53,7 @@ def _change(
 ) -> Change:
     rows = derived.numbered(rows, table)
     unseen = without_keys(_keys_after(rows, sweep, table), as_stored(table, sweep.seen))
-    if len(unseen) and sweep.allows(unseen, owners.read_sharing(table)):
+    if sweep.allows(unseen, owners.read_sharing(table)):
         keys = map_slices(pyarrow.Table.drop_null, unseen)
         if count := len(unseen) - len(keys):
             text = (

@@ -41,9 +41,9 @@ class CannotStartOver(KitError):
 
 
 class NothingToReload(CannotStartOver):
-    """{pipeline} does not start over, because the source would give no rows back, and it would
-    {deletions}. Nothing was changed. Check the source and the point at which it starts. To empty
-    the target anyway, pass allow_empty=True, or --allow-empty to the command."""
+    """{pipeline} does not start over, because it would {deletions}, and the source would give
+    none of them back. Nothing was changed. Check the source and the point at which it starts. To
+    delete them anyway, pass allow_empty=True, or --allow-empty to the command."""
 
     code = "WD64"
 

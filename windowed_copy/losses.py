@@ -36,7 +36,7 @@ def _protections(line: Line) -> set[str]:
 
 
 def judge_line(line: Line) -> list[Ruling] | None:
-    """Return what the guard says of a command's overwrites, or None if it cannot be asked."""
+    """Return what the guard says of a command's targets, or None if it cannot be asked."""
     try:
         job, path = job_for(line)
         parts = replace(job.load(path).parts, is_copy=True)
@@ -46,8 +46,12 @@ def judge_line(line: Line) -> list[Ruling] | None:
         with collecting(Findings(parts.pipeline), parts.retry):
             facts = lifecycle.open_and_read(parts, str(uuid4()), observes=True)
             targets = owners.survey_sinks(parts)
-            grouped = [judge_all_rows(one, request_for(one)) for one in targets if one.mode.by]
-            return [*owners.judge_overwrites(parts, facts, targets), *grouped]
+            others = [
+                judge_all_rows(one, request_for(one))
+                for one in targets
+                if not one.mode.replaces_all
+            ]
+            return [*owners.judge_overwrites(parts, facts, targets), *others]
     except KitError:
         return None
     finally:

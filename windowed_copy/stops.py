@@ -21,7 +21,7 @@ from windowed.errors import (
     TargetChanged,
     WouldDelete,
 )
-from windowed_copy.endpoints import Endpoint, bare, endpoint, identifier, is_folder
+from windowed_copy.endpoints import Endpoint, bare, endpoint, endpoints, identifier, is_folder
 from windowed_copy.job_file import JobFile
 from windowed_copy.keys import likely_key
 from windowed_copy.line import Line, Mistake, Offer
@@ -30,6 +30,7 @@ from windowed_copy.shell import Shell
 from windowed_copy.topics import may_share_topics
 from windowlog.errors import BadArgument, KitError, UnknownArgument, WrongPipeline
 from windowlog.ownership.protection import IGNORE, RELOAD
+from windowlog.ownership.sharing import KEEPING
 from windowlog.redaction import redacted
 from windowlog.words import Fix, Words
 
@@ -39,6 +40,7 @@ _COMMANDS_MAX = 3
 _FILE_CHANGED = ("FI3", "FI4", "FI8")
 # What the log or the sink has stored is damaged, or cannot be read again.
 _PAST_LOST = ("FI7", "FS7", "WL4", "WL12", "WL23")
+_FOLDER_TAKEN = "FS1"
 _REPAIRS = ("skip", "reset", "reread")
 _ARGUMENT = re.compile(r"(?<![\w$./'\"-])(?<!-[st] )([a-z_]+)=")
 _CLASS = re.compile(r"\b[A-Z][a-z]+(Input|Sink|Storage|Policy)\b")
@@ -118,6 +120,9 @@ class Advisor:
         offers = [*safe, *losing]
         ways = self._choose_ways(error, safe, losing)
         lines, spare = [_reason(error, is_brief=bool(offers))], LINES_MAX - 1 - len(ways)
+        if self.saved and self.line.changes and isinstance(error, WouldDelete) and error.fixes:
+            detach = f"{self.shell.program} detach {self.saved[1]} changes"
+            lines.insert(0, f"If you give this mirror up, drop its slot with `{detach}`.")
         for number, way in enumerate(ways):
             is_apart = number < spare if offers else number >= len(ways) - spare
             lines += (
@@ -164,7 +169,7 @@ class Advisor:
                 safe.append(harmless)
                 losing.append(harmful)
             else:
-                (losing if _gives_consent(typed, line) else safe).append((why, line))
+                (losing if _gives_consent(typed, line, error) else safe).append((why, line))
         return list(filter(None, safe)), list(filter(None, losing))
 
     def _offers(self, error: Exception) -> Iterator[Offer]:
@@ -216,9 +221,12 @@ class Advisor:
             yield _Way(_capital(why), f"{self.shell.program} {command}", unset)
 
 
-def _gives_consent(typed: Line, offered: Line) -> bool:
+def _gives_consent(typed: Line, offered: Line, error: Exception) -> bool:
     """Tell whether an offer allows a delete that the typed command does not."""
-    removes = "other_rows=remove" in set(offered.target_option) - set(typed.target_option)
+    added = set(offered.target_option) - set(typed.target_option)
+    # A mirror that joins another job's table overwrites the rows with its own keys.
+    joins = isinstance(error, WouldDelete) and "other_rows=keep" in added
+    removes = joins or "other_rows=remove" in added
     takes_over = not set(offered.take_over) <= set(typed.take_over)
     # One with --apply is offered only for a target that has no rows to lose.
     starts_over = offered.start_over and not (typed.start_over or offered.apply)
@@ -239,6 +247,8 @@ def _for_error(line: Line, error: KitError) -> Iterator[Offer]:
             yield from _for_refused_start_over(line, error)
         case Refused():
             yield from _for_refusal(line, error)
+        case _ if error.code == _FOLDER_TAKEN and not error.fixes:
+            yield from filter(None, [offer_other_target(line)])
         case _ if error.code in _PAST_LOST:
             yield _starting_over(line)
 
@@ -246,13 +256,16 @@ def _for_error(line: Line, error: KitError) -> Iterator[Offer]:
 def _for_endangered_rows(line: Line, error: WouldDelete) -> Iterator[Offer]:
     values: Any = error.values
     names = values["names"]
-    if values["is_matched"] and values["owns_others"]:
+    if values["is_matched"] and values["owns_others"] and not endpoints(line)[1].routes:
         excluded = (*line.exclude, *map(bare, values["frames"]))
         yield "keep those rows, and copy only the other tables", line.but(exclude=excluded)
     # The sink of a template has found free names by itself.
     if not error.fixes and (elsewhere := offer_other_target(line)):
         yield elsewhere
     yield "delete those rows (this only shows them)", line.taking_over(names)
+    if line.changes and not line.start_over:
+        why = "share the table, which overwrites the stored rows that have the source's keys"
+        yield why, line.fixed(KEEPING)
 
 
 def _for_deleted_rows(line: Line, error: RowsDeleted) -> Iterator[Offer]:
@@ -299,7 +312,7 @@ def _for_refusal(line: Line, error: Refused) -> Iterator[Offer]:
         return
     offers = [_starting_over(line)]
     # Without the log, a second source cannot be told from the same one, whose rows would repeat.
-    may_add = not (line.replaces or is_folder(line.target))
+    may_add = not (line.replace or is_folder(line.target))
     source = endpoint(line, "source")
     if isinstance(error, InputChanged) and may_add and not _may_overlap(source, error):
         name = identifier("_".join(source.tables[:1] or source.words[-1:]))

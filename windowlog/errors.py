@@ -335,8 +335,8 @@ class RecordingLost(KitError):
 
 
 class OtherRows(KitError):
-    """Sink {sink}: {table} has {count} row(s) {which}. {origin}. Nothing was removed. To keep them,
-    pass {keep}. To {effect}, pass {remove}."""
+    """Sink {sink}: {table} has {count} row(s) {which} ({origin}). Nothing was removed. To keep
+    them, pass {keep}. To {effect}, pass {remove}."""
 
     code = "WL25"
 

@@ -39,8 +39,8 @@ class Location:
     query_words: frozenset[str] = field(default=frozenset(), compare=False)
 
     def __str__(self) -> str:
-        is_usual = self.schema in ("", "main", "public") or self.address.endswith(f"/{self.schema}")
-        return self.address if is_usual else f"schema {self.schema} of {self.address}"
+        name = ".".join(filter(None, [self.schema, self.table]))
+        return f"{name} in {self.address}" if name else self.address
 
     def is_same_database(self, other: Location) -> bool:
         """Compare the servers' answers, and only failing that the addresses."""
@@ -54,6 +54,12 @@ class Location:
 
     def continues(self, earlier: Location) -> bool:
         """Tell whether a job that has read `earlier` still has the same source."""
+        if (
+            self.table
+            and earlier.table
+            and _DATE.sub("", self.table) != _DATE.sub("", earlier.table)
+        ):
+            return False
         has_same_name = os.path.basename(self.address) == os.path.basename(earlier.address)
         if self.address.startswith(_DATABASE_FILES):
             is_next_export = _DATE.sub("", self.address) == _DATE.sub("", earlier.address)

@@ -19,7 +19,7 @@ import pyarrow.compute as compute
 from windowlog.arguments import check_choice
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
-from windowlog.errors import OtherRowsKept, RecordingLost, pipeline_command, warn
+from windowlog.errors import OtherRowsKept, RecordingLost, pipeline_command, tell, warn
 from windowlog.news import SinkNews, TableCopy
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request, Verdict
@@ -74,10 +74,13 @@ class Sweep:
             sharing.report_removal(risk)
         elif sharing.writers and sharing.answer == REMOVE:
             sharing.on_removal(f"Sink {self.sink}: {sharing.table} now has only its source's rows.")
-        else:
-            message = "Sink %s: %s row(s) of %s have left the source."
-            logger.info(message, self.sink, f"{risk.count:,}", self.note.table)
-        return verdict.allows
+        elif risk.count:
+            # Rows that a person has added cannot be told from those that have left the source.
+            tell(
+                f"Sink {self.sink}: {self.note.table} loses {risk.count:,} row(s) {risk.which}.",
+                logger,
+            )
+        return verdict.allows and risk.count > 0
 
     def _loss(self, risk: Risk, sharing: Sharing) -> Loss:
         """A reset names the table to replace, but says nothing about another job's rows."""

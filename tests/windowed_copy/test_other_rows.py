@@ -9,7 +9,7 @@ from tests.windowed_copy.gear import LITE
 pytestmark = pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
 
 
-@pytest.mark.parametrize(("answer", "left"), [(0, []), (1, [(7, "old")])], ids=["remove", "keep"])
+@pytest.mark.parametrize(("answer", "left"), [(1, []), (0, [(7, "old")])], ids=["remove", "keep"])
 def test_both_printed_answers_work(copy, source, answer, left, monkeypatch):
     monkeypatch.setenv("SOURCE_PASSWORD", make_url(source).password)
     for url, rows in ((source, "(1, 'pen')"), (LITE, "(1, 'old'), (7, 'old')")):

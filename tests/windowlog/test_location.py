@@ -6,7 +6,9 @@ import pytest
 
 from windowlog.location import NO_DATABASE, Location
 
-PRIMARY = Location("postgresql://one/shop", instance="monday", lineage="7", schema="public")
+PRIMARY = Location(
+    "postgresql://one/shop", instance="monday", lineage="7", schema="public", table="sales"
+)
 ELSEWHERE = replace(PRIMARY, address="postgresql://two/shop")
 SERVERS = {
     "another host name": (ELSEWHERE, True),
@@ -16,6 +18,7 @@ SERVERS = {
     "clone": (replace(ELSEWHERE, instance="friday"), False),
     "a tunnel to another server": (replace(PRIMARY, instance="friday", lineage="8"), False),
     "another schema": (replace(PRIMARY, schema="crm"), False),
+    "another table": (replace(PRIMARY, table="refunds"), False),
     "files": (NO_DATABASE, False),
 }
 

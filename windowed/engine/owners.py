@@ -25,6 +25,7 @@ from windowlog.ownership.claims import progress_of
 from windowlog.ownership.guard import Loss, Owner, Request
 from windowlog.ownership.protection import IGNORE, RELOAD
 from windowlog.ownership.rulings import Ruling, judge_all_rows, judge_lacking_rows, request_for
+from windowlog.ownership.sharing import REQUESTS
 from windowlog.stored_modes import modes_by_table, stored_mode
 from windowlog.templates import is_template
 
@@ -89,6 +90,19 @@ def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> l
             else ruling
             for ruling in rulings
         ]
+
+
+def judge_new_mirrors(parts: Parts, targets: Sequence[Target]) -> list[Ruling]:
+    """Judge the tables of another job whose rows a mirror's first copy would overwrite by key."""
+    if parts.protection is None or all(
+        one.frames_at(None) is None for one in parts.inputs.values()
+    ):
+        return []
+    return [
+        judge_all_rows(target, REQUESTS[target.other_rows])
+        for target in targets
+        if target.mode.name == "apply_changes" and target.claim is None and target.rivals()
+    ]
 
 
 def _with_logged_source(target: Target, facts: Facts) -> Target:

@@ -106,16 +106,25 @@ def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
 def _find_final_deletions(
     parts: Parts, first: FirstWindow, targets: Sequence[Target], deletions: list[str]
 ) -> list[str]:
-    """Describe the deletes after which no row comes back. A full load shows that for each table."""
+    """Describe the deletes after which no row comes back."""
     if all(count == 0 for count in first.expected_rows.values()):
         return deletions
-    found = []
-    for target in targets if is_full_load(parts) else ():
+    return [
+        f"delete {rows_text(count)} of {target.label}"
+        for target in targets
+        if _stays_empty(parts, first, target) and (count := target.count_rows()) != 0
+    ]
+
+
+def _stays_empty(parts: Parts, first: FirstWindow, target: Target) -> bool:
+    if is_full_load(parts):
         rows = owners.rows_for(target, first.outputs)
-        is_emptied = rows is not None and not len(rows) and not target.mode.allow_empty
-        if is_emptied and (count := target.count_rows()) != 0:
-            found.append(f"delete {rows_text(count)} of {target.label}")
-    return found
+        return rows is not None and not len(rows) and not target.mode.allow_empty
+    if not (parts.is_copy and parts.sinks[target.sink].routes):
+        return False
+    # A mirror keeps the rows of a table that was dropped or excluded.
+    followed = [parts.inputs[name].frames_at(end) for name, end in first.window.positions.items()]
+    return all(frames and target.frame not in frames for frames in followed)
 
 
 def _refuse_errors(parts: Parts, findings: Findings) -> None:

@@ -43,7 +43,6 @@ from windowed.run_errors import CannotStartOver, LogServesOther
 from windowlog.caller import calling
 from windowlog.contracts import StateContext
 from windowlog.errors import Fenced, KitError, LogUnusable, tell
-from windowlog.ownership.guard import Owner
 from windowlog.ownership.rulings import refuse_losses
 from windowlog.ownership.targets import Target
 from windowlog.stored_modes import stored_mode
@@ -242,14 +241,15 @@ def _ask_guard(
     if parts.protection is not None and not all(target.claim for target in targets):
         owners.refuse_own_source(parts, targets, counts_queries=False)
     rulings = owners.judge_overwrites(parts, facts, targets)
-    refuse_losses(rulings)
+    refuse_losses([*rulings, *owners.judge_new_mirrors(parts, targets)])
     if way is Way.FULL_LOAD:
         _refuse_other_log(parts, facts.log.window, targets)
     if way is not None and way not in (Way.REJECTS, Way.TABLES):
         return way
     if parts.protection is not None and is_full_load(parts):
         # Unchanged files would give no window, although the target no longer equals them.
-        takes_over = any(r.loss.owner is Owner.OTHER_JOB and r.loss.has_data for r in rulings)
+        reads_files = any(source.remembers for source in parts.inputs.values())
+        takes_over = reads_files and any(target.is_taken_over for target in targets)
         is_due = takes_over or any(target.new_deletions() for target in targets)
         return Way.FULL_LOAD if is_due and facts.has_windows else way
     ledgers = {sink.name: sink.held for sink in facts.sinks}

@@ -5,15 +5,18 @@ No column says who wrote a row. So if a table has another writer, each row may b
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from windowlog.caller import words
-from windowlog.errors import OtherRows, OtherRowsKept, warn
+from windowlog.errors import OtherRows, OtherRowsKept, tell, warn
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request, Verdict
 from windowlog.ownership.protection import Protection
 from windowlog.words import Fix
+
+logger = logging.getLogger(__name__)
 
 REMOVE, KEEP = "remove", "keep"
 REQUESTS = {None: Request.NONE, KEEP: Request.KEEP, REMOVE: Request.CONFIRMED}
@@ -128,6 +131,10 @@ class Sharing:
             self.warn_of_kept(risk)
         return verdict.allows
 
+    def tell_of_truncation(self) -> None:
+        """Report a routine truncation, since it also takes any rows that a person has added."""
+        tell(f"Sink {self.sink}: {self.table} loses all rows, as its source was truncated.", logger)
+
     def report_removal(self, risk: Risk) -> None:
         """Act on the verdict TELL, in the transaction or commit attempt that takes the step."""
         self.on_removal(f"{self._describe(risk)} As asked, the sink will {risk.effect}.")
@@ -154,13 +161,13 @@ class Sharing:
 
     def _describe(self, risk: Risk) -> str:
         finding = f"{self.table} has {risk.count:,} row(s) {risk.which}"
-        return f"Sink {self.sink}: {finding}. {self._origin}."
+        return f"Sink {self.sink}: {finding} ({self._origin})."
 
     @property
     def _origin(self) -> str:
         if self.writers:
-            return f"The table is also written by {' and '.join(self.writers)}"
-        return "They may be outdated, come from another source, or be kept on purpose"
+            return f"the table is also written by {' and '.join(self.writers)}"
+        return "they may be outdated, come from another source, or be kept on purpose"
 
 
 def choose_answer(other_rows: str | None, protection: Protection | None, table: str) -> str | None:

@@ -30,6 +30,7 @@ class Target:
         name: What the user calls it in `Protection`.
         label: Its name in messages, such as "table orders".
         is_by_template: A template has named it.
+        other_rows: The sink's argument of that name.
         claim: This sink's claim, or None if it has never written the target.
         others: The other sinks that have a claim on it.
         find_source: Returns where its rows come from now. It may ask a server.
@@ -46,6 +47,7 @@ class Target:
     mode: WriteMode
     protection: Protection | None
     is_by_template: bool = False
+    other_rows: str | None = None
     claim: Claim | None
     others: Sequence[Writer] = ()
     find_source: Callable[[], Location]
@@ -89,20 +91,23 @@ class Target:
             if not writer.claim.is_emptied and (writer.key, writer.progress) not in gone
         ]
 
+    def distinct_writers(self) -> list[Writer]:
+        """Return the other writers, except full loads of the table that this sink also copies."""
+        return [writer for writer in self.other_writers() if not self._loads_same_table(writer)]
+
     def rivals(self) -> list[Writer]:
-        """Return the writers of other jobs, but no full load of the table that this one loads."""
-        return [
-            writer
-            for writer in self.other_writers()
-            if writer.pipeline != self.pipeline and not self._loads_same_table(writer)
-        ]
+        """Return the distinct writers that belong to other jobs."""
+        return [writer for writer in self.distinct_writers() if writer.pipeline != self.pipeline]
 
     def _loads_same_table(self, writer: Writer) -> bool:
-        source = writer.claim.source
-        are_full = self.mode.replaces_all and writer.claim.replaces == "all"
-        if not are_full or source is None:
+        theirs = writer.claim.source
+        copies_all = self.mode.replaces_all or self.mode.name == "apply_changes"
+        if theirs is None or not (copies_all and theirs.table and writer.claim.replaces == "all"):
             return False
-        return source.is_same_table(self.find_source()) and source.login == self.find_source().login
+        ours = self.find_source()
+        if not ours.schema and self.frame:  # A mirror's pattern has found the table.
+            ours = replace(ours, schema=theirs.schema, table=self.frame.lower())
+        return ours.is_same_table(theirs) and ours.login == theirs.login
 
     def earlier_source(self) -> Location | None:
         """Return where this sink's rows came from, if that is not its source any more."""

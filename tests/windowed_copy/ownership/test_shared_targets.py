@@ -12,7 +12,15 @@ from connectors import FileInput
 from jdbc_sink import JdbcSink
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import LITE, put
-from tests.windowed_copy.ownership.stores import KINDS, Database, deliver, insert, open_store, sales
+from tests.windowed_copy.ownership.stores import (
+    KINDS,
+    Database,
+    Folder,
+    deliver,
+    insert,
+    open_store,
+    sales,
+)
 from windowed import Pipeline, Protection, write_once
 from windowed.errors import RowsDeleted, RowsWereDeleted, WouldDelete
 
@@ -276,6 +284,8 @@ def test_a_folder_loses_only_the_files_of_this_copy_and_of_spark(copy, flags):
     assert "part-00000-c000.csv" in copy.said
     assert kept < set(Path("out").rglob("*.csv"))
     assert not Path(of_spark).exists()
+    copy(f"{line} --take-over out --apply")
+    assert not Path("out/budget.csv").exists()
 
 
 def test_the_example_in_the_manual_prints_what_it_shows(copy):
@@ -295,3 +305,9 @@ def test_rows_that_came_back_from_a_backup_are_not_loaded_again(copy, store):
     copy.paste(status=1)
     assert "the target has them again" in copy.said
     assert store.rows() == OLD + NEW
+
+
+def test_a_second_copy_into_a_folder_is_offered_one_of_its_own(copy):
+    copy(other_copy(copy, Folder(), "")[0], 1)
+    copy.paste()
+    assert (Folder().rows(), Folder().rows("sales_2")) == (OLD, NEW)
