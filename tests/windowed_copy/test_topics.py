@@ -153,7 +153,7 @@ def test_a_topic_that_has_its_own_copy_is_not_appended_again_with_others(copy, s
     shop.send("a", PEN)
     shop.send("b", INK)
     copy(f"{shop.url('a')} {LITE} --table {shop.table('a')}")
-    assert "of pipeline copy-" in copy(f"{shop.url('a', 'b')} {LITE}", 1)
+    assert "1 row that copy-" in copy(f"{shop.url('a', 'b')} {LITE}", 1)
     copy.paste()
     assert rows(shop.table("a")) == rows(shop.table("a_2")) == [(1, "pen")]
     assert rows(shop.table("b")) == [(2, "ink")]

@@ -6,7 +6,6 @@ import pytest
 
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, SHOP, put, rows
-from windowlog.errors import KitWarning
 
 APP = "sqlite:///app.db"
 
@@ -89,8 +88,8 @@ def test_what_a_pattern_leaves_out_is_named_and_can_be_added(copy, postgresql_ur
     line = f"'{postgresql_url}' {LITE} --replace --table 'public.*'"
     copy(line)
     assert "leaves out foreign table public.far, materialized view public.kept." in copy.said
-    with pytest.warns(KitWarning, match="They are replaced"):
-        copy(f"{line} --table kept")
+    copy(f"{line} --table kept")
+    assert "Deleted" not in copy.said  # The stored rows are a full load of the same table.
     assert "leaves out foreign table public.far. To include one, add --table NAME" in copy.said
     assert rows("kept") == rows() == [(1, "pen")]
 

@@ -33,7 +33,7 @@ CREATE = "CREATE TABLE kinds (id int PRIMARY KEY, {})".format(
 
 @pytest.mark.sample(1)
 @pytest.mark.parametrize("database", DATABASES)
-def test_missing_extra_and_changed_rows_are_named(request, mirror, tell, database):
+def test_missing_extra_and_changed_rows_are_named(request, mirror, tell, database, capsys):
     mirror.target, mirror.options = url_of(request, database), {"max_records_per_window": 7}
     mirror.change(insert(1, 20))
     mirror.run()
@@ -48,6 +48,7 @@ def test_missing_extra_and_changed_rows_are_named(request, mirror, tell, databas
     ) in tell("compare", status=1)
     tell("reset", "changes", "--to", "copy:orders", "--apply")
     mirror.run()
+    assert "has 1 row(s) that the copy of its source lacks" in capsys.readouterr().err
     assert tell("compare") == f"{EQUAL} (20 rows)."
     assert len(mirror.created()) == 1
 
