@@ -173,7 +173,7 @@ def test_the_run_stops_once_and_only_the_second_offer_loses_data(
     fix = stop.value.fixes[offer]
     run(job, **event.options, **fix.target)
     has_warned = any(each.category is OtherRowsKept for each in recwarn)
-    has_told = f"{WRITER}. As asked" in capsys.readouterr().err
+    has_told = f"{WRITER}). As asked" in capsys.readouterr().err
     if offer == 0:
         assert current(job, event.kept_in) == Counter(event.kept)
         assert (has_warned, has_told) == (name != "reset", False)

@@ -128,7 +128,7 @@ def test_a_first_copy_asks_before_it_removes_rows(place, mode, answer):
     job = earlier.other()
     job.script.position = 10
     job.script.copy("first", {1: "new"}, {3: "c"})
-    with pytest.raises(OtherRows, match=r"has 2 row\(s\) .* such as id=[24]; id=[24]\.") as asked:
+    with pytest.raises(OtherRows, match=r"has 2 row\(s\) .* such as id=[24]; id=[24] \(") as asked:
         job.run()
     assert job.rows() == {**OLD, 1: "new"}
     [fix] = [each for each in asked.value.fixes if each.target == {"other_rows": answer}]
