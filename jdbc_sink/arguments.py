@@ -12,7 +12,7 @@ from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.loads.spools import folder_beside
 from jdbc_sink.modes import Mode, with_statements
 from jdbc_sink.routing import Template
-from jdbc_sink.tables import ONLY
+from jdbc_sink.rows import ONLY
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from windowlog.access.hdfs.paths import HdfsPlace, parse_folder
 from windowlog.access.urls import (

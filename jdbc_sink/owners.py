@@ -18,7 +18,8 @@ import sqlalchemy as sql
 from jdbc_sink.databases.base import RowSecurity
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
 from jdbc_sink.ledger_claims import read_claims, write_claims
-from jdbc_sink.tables import ONLY, deletes_rows
+from jdbc_sink.rows import ONLY
+from jdbc_sink.tables import deletes_rows
 from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.sql.locating import (

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from jdbc_sink.changes import DERIVED
 from jdbc_sink.databases.base import fold
 from jdbc_sink.ledger import UNFINISHED
+from jdbc_sink.mirrors.changes import DERIVED
 from jdbc_sink.starting_over import takes_reload
 from jdbc_sink.writing.preflight import RowTrial
 from jdbc_sink.writing.rejects import Staged

@@ -14,6 +14,8 @@ from windowlog.rows import spill
 from windowlog.rows.pieces import piece_bytes, slices
 from windowlog.rows.spill import Spill
 
+# The frame name of a sink that was given `table=`.
+ONLY = ""
 # A Python value takes about 60 bytes, however small it is in Arrow.
 ROWS_PER_BATCH = 8192
 # Below so many times the budget, what an embedded database takes is not worth slowing it down.

@@ -25,7 +25,6 @@ from jdbc_sink.arguments import (
     schemas_of,
     spool_place,
 )
-from jdbc_sink.comparing import all_rows
 from jdbc_sink.connections import Connections
 from jdbc_sink.databases.base import TableName
 from jdbc_sink.dialects import database_of
@@ -36,15 +35,16 @@ from jdbc_sink.loads.choice import Loads
 from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
+from jdbc_sink.mirrors.comparing import all_rows
+from jdbc_sink.mirrors.sharing import SharedTables
+from jdbc_sink.mirrors.sweeping import Sweeper
 from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.owners import Owners
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
 from jdbc_sink.routing import judge_new_table, refuse_unfit_names, warn_of_rows
-from jdbc_sink.rows import large_bytes
-from jdbc_sink.sharing import SharedTables
-from jdbc_sink.sweeping import Sweeper
-from jdbc_sink.tables import ONLY, Ready, Tables, by_frame
+from jdbc_sink.rows import ONLY, large_bytes
+from jdbc_sink.tables import Ready, Tables, by_frame
 from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
@@ -76,6 +76,7 @@ from windowlog.errors import (
 )
 from windowlog.findings import Findings
 from windowlog.location import Location
+from windowlog.mirrors.sweeps import check_other_rows
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guard import Verdict
 from windowlog.ownership.guesses import Preview
@@ -88,7 +89,6 @@ from windowlog.ownership.targets import Target
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_PYTHON
-from windowlog.sweeps import check_other_rows
 from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -97,7 +97,7 @@ if TYPE_CHECKING:
 
     from windowlog.access.sql.servers import Password
     from windowlog.contracts import Output, RollUp, Schema, SinkContext
-    from windowlog.news import SinkNews
+    from windowlog.rows.news import SinkNews
     from windowlog.window import Window
 
 

@@ -11,15 +11,15 @@ import pyarrow
 import pyarrow.compute as compute
 import sqlalchemy as sql
 
-from jdbc_sink.changes import DERIVED, Changes, Transact, check_side_effects
 from jdbc_sink.connections import one_line
 from jdbc_sink.databases.base import TableName, execute, fold
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.loads.choice import Loads, Request
-from jdbc_sink.migrations import Migrations
+from jdbc_sink.mirrors.changes import DERIVED, Changes, Transact, check_side_effects
+from jdbc_sink.mirrors.migrations import Migrations
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
-from jdbc_sink.rows import as_table
+from jdbc_sink.rows import ONLY, as_table
 from jdbc_sink.values import VALUE_BYTES, is_delete
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
@@ -30,9 +30,9 @@ from jdbc_sink.writing.table import TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.urls import redacted
 from windowlog.errors import warn
-from windowlog.news import Migration
 from windowlog.ownership.guesses import Preview
 from windowlog.rows.declared import declared_type
+from windowlog.rows.news import Migration
 from windowlog.rows.pieces import slices
 from windowlog.rows.row_numbers import filtered
 from windowlog.spark.batches import collected
@@ -45,13 +45,13 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.loads.early_append import EarlyAppend
+    from jdbc_sink.mirrors.sharing import SharedTables
     from jdbc_sink.policy import ValuePolicy
     from jdbc_sink.routing import Template
     from jdbc_sink.rows import Rows
-    from jdbc_sink.sharing import SharedTables
     from jdbc_sink.writing.rejects import DeadLetters
     from windowlog.contracts import Output, Schema, SinkContext
-    from windowlog.news import SinkNews
+    from windowlog.rows.news import SinkNews
     from windowlog.window import Window
 
 
@@ -94,8 +94,6 @@ def _window_column(name: str, mode: str, home: str) -> WindowColumn:
 # ----------------------------------------------------------------------------
 # All tables of a sink
 
-# The frame name of a sink that was given `table=`.
-ONLY = ""
 _INCOMPLETE = "the update lacks an unchanged value, and the table has no row to take it from"
 
 
@@ -183,6 +181,10 @@ class Tables:
         self._targets[key] = target = self._new_target(key)
         if target.mode.name in DERIVED:
             self._derived[key] = DERIVED[target.mode.name](target)
+
+    def writer_of(self, frame: str) -> Writer:
+        """Return the writer of a frame's table, which must be prepared."""
+        return self.ready.writers[frame]
 
     def follows_migrations(self, table: str | None) -> bool:
         """Return whether the table of a frame, or for None the only table, can be altered so."""

@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
 
-from jdbc_sink.changes import SEE_EXISTING
 from jdbc_sink.connections import Begun, Connections, one_line
 from jdbc_sink.databases.base import NeedsMemory
 from jdbc_sink.errors import (
@@ -23,6 +22,7 @@ from jdbc_sink.errors import (
     TransactionEnded,
 )
 from jdbc_sink.ledger import UNFINISHED, Verdict, judge_commit
+from jdbc_sink.mirrors.changes import SEE_EXISTING
 from jdbc_sink.modes import Overwrite, ReplaceWindow
 from jdbc_sink.owners import Owners
 from jdbc_sink.rows import large_bytes
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
+    from jdbc_sink.mirrors.sweeping import Sweeper
     from jdbc_sink.rows import Rows
-    from jdbc_sink.sweeping import Sweeper
     from jdbc_sink.writing.rejects import DeadLetters
     from windowlog.contracts import SinkContext
     from windowlog.window import Window

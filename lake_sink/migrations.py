@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from lake_sink.owners import Owners
     from lake_sink.table import Table
-    from windowlog.news import Migration
+    from windowlog.rows.news import Migration
     from windowlog.window import Window
     from windowlog.wiring import Held
 

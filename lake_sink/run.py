@@ -48,7 +48,6 @@ from windowlog.errors import (
     WouldDelete,
     tell,
 )
-from windowlog.news import FrameNews, Migration, SinkNews
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guesses import Preview
 from windowlog.ownership.rulings import (
@@ -59,6 +58,7 @@ from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.conversion import Changed, normalized
 from windowlog.rows.declared import tell_of_decimals_as_text
+from windowlog.rows.news import FrameNews, Migration, SinkNews
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
 from windowlog.wiring import Held, SinkIdentity, TargetColumns

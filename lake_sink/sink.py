@@ -42,6 +42,7 @@ from windowlog.errors import (
 )
 from windowlog.findings import Findings
 from windowlog.location import Location, locate_path
+from windowlog.mirrors.sweeps import Sweeps, check_other_rows
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guesses import Preview
 from windowlog.ownership.sharing import choose_answer
@@ -50,7 +51,6 @@ from windowlog.retry import check_seconds
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
-from windowlog.sweeps import Sweeps, check_other_rows
 from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
 
 if TYPE_CHECKING:

@@ -16,17 +16,17 @@ from lake_sink.changes import Derived, as_stored
 from lake_sink.rows.columns import find_field
 from lake_sink.table import Change, Table
 from windowlog.errors import OtherRowsKept, warn
+from windowlog.mirrors.sweeps import without_keys
 from windowlog.rows import changes
 from windowlog.rows.changes import DELETED, OPERATION, POSITION, UNCHANGED
 from windowlog.rows.history import VALID_TO
 from windowlog.rows.pieces import distinct, map_slices
 from windowlog.rows.row_numbers import filtered
 from windowlog.rows.spill import Spill
-from windowlog.sweeps import without_keys
 
 if TYPE_CHECKING:
     from lake_sink.owners import Owners
-    from windowlog.sweeps import Sweep, Sweeps
+    from windowlog.mirrors.sweeps import Sweep, Sweeps
 
 
 class Sweeper:

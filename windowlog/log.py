@@ -33,6 +33,7 @@ from windowlog.errors import (
     RecordTorn,
     WrongPipeline,
 )
+from windowlog.mirrors.seen_keys import still_needed
 from windowlog.recordings import LogRecorder, Recordings
 from windowlog.records import (
     NO_HEADER,
@@ -44,7 +45,6 @@ from windowlog.records import (
     stored_header,
 )
 from windowlog.redos import Redos
-from windowlog.seen_keys import still_needed
 from windowlog.storage import Place, open_sides
 from windowlog.storage.memory import MemoryStorage
 from windowlog.storage.mirror_sides import check_alone

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Column
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
-    from windowlog.news import Migration
+    from windowlog.rows.news import Migration
 
 logger = logging.getLogger(__name__)
 

@@ -26,7 +26,7 @@ from windowlog.rows.spill import Spill
 from windowlog.rows.widening import is_wider
 
 if TYPE_CHECKING:
-    from windowlog.news import Migration
+    from windowlog.rows.news import Migration
 
 # Yields some of the table's columns in pieces.
 Read = Callable[[pyarrow.Schema], Iterator[pyarrow.Table]]

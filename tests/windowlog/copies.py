@@ -10,8 +10,8 @@ from windowed import Pipeline, windows
 from windowed.testing import RowsInput
 from windowlog.contracts import FrameNews, InputIdentity, ReportsNews, TableCopy
 from windowlog.log import WindowLog
-from windowlog.news import Migration
 from windowlog.rows.changes import with_change_columns
+from windowlog.rows.news import Migration
 
 START = datetime(2026, 3, 1, tzinfo=UTC)
 

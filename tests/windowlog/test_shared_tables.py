@@ -8,7 +8,8 @@ from datetime import date
 import pyarrow
 import pytest
 
-from jdbc_sink import JdbcSink, changes
+from jdbc_sink import JdbcSink
+from jdbc_sink.mirrors import changes
 from jdbc_sink.writing.clearing import Clearing
 from lake_sink.run import Run
 from tests.windowlog.copies import Job

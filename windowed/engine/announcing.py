@@ -10,7 +10,7 @@ from windowed.copying import tables_of_frame
 from windowed.spark.frames import frames_of
 from windowlog.contracts import stages_as_given
 from windowlog.contracts.sink import modes_of
-from windowlog.news import FrameNews, SinkNews
+from windowlog.rows.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
     from windowed.components import Parts

@@ -33,7 +33,7 @@ from windowlog.contracts.sink import (
 from windowlog.contracts.state import STATE, Checkpoint, Staged, StateContext, StateStore
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
-from windowlog.news import FrameNews, Migration, SinkNews, TableCopy
+from windowlog.rows.news import FrameNews, Migration, SinkNews, TableCopy
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING, Any
 from windowlog.contracts.base import Batches, RollUp, required, required_methods
 from windowlog.contracts.defaults import InputDefaults, SinkDefaults
 from windowlog.location import Location
-from windowlog.news import FrameNews, SinkNews
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.targets import Target
+from windowlog.rows.news import FrameNews, SinkNews
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import StoredRows, TargetColumns

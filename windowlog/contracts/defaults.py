@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from windowlog.contracts.base import Batches, RollUp
 from windowlog.location import Location
-from windowlog.news import FrameNews, SinkNews
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.targets import Target
+from windowlog.rows.news import FrameNews, SinkNews
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import StoredRows, TargetColumns

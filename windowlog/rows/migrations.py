@@ -8,7 +8,7 @@ from itertools import count
 
 import pyarrow
 
-from windowlog.news import Migration
+from windowlog.rows.news import Migration
 from windowlog.rows.widening import is_wider
 
 # PostgreSQL's limit is the lowest.

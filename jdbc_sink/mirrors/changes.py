@@ -15,8 +15,8 @@ import pyarrow.types as arrow
 
 from jdbc_sink.databases.base import RowSecurity
 from jdbc_sink.errors import MirrorHasTrigger, TargetUnsuitable
+from jdbc_sink.mirrors.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from jdbc_sink.modes import Mode, Upsert
-from jdbc_sink.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from jdbc_sink.values import per_second
 from jdbc_sink.writing.stored_rows import StoredRows
 from windowlog.errors import HistoryInDoubt, warn

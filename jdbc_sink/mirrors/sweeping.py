@@ -7,44 +7,57 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.changes import History, Transact
 from jdbc_sink.databases.base import RowSecurity, execute, fold
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
-from jdbc_sink.sharing import count_current_rows, refuse_old_snapshot
-from jdbc_sink.tables import ONLY
+from jdbc_sink.mirrors.changes import History, Transact
+from jdbc_sink.mirrors.sharing import count_current_rows, refuse_old_snapshot
+from jdbc_sink.rows import ONLY
 from jdbc_sink.writing.rejects import sift_values
 from jdbc_sink.writing.stored_rows import StoredRows
 from windowlog.errors import warn
+from windowlog.mirrors.sweeps import Sweeps, without_keys
 from windowlog.rows.history import VALID_TO
 from windowlog.rows.pieces import map_slices
 from windowlog.spark.batches import collected
-from windowlog.sweeps import Sweeps, without_keys
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.changes import Changes
-    from jdbc_sink.tables import Tables
+    from jdbc_sink.mirrors.changes import Changes
+    from jdbc_sink.mirrors.sharing import SharedTables
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
     from windowlog.contracts import Output, SinkContext
-    from windowlog.news import SinkNews
-    from windowlog.sweeps import Sweep
+    from windowlog.mirrors.sweeps import Sweep
+    from windowlog.rows.news import SinkNews
     from windowlog.window import Window
+
+
+class SweptTables(Protocol):
+    """What a sweep needs of a sink's tables, which may be prepared again during a window."""
+
+    shared: SharedTables
+
+    @property
+    def derived(self) -> Mapping[str, Changes]:
+        """The mirrors and histories, by the name of their frame."""
+
+    def writer_of(self, frame: str) -> Writer:
+        """Return the writer of a frame's table."""
 
 
 class Sweeper:
     """The copies of a sink's tables, during one attempt at a window."""
 
     def __init__(
-        self, context: SinkContext, window: Window, news: SinkNews, tables: Tables
+        self, context: SinkContext, window: Window, news: SinkNews, tables: SweptTables
     ) -> None:
         self._tables = tables
         self._sweeps = Sweeps(context, window, news, self._answer_for)
@@ -56,7 +69,7 @@ class Sweeper:
         labels, self._ending = [], {}
         for key in filter(self._tables.derived.__contains__, frames):
             derived = self._tables.derived[key]
-            rows, target = collected(frames[key]), self._tables.ready.writers[key].target
+            rows, target = collected(frames[key]), self._tables.writer_of(key).target
             if not rows.column_names:
                 continue
             labels.append(f"table {target.name}")
@@ -70,7 +83,7 @@ class Sweeper:
     def finish(self, connection: Connection, window: Window) -> None:
         """Remove the unseen keys, in the window's transaction and after its rows."""
         for key, (derived, sweep) in self._ending.items():
-            writer = self._tables.ready.writers[key]
+            writer = self._tables.writer_of(key)
             with derived.refusing():
                 unseen = _unseen(StoredRows(connection, writer.target), writer, derived, sweep)
             if sweep.note.is_sure:

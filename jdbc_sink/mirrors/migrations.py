@@ -18,10 +18,10 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
-    from jdbc_sink.sharing import SharedTables
+    from jdbc_sink.mirrors.sharing import SharedTables
     from jdbc_sink.writing.migrating import MigratingTable
     from windowlog.errors import Fenced
-    from windowlog.news import FrameNews
+    from windowlog.rows.news import FrameNews
     from windowlog.window import Window
     from windowlog.wiring import SinkIdentity
 

@@ -20,16 +20,16 @@ from windowlog.arguments import check_choice
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
 from windowlog.errors import OtherRowsKept, RecordingLost, pipeline_command, tell, warn
-from windowlog.news import SinkNews, TableCopy
+from windowlog.mirrors.seen_keys import Note, SeenKeys
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request, Verdict
 from windowlog.ownership.sharing import KEEP, KEEPING, REMOVE, REQUESTS, Risk, Sharing, name_removal
 from windowlog.rows.changes import COMMITTED_AT, KEY_BYTES, OPERATION, POSITION
 from windowlog.rows.modes import WriteMode
+from windowlog.rows.news import SinkNews, TableCopy
 from windowlog.rows.pieces import by_key, distinct, map_slices, slices
 from windowlog.rows.row_numbers import filtered, numbered
 from windowlog.rows.spill import Spill
-from windowlog.seen_keys import Note, SeenKeys
 from windowlog.window import Window
 
 logger = logging.getLogger(__name__)

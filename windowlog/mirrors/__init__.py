@@ -1,0 +1,1 @@
+"""What the sinks of mirrors and histories share: ending a copy by the keys that it has seen."""
