@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import RowSecurity
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
 from jdbc_sink.ledger_claims import read_claims, write_claims
 from jdbc_sink.rows import ONLY
@@ -286,7 +285,7 @@ class Owners:
 def may_hide_rows(connection: Connection, table: TargetTable) -> bool:
     """Tell whether row-level security may hide rows from this user."""
     security = table.database.row_security(connection, table.name)
-    return security in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED)
+    return security.may_hide_rows
 
 
 def count_rows(connection: Connection, table: TargetTable) -> int | None:

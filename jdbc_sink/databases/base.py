@@ -153,6 +153,11 @@ class RowSecurity(Enum):
     CONDITIONAL = "some"
     CLOSED = "none"
 
+    @property
+    def may_hide_rows(self) -> bool:
+        """Whether the table may have rows that this user can neither count nor delete."""
+        return self in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED)
+
 
 class Origin(Enum):
     """Who has created a table. The values are its comment, so never reword them.

@@ -13,7 +13,6 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.databases.base import RowSecurity
 from jdbc_sink.errors import MirrorHasTrigger, TargetUnsuitable
 from jdbc_sink.mirrors.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from jdbc_sink.modes import Mode, Upsert
@@ -151,8 +150,7 @@ class Changes:
         if not self.is_history:
             # In an empty table, a DELETE could only find rows that others have added since.
             security = target.database.row_security(connection, target.name)
-            may_hide_rows = security in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED)
-            self.empties = risk.count > 0 or may_hide_rows
+            self.empties = risk.count > 0 or security.may_hide_rows
 
     def _truncation_risk(self, connection: Connection, target: TargetTable) -> Risk:
         count = count_current_rows(connection, target, is_history=self.is_history)

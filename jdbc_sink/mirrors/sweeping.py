@@ -13,7 +13,7 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import RowSecurity, execute, fold
+from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.mirrors.changes import History, Transact
@@ -134,7 +134,7 @@ def _unseen(table: StoredRows, writer: Writer, derived: Changes, sweep: Sweep) -
 
 def _warn_of_hidden_rows(connection: Connection, target: TargetTable) -> None:
     security = target.database.row_security(connection, target.name)
-    if security in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED):
+    if security.may_hide_rows:
         text = (
             f"Sink {target.sink}: row-level security may hide rows of table {target.name} that the"
             " copy should remove. Give the user policies for SELECT and DELETE with USING (true)."

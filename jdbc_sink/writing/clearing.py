@@ -99,7 +99,7 @@ class Clearing:
 
     def refuse_hidden_rows(self) -> None:
         """Raise DeleteFiltered if a DELETE might not reach every row."""
-        if self._security() in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED):
+        if self._security().may_hide_rows:
             raise self._filtered("row-level security can hide its rows from this user's DELETE")
 
     # upsert(delete=)
@@ -226,7 +226,7 @@ def stored_window(
     names = {key: each.name for key, each in database.columns(connection, table).items()}
     if (name := names.pop(fold(column), None)) is None:
         return StoredRows(None, (), f"table {table} has no column {column}", "Restore the column.")
-    if database.row_security(connection, table) in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED):
+    if database.row_security(connection, table).may_hide_rows:
         obstacle = f"row-level security can hide rows of table {table} from this user's DELETE"
         remedy = "Give the user policies for SELECT and DELETE with USING (true)."
         return StoredRows(None, (), obstacle, remedy)
