@@ -1,4 +1,7 @@
-"""Lists a package's modules, in a folder or in an archive such as those of `--py-files`."""
+"""Finds the kit's own parts by their files, and those of other packages by entry points.
+
+The kit's own parts need no entry points, because an archive of `--py-files` has no metadata.
+"""
 
 from __future__ import annotations
 
@@ -7,12 +10,52 @@ import zipimport
 from collections.abc import Sequence
 from contextlib import suppress
 
+from windowlog.errors import PluginUnusable
+
 
 def module_names(path: Sequence[str]) -> list[str]:
-    """Return the sorted names of the modules in a package's `__path__`."""
+    """Return the sorted names of the modules in a package's `__path__`, also in an archive."""
     for place in path:
         # PySpark calls importlib.invalidate_caches(). On Python 3.13, pkgutil then raises KeyError
         # until an importer has read the archive again.
         with suppress(zipimport.ZipImportError):
             zipimport.zipimporter(place)
     return sorted(module.name for module in pkgutil.iter_modules(path))
+
+
+def entry_point_names(group: str) -> list[str]:
+    """Return the sorted names that installed packages have registered, without importing any."""
+    from importlib.metadata import entry_points
+
+    return sorted(entry_points(group=group).names)
+
+
+def load_entry_point(group: str, name: str) -> object | None:
+    """Import what an installed package has registered under a name, or return None.
+
+    Raises:
+        PluginUnusable: The import fails, or two packages have registered different things.
+    """
+    from importlib.metadata import entry_points
+
+    registered = list(entry_points(group=group, name=name))
+    if not registered:
+        return None
+    packages = sorted({entry.dist.name if entry.dist else entry.module for entry in registered})
+    if len({entry.value for entry in registered}) > 1:
+        raise PluginUnusable(
+            name=name,
+            package=" and ".join(packages),
+            reason="each of them registers that name",
+            remedy="Uninstall all but one of them.",
+        )
+    try:
+        loaded: object = registered[0].load()
+    except Exception as error:
+        raise PluginUnusable(
+            name=name,
+            package=packages[0],
+            reason=f"importing {registered[0].value} raised {type(error).__name__}: {error}",
+            remedy="Install what that package needs, or upgrade it.",
+        ) from error
+    return loaded

@@ -27,7 +27,8 @@
     ├── RecordingLost                 WL23  recorded rows are missing or damaged
     ├── OtherRows                     WL25  a table would lose rows that others may have written
     ├── WouldDelete                   WL26  an overwrite would delete rows that may not come back
-    └── UnrelatedColumns              WL27  a filled target has none of the inferred columns
+    ├── UnrelatedColumns              WL27  a filled target has none of the inferred columns
+    └── PluginUnusable                WL28  another package's connector or database does not load
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 `windowlog.words` has the terms that a template can name.
@@ -356,6 +357,13 @@ class UnrelatedColumns(KitError):
     {start_over}, which deletes the target's rows."""
 
     code = "WL27"
+
+
+class PluginUnusable(KitError):
+    """{name!r} from the package {package} cannot be used: {reason}. Nothing was changed.
+    {remedy}"""
+
+    code = "WL28"
 
 
 class KitWarning(UserWarning):
