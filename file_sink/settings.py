@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import re
+import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from os import PathLike, fspath
+from os import PathLike
 from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
 from file_sink.hdfs_tree import HdfsTree
-from file_sink.layout import FILES, LAYOUTS, WINDOW_COLUMN, WINDOWS
+from file_sink.layout import FILES, LAYOUTS, WINDOW_COLUMN, WINDOWS, Places
 from file_sink.object_tree import ObjectTree
 from file_sink.tree import LocalTree, Tree
 from windowlog.access.buckets.object_store import is_object_url
 from windowlog.access.hdfs.paths import WITH_STORAGE, hdfs_path, is_hdfs, refuse_here, webhdfs_of
-from windowlog.access.urls import naming_argument, refuse_bare_address, refuse_url, shown_place
+from windowlog.access.local_paths import HOME, check_local_path
+from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode
 from windowlog.wiring import SinkIdentity
@@ -40,7 +41,6 @@ _CODECS = {
     **dict.fromkeys(("csv", "json", "text"), _LINES_CODECS),
     "avro": ("uncompressed", "deflate", "snappy", "bzip2", "xz", "zstandard"),
 }
-_SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*):/")
 _PLACES = (
     "Pass a local folder, a folder that the driver and all executors have mounted, a folder in a"
     f" bucket (s3://, s3a://, gs:// or abfss://), or {WITH_STORAGE}"
@@ -212,20 +212,20 @@ def _check_overwrite(settings: Settings) -> None:
 
 
 def local_path(path: str | PathLike[str]) -> str:
-    """Return the path without `file:`. Raises BadArgument if it cannot be a local folder."""
-    text: Any = fspath(path) if isinstance(cast(object, path), str | PathLike) else None
-    if not isinstance(text, str) or not text.strip() or "\0" in text:
+    """Return the path of a local folder, or raise BadArgument."""
+    text = check_local_path("path", path, _PLACES, is_in_use=_has_files_or_ledger)
+    if not text.strip():
         raise BadArgument(argument="path", value=path, allowed=_PLACES)
     refuse_bare_address("path", path, "hdfs")
-    scheme = _SCHEME.match(text)
-    if scheme is None:
-        refuse_url("path", text, _PLACES)
-        return _folder(path, text)
-    name = scheme[1].lower()
-    rest = text[len(scheme[1]) + 1 :]
-    if name == "file" and not re.match(r"//[^/]", rest):
-        return _folder(path, re.sub(r"^/+", "/", rest))
-    raise BadArgument(argument="path", value=shown_place(path), allowed=_PLACES)
+    # The tree expands ~, because Spark Connect may run the sink in another user's process.
+    written = os.fsdecode(path)
+    return _folder(path, written if written.startswith(HOME) else text)
+
+
+def _has_files_or_ledger(path: str) -> bool:
+    """The staging folder, which has the ledger, stays when someone collects the output."""
+    ledgers = [Places(path.rstrip("/"), is_hidden=hidden).staging for hidden in (False, True)]
+    return any(map(os.path.lexists, [path, *ledgers]))
 
 
 def _folder(path: Any, text: str) -> str:

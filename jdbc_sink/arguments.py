@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from os import PathLike
 from pathlib import Path
 from typing import Any
 
@@ -15,11 +14,11 @@ from jdbc_sink.routing import Template
 from jdbc_sink.rows import ONLY
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from windowlog.access.hdfs.paths import HdfsPlace, parse_folder
+from windowlog.access.local_paths import FILE_URL, HOME, check_local_path
 from windowlog.access.urls import (
     naming_argument,
     redacted,
     refuse_bare_address,
-    refuse_url,
     url_error,
 )
 from windowlog.errors import BadArgument
@@ -226,13 +225,10 @@ def spool_place(spool: Any, database: str | None) -> Path | HdfsPlace | None:
         if not spool.path:
             raise BadArgument(argument="spool", value=spool.text, allowed=allowed)
         return _without_ticket(spool)
-    # Any other URL would silently become a local folder.
-    other = isinstance(spool, str) and re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", spool)
-    if not isinstance(spool, str | PathLike) or not str(spool).strip() or other:
+    if not str(spool).strip():
         raise url_error("spool", spool, allowed)
-    refuse_url("spool", spool, allowed)
     refuse_bare_address("spool", spool, "webhdfs")
-    return Path(spool)
+    return Path(check_local_path("spool", spool, allowed, once_literal=(HOME, FILE_URL)))
 
 
 def _without_ticket(place: HdfsPlace) -> HdfsPlace:

@@ -33,12 +33,11 @@ from windowlog.access.hdfs.paths import (
     name_nodes,
     webhdfs_of,
 )
+from windowlog.access.local_paths import HOME, check_local_path
 from windowlog.access.urls import (
     naming_argument,
     refuse_bare_address,
-    refuse_url,
     shown_place,
-    url_error,
 )
 from windowlog.arguments import check_choice, check_count, check_number
 from windowlog.errors import BadArgument
@@ -113,20 +112,9 @@ def check_folder(path: Any) -> str:
         "Pass a local folder as a path or a file:// URL, a folder in a bucket (s3://, gs://,"
         f" abfss:// or az://), or {WITH_STORAGE}"
     )
-    try:
-        text = os.fsdecode(path)
-    except TypeError:
-        raise BadArgument(argument="path", value=path, allowed=allowed) from None
-    if text.startswith("file:"):
-        url = re.fullmatch(r"file:(?://(?:localhost)?)?(/(?!/).*)", text, re.DOTALL)
-        if url is None:  # relative, or on another host
-            raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
-        text = url[1]
-    if not text or "\0" in text or re.match(r"[a-zA-Z][a-zA-Z0-9+.-]*://", text):
-        raise url_error("path", path, allowed)
-    refuse_url("path", text, allowed)
+    folder = check_local_path("path", path, allowed, once_literal=(HOME,))
     refuse_bare_address("path", path, "hdfs")
-    return os.path.abspath(text)
+    return os.path.abspath(folder)
 
 
 def filesystem_at(

@@ -21,7 +21,11 @@ from lake_sink.sink import (
 )
 from lake_sink.table import Table
 from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
-from windowlog.access.urls import naming_argument, refuse_url, shown_place, url_error
+from windowlog.access.local_paths import (
+    check_local_path,
+    expand_table_path,
+)
+from windowlog.access.urls import naming_argument, shown_place
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, Storage
 from windowlog.errors import BadArgument
@@ -181,6 +185,8 @@ class DeltaSink(LakeSink):
 def _location(path: object, storage_options: Mapping[str, object] | None) -> str:
     """Return an absolute path, or a URL in its standard spelling."""
     text = os.fspath(path) if isinstance(path, os.PathLike) else path
+    if isinstance(text, str):
+        text = expand_table_path(text)
     if isinstance(text, str) and re.search("%[0-9A-Fa-f]{2}", text):
         allowed = "deltalake cannot open a path with percent-encoding. Write the characters plainly"
         raise BadArgument(argument="path", value=shown_place(text), allowed=allowed)
@@ -190,12 +196,9 @@ def _location(path: object, storage_options: Mapping[str, object] | None) -> str
     if isinstance(text, str) and is_object_url(text):
         with naming_argument(url="path"):
             return ObjectPlace(text, storage_options).url
-    text = text.removeprefix("file://") if isinstance(text, str) else ""
     allowed = "Pass a local folder, s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or abfss://…"
-    if not text or re.match(r"[A-Za-z][\w+.-]+:/", text):
-        raise url_error("path", path, allowed)
-    refuse_url("path", text, allowed)
+    text = check_local_path("path", text, allowed)
     if storage_options:
         allowed = "A local folder needs no storage_options. Remove them, or pass a URL"
         raise BadArgument(argument="path", value=text, allowed=allowed)
-    return os.path.abspath(os.path.expanduser(text))
+    return os.path.abspath(text)

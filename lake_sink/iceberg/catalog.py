@@ -15,6 +15,11 @@ from sqlalchemy import Engine, event
 
 from lake_sink.iceberg.files import ARROW_IO
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
+from windowlog.access.local_paths import (
+    HOME,
+    expand_path,
+    is_file_url,
+)
 from windowlog.errors import NoCloudCredentials
 
 # pyiceberg's properties for the settings of each cloud.
@@ -44,6 +49,7 @@ _OWN_LOGIN = re.compile(
     r"(s3|client)\.(access-key-id|role-arn|profile-name|signer|anonymous)|gcs\.oauth2\.token"
     r"|adls\.(account-key|sas-token|client-id|connection-string|token|credential)|py-io-impl"
 )
+_SQLITE = "sqlite:///"
 # Arrow demands the time at which a token expires, and only Google knows it.
 _YEAR_2100_MS = "4102444800000"
 
@@ -60,6 +66,8 @@ def open_catalog(settings: Mapping[str, str]) -> Catalog:
         # Where adlfs is installed, pyiceberg prefers it for Azure.
         if not (re.match("abfs|wasb|az:|$", warehouse) and find_spec("adlfs")):
             known.setdefault("py-io-impl", ARROW_IO)
+    if (uri := str(known.get("uri"))).startswith(_SQLITE + HOME):
+        known["uri"] = _SQLITE + expand_path(uri.removeprefix(_SQLITE), once_literal=(HOME,))
     return load_catalog(name, **known)
 
 
@@ -83,7 +91,10 @@ def _roll_back(connection: Any, _: object) -> None:
 def _for_warehouse(warehouse: str, known: Mapping[str, object]) -> dict[str, str]:
     if warehouse and not re.match(r"[\w+.-]+:", warehouse):
         # Metadata has the full path of each file, which a relative one would leave to the reader.
-        return {"warehouse": os.path.abspath(os.path.expanduser(warehouse))}
+        return {"warehouse": os.path.abspath(expand_path(warehouse))}
+    if is_file_url(warehouse):
+        # pyiceberg decodes no escapes. The catalog keeps the location of each existing table.
+        return {"warehouse": f"file://{expand_path(warehouse)}"}
     if not is_object_url(warehouse):
         return {}
     if any(map(_OWN_LOGIN.match, known)):

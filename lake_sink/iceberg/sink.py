@@ -21,6 +21,7 @@ from lake_sink.sink import (
 )
 from lake_sink.table import Table
 from windowlog.access.buckets.object_store import PATIENCE_S
+from windowlog.access.local_paths import expand_table_path
 from windowlog.access.urls import refuse_unusable_url, shown_place
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext
@@ -154,11 +155,11 @@ class IcebergSink(LakeSink):
         Only the catalog knows other locations, and it must not be contacted before `open`.
         """
         settings = self._catalog if isinstance(self._catalog, dict) else {}
-        warehouse = settings.get("warehouse", "").removeprefix("file://")
+        warehouse = expand_table_path(settings.get("warehouse", ""))
         # For a REST catalog, the warehouse is only a name.
         if not warehouse or ":" in warehouse or settings.get("uri", "http").startswith("http"):
             return ()
-        root = os.path.abspath(os.path.expanduser(warehouse))
+        root = os.path.abspath(warehouse)
         folder = os.path.join(root, *self._table.rsplit(".", 1))
         return f"{folder}/data/00000.parquet", f"{folder}/metadata/00000.metadata.json"
 

@@ -10,6 +10,7 @@ import pyarrow
 
 from samples.wordcount.job import TABLE
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
+from windowlog.access.local_paths import expand_table_path
 
 if TYPE_CHECKING:
     from deltalake import DeltaTable
@@ -17,8 +18,8 @@ if TYPE_CHECKING:
 
 def log_beside(location: str) -> str:
     """Return the default location of the window log. In the table's folder, VACUUM deletes it."""
-    folder = location.removeprefix("file://")
-    table = folder.rstrip("/") if "://" in folder else os.path.abspath(os.path.expanduser(folder))
+    folder = expand_table_path(location)
+    table = folder.rstrip("/") if "://" in folder else os.path.abspath(folder)
     return f"{table}.state"
 
 
@@ -34,7 +35,7 @@ def open_table(
         place = ObjectPlace(location, storage_options)
         location, options = place.url, place.delta_options()
     else:
-        location = os.path.expanduser(location.removeprefix("file://"))
+        location = expand_table_path(location)
         if not os.path.isdir(location):
             return None  # deltalake would create the folder
     if not DeltaTable.is_deltatable(location, options):

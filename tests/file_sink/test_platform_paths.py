@@ -64,7 +64,7 @@ def test_a_url_does_not_become_a_relative_folder(place):
     [
         ("dbfs:/x", "Only Databricks' own Spark"),
         (Path("s3://token-hidden@b/x"), "Two slashes must follow s3:"),
-        (Path("file:/x"), "without file:"),
+        (Path("file:x"), "without file:"),
         (Path("run:/x"), "put ./ before"),
     ],
 )

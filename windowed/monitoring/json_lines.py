@@ -16,6 +16,7 @@ from typing import Any
 
 from windowed.components import Parts, error_name
 from windowed.progress import Listener, WindowMetrics, is_failure
+from windowlog.access.local_paths import FILE_URL, expand_path
 from windowlog.access.urls import shown_place
 from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
@@ -59,14 +60,16 @@ class JsonLinesListener(Listener):
     """
 
     def __init__(self, path: str | os.PathLike[str], *, max_bytes: int | None = None) -> None:
+        allowed = "Pass the path of a local file, such as 'events.jsonl'"
         text: object = os.fspath(path) if isinstance(path, os.PathLike) else path
+        if isinstance(text, str):
+            text = expand_path(text, once_literal=(FILE_URL,))
         if not isinstance(text, str) or "://" in text or "\0" in text or os.path.isdir(text or "."):
-            allowed = "Pass the path of a local file, such as 'events.jsonl'"
             raise BadArgument(argument="path", value=shown_place(text), allowed=allowed)
         if max_bytes is not None and (type(max_bytes) is not int or max_bytes < 1):
             allowed = "Pass a whole number of 1 or more, or None for no limit"
             raise BadArgument(argument="max_bytes", value=max_bytes, allowed=allowed)
-        self._file = _LineFile(Path(text).expanduser().absolute(), max_bytes, makes_folder=True)
+        self._file = _LineFile(Path(text).absolute(), max_bytes, makes_folder=True)
 
     def for_pipeline(self, pipeline: str) -> Listener:
         """Return the listener that writes this pipeline's lines."""

@@ -14,6 +14,7 @@ FILE_URL = "file:"
 
 # The forms of RFC 8089 for this machine. As in Spark's paths, ? and # belong to the name.
 _FILE_URL = re.compile(r"(?is)file:(?://localhost|//|(?!//))/+(?P<path>.*)")
+_URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
 _UP_TO_LAST_ESCAPE = re.compile(r"(?s).*%[0-9A-Fa-f]{2}[^/]*")
 
 
@@ -34,7 +35,7 @@ def expand_path(
             argument for a folder in the working directory. Such a path is kept if it exists.
         is_in_use: Tells whether a path exists, for a caller that also keeps files beside it.
     """
-    if text.startswith(once_literal) and is_in_use(text):
+    if text.startswith(once_literal) and "://" not in text and is_in_use(text):
         return f"./{text}"
     if url := _FILE_URL.fullmatch(text):
         return _decode_escapes(f"/{url['path']}", is_in_use)
@@ -50,6 +51,14 @@ def _decode_escapes(path: str, is_in_use: Callable[[str], bool]) -> str:
     if os.path.lexists(escaped_part[0]) and not is_in_use(decoded):
         return path
     return decoded
+
+
+def expand_table_path(text: str) -> str:
+    """Like `expand_path`, for lakes, where released programs put file:// before relative paths."""
+    relative = text.removeprefix("file://")
+    if not is_file_url(text) or (relative.startswith("localhost/") and os.path.lexists(relative)):
+        return expand_path(relative)
+    return expand_path(text)
 
 
 def is_file_url(text: str) -> bool:
@@ -72,7 +81,7 @@ def check_local_path(
     """
     text = os.fsdecode(value) if isinstance(value, str | bytes | os.PathLike) else ""
     path = expand_path(text, once_literal=once_literal, is_in_use=is_in_use)
-    if not path or "\0" in path:
+    if not path or "\0" in path or _URL.match(path):
         raise url_error(argument, value, allowed)
     refuse_url(argument, path, allowed)
     return path

@@ -99,7 +99,7 @@ def url_error(argument: str, value: object, allowed: str) -> BadArgument:
     if scheme == "dbfs":
         allowed = f"Only Databricks' own Spark can open dbfs: paths. {allowed}"
     elif scheme == "file":
-        allowed = f"Write a local path without file:. {allowed}"
+        allowed = f"Write file:///ABSOLUTE/PATH, or a local path without file:. {allowed}"
     elif _LOST_SLASH.match(text):
         allowed = f"Two slashes must follow {scheme}:, and a pathlib.Path drops one. {allowed}"
     elif scheme and "://" not in text:

@@ -7,6 +7,7 @@ import secrets
 from importlib import metadata
 from typing import TYPE_CHECKING
 
+from windowlog.access.local_paths import HOME, expand_path
 from windowlog.access.sql.servers import Password, describe_engine, server_engine
 from windowlog.access.urls import engine_for_file, make_engine, naming_argument, shown_place
 from windowlog.arguments import known_arguments
@@ -68,8 +69,10 @@ def _engine(given: object, password: Password) -> Engine:
     if file.startswith((":memory:", "file:")):
         allowed = "Name a file, as in sqlite:///log.db. In tests, use WindowLog.in_memory()"
         raise BadArgument(argument="url", value=shown, allowed=allowed)
+    if not isinstance(given, str):
+        return engine
     with naming_argument(database="url"):
-        return engine_for_file(engine, file) if isinstance(given, str) else engine
+        return engine_for_file(engine, expand_path(file, once_literal=(HOME,)))
 
 
 def _check_table(table: object) -> None:

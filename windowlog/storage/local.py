@@ -10,7 +10,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from windowlog.access.urls import refuse_url
+from windowlog.access.local_paths import FILE_URL, check_local_path
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import (
@@ -395,8 +395,8 @@ def _absolute(path: object) -> str:
     text = os.fspath(path) if isinstance(path, str | os.PathLike) else None
     if not isinstance(text, str) or not text or "\0" in text:
         raise BadArgument(argument="path", value=path, allowed="Pass the path of a folder")
-    refuse_url("path", text, "Pass the path of a local folder, or give log= a URL as a string")
-    expanded = os.path.expanduser(text)
+    allowed = "Pass the path of a local folder, or give log= a URL as a string"
+    expanded = check_local_path("path", text, allowed, once_literal=(FILE_URL,))
     if expanded[0] == "~":
         allowed = "There is no such user. For a folder whose name starts with ~, write ./~name"
         raise BadArgument(argument="path", value=path, allowed=allowed)

@@ -6,6 +6,7 @@ import os
 import re
 from typing import TYPE_CHECKING, TypeAlias, cast
 
+from windowlog.access.local_paths import is_file_url
 from windowlog.access.urls import naming_argument, refuse_bare_address, url_error
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
@@ -45,7 +46,7 @@ def open_storage(where: Place) -> Storage:
     if _is_database(where):
         with naming_argument(url="where"):
             return DatabaseStorage(cast("str | URL | Engine", where))
-    if isinstance(where, str) and _SCHEME.match(where.lstrip()):
+    if isinstance(where, str) and _SCHEME.match(where.lstrip()) and not is_file_url(where):
         scheme, separator, _ = where.partition("://")
         kind = storage_for(scheme) if separator else None
         if kind is None:

@@ -24,7 +24,8 @@ from connectors.files.filesystems.local import status_at
 from connectors.files.filesystems.watching import is_local
 from windowlog.access.hdfs.paths import hdfs_path, inside, is_hdfs
 from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
-from windowlog.access.urls import refuse_url, shown_place
+from windowlog.access.local_paths import HOME, check_local_path, is_file_url
+from windowlog.access.urls import shown_place
 from windowlog.errors import BadArgument
 from windowlog.storage.hdfs import explain_hdfs_error
 from windowlog.storage.local import Disk
@@ -84,10 +85,10 @@ def _checked_target(value: Any, folder: FileSystem) -> str:
         if not is_hdfs(target) or target.split("/")[:3] != folder.location.split("/")[:3]:
             raise refusal(f"Name a folder on the input's own cluster, such as {example}")
         target = hdfs_path(target)
-    elif ":/" in target:
+    elif ":/" in target and not is_file_url(target):
         raise refusal(local)
     else:
-        refuse_url("on_committed", target, local)
+        target = check_local_path("on_committed", target, local, once_literal=(HOME,))
         target = os.path.abspath(target)
     if folder.reads(compile_pattern(ALL_FILES), f"{target}/file"):
         raise refusal(

@@ -10,6 +10,7 @@ from weakref import WeakKeyDictionary
 
 import sqlalchemy as sql
 
+from windowlog.access.local_paths import expand_path
 from windowlog.access.sql.embedded.descriptors import borrow, lock_again, read_head
 from windowlog.access.sql.embedded.duckdb_recovery import Doublewrite
 from windowlog.access.urls import (
@@ -78,7 +79,7 @@ def _plain(engine: Engine) -> Engine:
     if name is None or _is_service(name):
         refuse_unusable_url("database", name or "", LOCAL_DATABASE)
         return _with_doublewrite(engine)
-    engine = engine_for_file(engine, str(Path(name).expanduser()))  # as DuckDB does
+    engine = engine_for_file(engine, expand_path(name))
     if engine.url.query:
         return _with_doublewrite(engine)  # settings of the user's
     name = str(engine.url.database)

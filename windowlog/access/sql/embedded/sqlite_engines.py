@@ -9,6 +9,7 @@ from pathlib import Path
 import sqlalchemy as sql
 from sqlalchemy import Engine
 
+from windowlog.access.local_paths import HOME, expand_path
 from windowlog.access.sql.embedded.descriptors import borrow
 from windowlog.access.urls import engine_for_file, make_engine
 
@@ -19,7 +20,8 @@ def sqlite_engine(given: str | Engine) -> Engine | None:
     if _is_memory(engine):
         return None
     if isinstance(given, str) and not str(engine.url.database).startswith("file:"):
-        engine = engine_for_file(engine, str(engine.url.database))
+        path = expand_path(str(engine.url.database), once_literal=(HOME,))
+        engine = engine_for_file(engine, path)
         sql.event.listen(engine, "do_connect", lambda *_: _refuse_open_duckdb(engine))
     return engine
 
