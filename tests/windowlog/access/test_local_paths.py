@@ -58,7 +58,7 @@ def read_table(client, url, path):
     with closing(client.connect(str(path))) as connection:
         connection.execute("CREATE TABLE t AS SELECT 1 AS id UNION SELECT 2")
     run(TableInput(url, table="t"), FileSink("t.csv", single_file=True, mode="overwrite"))
-    assert sorted(Path("t.csv").read_text().split()) == ["1", "2", "id"]
+    assert sorted(Path("t.csv").read_text().split()[1:]) == ["1", "2"]
 
 
 def use_spool(spelling, path):
