@@ -2,7 +2,10 @@
 
 import logging
 
-import windowlog  # noqa: F401 (first, because it explains a pyarrow that cannot be imported)
+# This comes first. Its error explains an unusable pyarrow, or names a user's own `windowlog`.
+from windowlog import KitError as _KitError  # noqa: F401
+
+# isort: split
 from file_sink.sink import FileSink
 from file_sink.state import FileState
 from windowlog.rows.modes import append, overwrite

@@ -6,6 +6,10 @@ offers the names from `windowlog` that an input or sink of your own needs.
 
 import logging
 
+# This comes first, because it decides which `windowlog` is imported.
+from windowed import own_packages as own_packages
+
+# isort: split
 from windowed.engine.run import Run, drained, every, forever, windows
 from windowed.errors import Refused
 from windowed.jobs.batch import RunResult, write_once

@@ -11,7 +11,7 @@ import shlex
 import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import ModuleType
@@ -23,6 +23,7 @@ import typer
 from windowed import errors
 from windowed.components import close_quietly
 from windowed.engine import lifecycle, moves
+from windowed.own_packages import SAVED_JOB_HEADER, describe_name_clash, importing_own_packages
 from windowed.pipeline import LOCATED, Pipeline, folder_note
 from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
@@ -243,6 +244,7 @@ def _load(locator: str, place: str) -> ModuleType:
     except KitError:
         raise
     except (Exception, SystemExit) as error:  # a module may do anything while it is imported
+        _refuse_name_clash(locator, error)
         reason = f"{place} cannot be imported ({type(error).__name__}: {error})"
         if isinstance(error, SystemExit):
             reason += '; move the code that runs the job under `if __name__ == "__main__":`'
@@ -252,6 +254,12 @@ def _load(locator: str, place: str) -> ModuleType:
             remedy = f"Set it first, as in: export {error.args[0]}=VALUE"
             raise _problem(locator, reason, remedy) from error
         raise _problem(locator, reason) from error
+
+
+def _refuse_name_clash(locator: str, error: BaseException) -> None:
+    if clash := describe_name_clash(error):
+        remedy = "Rename your module, if the job needs the kit's."
+        raise _problem(locator, f"{clash} ({error})", remedy) from error
 
 
 def _from_file(place: str) -> ModuleType:
@@ -265,7 +273,9 @@ def _from_file(place: str) -> ModuleType:
     module = importlib.util.module_from_spec(spec)
     # Dataclasses and pickles look their module up by name.
     sys.modules[name] = module
-    spec.loader.exec_module(module)
+    is_saved_copy = path.read_bytes().startswith(SAVED_JOB_HEADER.encode())
+    with importing_own_packages() if is_saved_copy else nullcontext():
+        spec.loader.exec_module(module)
     return module
 
 
@@ -279,6 +289,7 @@ def _call(
     except KitError:
         raise
     except Exception as error:  # a factory may raise anything
+        _refuse_name_clash(locator, error)
         raise _problem(locator, f"{name} raised {type(error).__name__}: {error}") from error
 
 

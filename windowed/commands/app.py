@@ -6,12 +6,14 @@ import importlib
 import sys
 import warnings
 from collections.abc import Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from windowed import commands
+from windowed.own_packages import importing_own_packages
 from windowed.version import report
 from windowlog.access.urls import redacted
 from windowlog.caller import words
@@ -63,7 +65,8 @@ def _build_app() -> typer.Typer:
         if name != "app" and not name.startswith("_")
     }
     for name, path in sorted((own | _OTHER_COMMANDS).items()):
-        module = importlib.import_module(path)
+        with importing_own_packages():
+            module = importlib.import_module(path)
         if name not in vars(module):
             raise ImportError(
                 f"{module.__file__} has no function {name}(). Define it,"
@@ -90,8 +93,10 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
         command line, and 3 if `show` finds that the pipeline would refuse to start.
     """
     usual_format, warnings.formatwarning = warnings.formatwarning, _warning_text
+    command = next(iter(sys.argv[1:] if arguments is None else arguments), None)
     try:
-        _run(args=arguments, prog_name=program)
+        with importing_own_packages() if command == "copy" else nullcontext():
+            _run(args=arguments, prog_name=program)
     except SystemExit as ended:
         return ended.code if isinstance(ended.code, int) else 0
     except KitError as error:

@@ -1,0 +1,80 @@
+"""Tells the kit's packages from a user's modules of the same name, such as `connectors`.
+
+Python searches the working directory or the script's folder before installed packages. A user's
+job keeps that order, since it may need its own `connectors`. `copy` runs no code of the user's, so
+it takes the packages that lie beside this one.
+
+Importing this module imports `windowlog`, so `windowed` does that before anything else.
+"""
+
+from __future__ import annotations
+
+import importlib
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from importlib.machinery import ModuleSpec, PathFinder
+from types import ModuleType
+
+PACKAGES = ("windowlog", "windowed_copy", "connectors", "jdbc_sink", "file_sink", "lake_sink")
+# The first line of a job that `copy` has saved, which has no code of the user's either.
+SAVED_JOB_HEADER = (
+    "# Each `windowed copy` replaces this file. For one that you can edit, use --print.\n"
+)
+# A folder, or an archive of `--py-files`.
+_KIT_ROOT = os.path.dirname(os.path.dirname(__file__))
+
+
+class _KitFinder:
+    """An entry for `sys.meta_path` that finds the kit's packages beside this one."""
+
+    def find_spec(
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        """Leave all other modules to Python's own finders."""
+        return PathFinder.find_spec(name, [_KIT_ROOT]) if name in PACKAGES else None
+
+
+@contextmanager
+def importing_own_packages() -> Iterator[None]:
+    """Inside the block, import the kit's packages even if a user's module has their name."""
+    finder = _KitFinder()
+    sys.meta_path.insert(0, finder)
+    try:
+        yield
+    finally:
+        sys.meta_path.remove(finder)
+
+
+def describe_name_clash(error: BaseException) -> str | None:
+    """Name the user's file, if an import or a lookup failed because it hides one of the kit's."""
+    if isinstance(error, ImportError):
+        package = (error.name or "").partition(".")[0]
+    elif isinstance(error, AttributeError) and isinstance(error.obj, ModuleType):
+        package = error.obj.__name__
+    else:
+        return None
+    if package not in PACKAGES or package not in sys.modules:
+        return None
+    module = sys.modules[package]
+    # A folder without __init__.py has no file.
+    path = getattr(module, "__file__", None) or next(iter(module.__path__))
+    if os.path.realpath(os.path.dirname(path)) == os.path.realpath(f"{_KIT_ROOT}/{package}"):
+        return None
+    return f"your {path} hides the kit's package {package}"
+
+
+def _import_windowlog() -> None:
+    """Import the package that all of `windowed` needs, which precedes any command."""
+    # While `python -m` imports the module to run, only `orig_argv` has that module's name.
+    is_module = sys.argv[:1] == ["-m"] and "windowed" in sys.orig_argv
+    is_script = [os.path.basename(word) for word in sys.argv[:1]] == ["windowed"]
+    if is_module or is_script:
+        with importing_own_packages():
+            importlib.import_module("windowlog")
+    # If this is a user's `windowlog`, Python's error names its file.
+    from windowlog import KitError  # noqa: F401
+
+
+_import_windowlog()
