@@ -215,7 +215,7 @@ class Owners:
         for frame, target in self.survey(grouped).items():
             rows = staged[frame]
             groups = None
-            if target.is_guarded and isinstance(rows, pyarrow.Table):
+            if target.counts_groups and isinstance(rows, pyarrow.Table):
                 groups = count_by_group(rows.select(target.mode.by))
             count = partial(
                 _count_stored_groups, writer=self._tables.ready.writers[frame], rows=rows

@@ -110,7 +110,7 @@ class Owners:
         if change.rows is None:  # Only Spark knows the groups.
             return Replacement(target, None, lambda: 0 if target.count_rows() == 0 else None)
         arriving = change.rows.select(table.mode.spelled_as_in(change.rows.schema).by)
-        groups = count_by_group(arriving) if target.is_guarded else None
+        groups = count_by_group(arriving) if target.counts_groups else None
         return Replacement(target, groups, partial(_count_stored_groups, table, arriving))
 
     def window_held(self) -> None:

@@ -17,7 +17,7 @@ from windowed.engine.announcing import keeps_history
 from windowed.engine.first_window import read_first_window
 from windowed.recovery.facts import resolved
 from windowed.run_errors import ReadsOwnTarget, RowsDeleted, RowsWereDeleted
-from windowlog.errors import warn
+from windowlog.errors import tell, warn
 from windowlog.findings import Findings
 from windowlog.location import Location
 from windowlog.ownership import guard
@@ -173,6 +173,7 @@ def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bo
     obstacle = _find_obstacle_to_reload(parts, targets, ledgers)
     if protection.if_deleted == RELOAD and obstacle is None:
         if not _are_rows_back(parts, hit):
+            _tell_of_repeated_rejects(parts, targets)
             return True
         obstacle = "the target has them again, perhaps from a backup"
     remedy = "To load them again, pass Protection(if_deleted='reload')."
@@ -181,6 +182,17 @@ def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bo
         obstacle=f", and they cannot just be loaded again, because {obstacle}" if obstacle else "",
         remedy="" if obstacle else remedy,
     )
+
+
+def _tell_of_repeated_rejects(parts: Parts, targets: Sequence[Target]) -> None:
+    for target in targets:
+        keeps_rows = target.has_own_rows and not target.new_deletions()
+        is_appended = target.mode.name not in REPEATABLE_MODES
+        if keeps_rows and is_appended and takes_only_rejects(parts, target.sink):
+            tell(
+                f"The {target.label} keeps its rows, so it will list a bad record twice"
+                " if the reload meets that record again."
+            )
 
 
 def _are_rows_back(parts: Parts, targets: Sequence[Target]) -> bool:

@@ -151,7 +151,7 @@ class Replacement:
         if owner is Owner.THIS_JOB and claim.is_counted and not target.others:
             owner = Owner.UNKNOWN
             whose = _NOT_WRITTEN
-        elif owner is Owner.THIS_JOB or (target.has_own_rows and not target.is_guarded):
+        elif owner is Owner.THIS_JOB or (target.has_own_rows and not target.counts_groups):
             return Ruling(target, Loss(Owner.THIS_JOB, request))
         stored = (self.count_groups or target.count_rows)()
         rows = None if stored is None else max(stored - self._own_row_count(claim), 0)
@@ -159,7 +159,10 @@ class Replacement:
             return Ruling(target, Loss(Owner.THIS_JOB, request))
         if target.mode.by:
             is_unsure = target.has_own_rows and not claim.is_counted
-            doubt = ", unless they are this job's own" * is_unsure
+            doubt = ", unless they are this job's own" if is_unsure else ""
+            if is_unsure and not target.is_guarded:
+                # A mere doubt is told here, and does not alarm the other job.
+                owner = Owner.UNKNOWN
             whose = f"{whose}{doubt}, in the groups that arrive"
         return Ruling(target, Loss(owner, request, has_data=rows != 0), rows, whose)
 

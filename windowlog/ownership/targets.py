@@ -65,6 +65,11 @@ class Target:
         return self.is_by_template or self.protection is not None
 
     @property
+    def counts_groups(self) -> bool:
+        """Whether an overwrite of groups must tell this sink's rows from those of others."""
+        return self.is_guarded or bool(self.rivals())
+
+    @property
     def is_taken_over(self) -> bool:
         """Whether the user has agreed to lose its data."""
         return self.protection is not None and self.protection.covers(self.name)

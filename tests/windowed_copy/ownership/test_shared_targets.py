@@ -10,6 +10,7 @@ import pytest
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink
+from lake_sink import DeltaSink
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import LITE, put
 from tests.windowed_copy.ownership.stores import (
@@ -311,3 +312,30 @@ def test_a_second_copy_into_a_folder_is_offered_one_of_its_own(copy):
     copy(other_copy(copy, Folder(), "")[0], 1)
     copy.paste()
     assert (Folder().rows(), Folder().rows("sales_2")) == (OLD, NEW)
+
+
+@pytest.mark.parametrize("database", ["sqlite", "delta"])
+def test_a_program_that_overwrites_groups_tells_only_of_the_rows_of_others(copy, store, capsys):
+    deliver("north/a.csv", OLD)
+    copy(f"north/ {store.target()} --name north")
+    for run, shop in enumerate(["west", "west", "north", "north"]):
+        if isinstance(store, Database):
+            sink = JdbcSink(store.url, table="sales", mode="overwrite", by="shop")
+        else:
+            sink = DeltaSink(store.target().removeprefix("delta:"), mode="overwrite", by="shop")
+        rows = pyarrow.table({"id": [run], "shop": [shop], "amount": [1]})
+        write_once(rows, "nightly", run=run, sinks={"out": sink})
+        told = re.findall(r"Deleted (\d+) rows? .* that north wrote", capsys.readouterr().err)
+        assert told == (["3"] if run == 2 else [])
+    assert store.rows() == [(1, "west", 1), (3, "north", 1)]
+
+
+@pytest.mark.filterwarnings("ignore::windowed.KitWarning")
+def test_a_reload_says_that_bad_records_are_set_aside_again(copy):
+    put("north/a.csv", "id,shop,amount\n1,north,1\n2,north,1,too,long\n3,north,1\n")
+    deliver("south/a.csv", NEW)
+    copy(north := f"north/ {LITE} --table sales --name north -s on_bad_record=set_aside")
+    copy(f"south/ {LITE} --table sales --name south --start-over --apply")
+    copy(f"{north} --if-deleted reload")
+    assert copy.said.count("table sales_rejects keeps its rows") == 1
+    assert ask(LITE, "SELECT count(*) FROM sales_rejects") == [(2,)]
