@@ -7,7 +7,7 @@ from windowlog import KitError as _KitError  # noqa: F401
 
 # isort: split
 from file_sink.sink import FileSink
-from file_sink.state import FileState
+from file_sink.state.store import FileState
 from windowlog.rows.modes import append, overwrite
 
 __all__ = ["FileSink", "FileState", "append", "overwrite"]

@@ -8,10 +8,10 @@ from dataclasses import dataclass, replace
 from os import PathLike
 from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
-from file_sink.hdfs_tree import HdfsTree
+from file_sink.filesystems.buckets import ObjectTree
+from file_sink.filesystems.hdfs import HdfsTree
+from file_sink.filesystems.tree import LocalTree, Tree
 from file_sink.layout import FILES, LAYOUTS, WINDOW_COLUMN, WINDOWS, Places
-from file_sink.object_tree import ObjectTree
-from file_sink.tree import LocalTree, Tree
 from windowlog.access.buckets.object_store import is_object_url
 from windowlog.access.hdfs.paths import WITH_STORAGE, hdfs_path, is_hdfs, refuse_here, webhdfs_of
 from windowlog.access.local_paths import HOME, check_local_path

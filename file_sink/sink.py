@@ -12,23 +12,23 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from weakref import WeakKeyDictionary
 
 from file_sink import layout
-from file_sink.batch_runs import BatchRun, OverwritingRun
 from file_sink.errors import (
     FolderTaken,
 )
-from file_sink.hdfs_tree import HdfsTree
+from file_sink.filesystems.buckets import BucketTree
+from file_sink.filesystems.hdfs import HdfsTree
+from file_sink.filesystems.tree import ExchangingTree, LocalTree
 from file_sink.layout import Places
-from file_sink.object_tree import BucketTree
-from file_sink.own_reads import OwnReads
-from file_sink.owners import spares_other_files
-from file_sink.publishing import (
+from file_sink.publishing.appending import (
     newest_window,
 )
-from file_sink.rollup_files import check_rollup
-from file_sink.runs import RedoRun, SinkRun, despite_driver
+from file_sink.publishing.owners import spares_other_files
+from file_sink.rollups.joiners import check_rollup
+from file_sink.runs.batches import BatchRun, OverwritingRun
+from file_sink.runs.own_reads import OwnReads
+from file_sink.runs.single_file import SingleFileRun
+from file_sink.runs.windows import RedoRun, SinkRun, despite_driver
 from file_sink.settings import checked_settings, single_file_settings, tree_of
-from file_sink.single_file import SingleFileRun
-from file_sink.tree import ExchangingTree, LocalTree
 from windowlog import records
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
@@ -59,7 +59,7 @@ from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, Targ
 if TYPE_CHECKING:
     import pyarrow
 
-    from file_sink.tree import Tree
+    from file_sink.filesystems.tree import Tree
     from windowlog.contracts import Frame
     from windowlog.window import Window
 

@@ -57,8 +57,8 @@ tests/jdbc_sink/generic/test_writing.py
 tests/jdbc_sink/loads/test_real_tasks.py
 tests/jdbc_sink/databases/mysql/test_values.py
 tests/jdbc_sink/databases/postgresql/test_types.py
-tests/file_sink/test_writers.py
-tests/file_sink/test_partitions.py
+tests/file_sink/writing/test_writers.py
+tests/file_sink/writing/test_partitions.py
 tests/file_sink/state/test_get.py
 tests/file_sink/state/test_index.py
 tests/file_sink/state/test_layers.py

@@ -51,12 +51,14 @@ _CORE = {
         "test_the_warning_gives_the_zone_that_continues_sparks_rows[postgresql]"
     ],
     "jdbc_sink/loads/spool/test_save.py": ["test_tasks_write_what_the_driver_takes"],
-    "file_sink/test_spark.py": [
+    "file_sink/writing/test_spark.py": [
         "test_every_format_is_read_back_by_spark",
         "test_a_failing_frame_leaves_nothing",
     ],
-    "file_sink/overwrite/test_spark.py": ["test_a_frame_from_the_same_folder_is_read_once"],
-    "file_sink/buckets/test_tasks.py": ["test_spark_reads_the_same_types_and_values[parquet]"],
+    "file_sink/publishing/test_overwrite_spark.py": [
+        "test_a_frame_from_the_same_folder_is_read_once"
+    ],
+    "file_sink/writing/test_uploading.py": ["test_spark_reads_the_same_types_and_values[parquet]"],
     "file_sink/state/test_overlay.py": ["test_a_small_change_is_fetched_once_for_sink_and_state"],
     "file_sink/state/test_get.py": [
         "test_spark_agrees_with_a_dict",

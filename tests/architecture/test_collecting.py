@@ -14,7 +14,7 @@ ALLOWED = {
     "windowlog/spark/ranges.py": 2,
     "windowlog/spark/versions.py": 3,
     # Empty frames for their schema, and probes.
-    "file_sink/state.py": 2,
+    "file_sink/state/store.py": 2,
     "lake_sink/spark/table.py": 1,
     "windowed/engine/keeper.py": 1,
     "windowed/spark/class_archive.py": 3,
@@ -23,10 +23,10 @@ ALLOWED = {
     "connectors/files/reading/executors_source.py": 1,
     "connectors/kafka/reading/in_tasks.py": 3,
     "jdbc_sink/loads/staging_tables.py": 1,
-    "file_sink/uploading.py": 3,  # a row for each file, a header, and no rows
+    "file_sink/writing/uploading.py": 3,  # a row for each file, a header, and no rows
     "lake_sink/tasks.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.
-    "file_sink/object_tree.py": 1,
+    "file_sink/filesystems/buckets.py": 1,
     "lake_sink/delta/sink.py": 1,
     "lake_sink/delta/spark.py": 2,
     "lake_sink/delta/spark_ledger.py": 3,

@@ -12,7 +12,7 @@ from typing import Any
 from urllib.parse import quote, urlsplit
 
 from file_sink import FileSink
-from file_sink.hdfs_tree import HdfsTree
+from file_sink.filesystems.hdfs import HdfsTree
 from tests.file_sink.readers import paths, rows_by_pyarrow, rows_of_json
 from tests.file_sink.world import Moment, WatchedStorage, World
 from tests.windowlog.storage.hdfs_world import ask

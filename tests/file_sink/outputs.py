@@ -10,7 +10,7 @@ from urllib.parse import quote, urlsplit
 from uuid import uuid4
 
 from file_sink import FileSink
-from file_sink.object_tree import BucketTree
+from file_sink.filesystems.buckets import BucketTree
 from tests.file_sink.hdfs_world import WatchedHdfs, download, files_of
 from tests.file_sink.readers import paths
 from tests.file_sink.world import WatchedStorage, WatchedTree

@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
-from file_sink import tree
-from file_sink.tree import exchange_folders, rename_exclusively
+from file_sink.filesystems import tree
+from file_sink.filesystems.tree import exchange_folders, rename_exclusively
 from tests.windowlog.storage.watched_os import Choose, WatchedOs
 from windowlog.storage import local
 

@@ -3,9 +3,9 @@
 import logging
 
 from tests.file_sink.bench import Bench, words
+from tests.file_sink.rollups.test_joining import roll_up
 from tests.file_sink.state.arrow_world import ArrowWorld
 from tests.file_sink.state.totals import states
-from tests.file_sink.test_rollup import roll_up
 
 
 def logged(caplog, level):

@@ -9,9 +9,9 @@ import pytest
 
 from jdbc_sink import accumulate, apply_changes, history, overwrite, upsert
 from jdbc_sink.errors import AmbiguousKey
+from tests.jdbc_sink.mirrors.test_changes import budget, happened
+from tests.jdbc_sink.mirrors.test_history import any_job, everywhere, microseconds  # noqa: F401
 from tests.jdbc_sink.runs import on
-from tests.jdbc_sink.test_changes import budget, happened
-from tests.jdbc_sink.test_history import any_job, everywhere, microseconds  # noqa: F401
 from tests.jdbc_sink.windows import soak
 from tests.windowlog.rows.test_history import model, timed
 

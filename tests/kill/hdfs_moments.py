@@ -6,7 +6,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from file_sink.hdfs_tree import HdfsTree
+from file_sink.filesystems.hdfs import HdfsTree
 from tests.kill.file_moments import Renames, attempt_of
 from tests.kill.moments import CREATED, Trap, after, in_staging, keep
 from windowlog.access.hdfs.paths import inside

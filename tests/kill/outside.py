@@ -18,7 +18,8 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from file_sink import FileSink, rollup_files
+from file_sink import FileSink
+from file_sink.rollups import joiners
 from tests.kill import outside_reader
 from tests.kill.plain_gear import Tell
 from windowed import Listener, Pipeline
@@ -112,7 +113,7 @@ def _run_and_kill(pipeline: Callable[[], Pipeline], delay_s: float, pause: _Paus
     if child == 0:
         status = 1
         try:
-            rollup_files.LISTING_S = LISTING_S
+            joiners.LISTING_S = LISTING_S
             listeners = [Tell(writer), pause]
             pipeline().run(None, progress=False, listeners=listeners)
             status = 0

@@ -10,7 +10,7 @@ from typing import Any
 
 from connectors import FileInput
 from file_sink import FileSink
-from file_sink.hdfs_tree import HdfsTree
+from file_sink.filesystems.hdfs import HdfsTree
 from windowed import Pipeline
 from windowlog import WindowLog
 from windowlog.access.hdfs.paths import name_nodes

@@ -1,4 +1,4 @@
-"""Later copies of real tables. tests/windowlog/test_sweeps.py has the rules, on every sink."""
+"""Later copies of real tables. tests/windowlog/mirrors/ has the rules, on every sink."""
 
 import shlex
 from contextlib import closing

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 import pyarrow
 
 from file_sink import FileState
-from file_sink.tree import Tree
+from file_sink.filesystems.tree import Tree
 from tests.file_sink.hdfs_world import WatchedHdfs
 from tests.file_sink.state.totals import WINDOWS, expected, held, rows_of
 from tests.file_sink.world import Moment, WatchedStorage, WatchedTree

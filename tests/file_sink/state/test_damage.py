@@ -19,7 +19,7 @@ from tests.file_sink.state.totals import (
     made,
     states,
 )
-from tests.file_sink.test_spark import Elsewhere
+from tests.file_sink.writing.test_spark import Elsewhere
 from windowed import State
 from windowed.testing import ListSink
 from windowlog.contracts import StateContext

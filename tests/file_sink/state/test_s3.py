@@ -5,7 +5,7 @@ from dataclasses import dataclass
 
 import pytest
 
-import file_sink.state
+import file_sink.state.store
 from file_sink import FileState
 from tests.file_sink.state.arrow_world import ARROW, ArrowWorld, table_of
 from tests.file_sink.state.test_contract import flipped
@@ -111,7 +111,7 @@ def test_every_type_is_kept_in_any_time_zone(spark, on_s3, kind):
 
 
 def test_a_large_state_is_cut_into_objects(s3, on_s3, monkeypatch):
-    monkeypatch.setattr(file_sink.state, "OBJECT_ROWS_MAX", 2)
+    monkeypatch.setattr(file_sink.state.store, "OBJECT_ROWS_MAX", 2)
     rows = table_of(dict.fromkeys("abcde", 1))
     assert opened(FileState(on_s3, schema=ARROW)).stage(1, rows).frame == rows
     assert len(objects(s3, on_s3)) == 3
@@ -158,7 +158,7 @@ def test_a_bad_argument_is_refused(path, arguments, message):
 
 
 def test_wide_rows_are_cut_into_objects_by_bytes(s3, on_s3, tiny_budget, monkeypatch):
-    monkeypatch.setattr("file_sink.writers.GROUP_BYTES", 25_000)
+    monkeypatch.setattr("file_sink.writing.writers.GROUP_BYTES", 25_000)
     rows = table_of({letter * 10_000: 1 for letter in "abcde"})
     assert opened(FileState(on_s3, schema=ARROW)).stage(1, rows).frame == rows
     assert len(objects(s3, on_s3)) == 3

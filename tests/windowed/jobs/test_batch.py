@@ -11,8 +11,9 @@ from pathlib import Path
 import pyarrow.parquet
 import pytest
 
-from file_sink import FileSink, tree
+from file_sink import FileSink
 from file_sink.errors import FolderTaken, FolderUnsuitable
+from file_sink.filesystems import tree
 from jdbc_sink import JdbcSink, accumulate, append, call
 from jdbc_sink.errors import TargetUnsuitable
 from tests.docs.blocks import module_of

@@ -11,7 +11,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.jdbc_sink.test_changes import BUDGETS, STEPS, budget, changes, happened
+from tests.jdbc_sink.mirrors.test_changes import BUDGETS, STEPS, budget, changes, happened
 from windowlog.errors import HistoryInDoubt
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.history import digests, versions, versions_schema

@@ -5,7 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from tests.jdbc_sink.test_changes import BUDGETS, budget
+from tests.jdbc_sink.mirrors.test_changes import BUDGETS, budget
 from windowlog.rows.row_numbers import numbered, taken
 
 

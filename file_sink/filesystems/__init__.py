@@ -1,0 +1,1 @@
+"""The driver's file operations in local folders, on HDFS and in buckets."""

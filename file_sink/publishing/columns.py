@@ -1,0 +1,448 @@
+"""Keeps the columns of a folder the same from window to window.
+
+Readers take a folder's columns from one file. If other files differ, they round values, leave
+columns out or fail. Each manifest therefore records the columns, and windows are converted to them.
+"""
+
+from __future__ import annotations
+
+import base64
+import csv
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import TYPE_CHECKING, Any, BinaryIO
+
+import pyarrow
+from pyarrow import types
+
+from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
+from file_sink.layout import FILES, from_spark, join_path, published_file
+from file_sink.publishing.appending import data_files
+from file_sink.settings import ADD_COLUMNS, ANY, COUNTED, FAIL, WARN, other_lines
+from file_sink.writing.spark_types import (
+    becomes_text,
+    has_nanoseconds,
+    readable_column,
+    readable_type,
+)
+from file_sink.writing.writers import TIMESTAMP_TYPE, misread_in_orc
+from windowlog.caller import words
+from windowlog.errors import KitError, RecordNotFound, warn
+from windowlog.rows.conversion import cast_array, leaves, normalized
+from windowlog.rows.pieces import map_slices
+from windowlog.spark.casts import cast_frame
+from windowlog.spark.versions import RAISED
+from windowlog.words import Fix
+
+if TYPE_CHECKING:
+    from file_sink.filesystems.tree import Tree
+    from file_sink.settings import Settings
+    from windowlog.contracts import Frame
+    from windowlog.values import Json
+
+
+@dataclass(frozen=True, slots=True)
+class FolderColumns:
+    """The columns inside a folder's files, and the Spark options that keep new files like them.
+
+    `foreign` has the columns of another program's file, while the sink has published none.
+    """
+
+    schema: pyarrow.Schema | None = None
+    options: Mapping[str, str] = field(default_factory=dict)
+    foreign: pyarrow.Schema | None = None
+
+    def to_json(self) -> Json:
+        """Return the manifest's entry. The schema is in Arrow's IPC format."""
+        data = b"" if self.schema is None else self.schema.serialize().to_pybytes()
+        return {"schema": base64.b64encode(data).decode(), "options": dict(self.options)}
+
+    @classmethod
+    def from_json(cls, body: Any) -> FolderColumns:
+        """Parse a manifest's entry."""
+        data = pyarrow.py_buffer(base64.b64decode(body["schema"]))
+        return cls(pyarrow.ipc.read_schema(data) if data.size else None, body["options"])
+
+
+# ----------------------------------------------------------------------------
+# What a folder already contains
+
+
+def find_columns(
+    tree: Tree, path: str, settings: Settings, recorded: Json, given: pyarrow.Schema
+) -> FolderColumns:
+    """Return the recorded columns, or else those of the first and the last published file.
+
+    `recorded` is None in manifests from before columns were recorded. `given` is the next frame's.
+    """
+    known = FolderColumns.from_json(recorded) if recorded else FolderColumns()
+    names = _sample(tree, path, settings)
+    if not names:
+        # Nothing that is still published could conflict with other columns.
+        known = FolderColumns(None, known.options)
+    if known.schema is not None:
+        if "tz=" not in str(known.schema.types) or TIMESTAMP_TYPE in known.options:
+            return known
+        # Earlier versions wrote INT96 on Spark 4.0 and 4.1, without recording that.
+        last = inspect_file(tree, join_path(path, names[-1]), settings)
+        return replace(known, options={**last.options, **known.options})
+    options = dict(known.options)
+    if recorded is None and names and settings.format == "csv":
+        options["escape"] = "\\"  # no reader can read two kinds of quoting in one folder
+    schemas = []
+    foreign = next(data_files(tree, path, settings), None) if settings.layout == FILES else None
+    is_sparks = foreign and not names and from_spark(foreign.rpartition("/")[2], 0)
+    if is_sparks and settings.format == "csv":
+        options["escape"] = "\\"  # The folder's readers expect Spark's way of quoting.
+    for name in names or filter(None, [foreign]):
+        found = inspect_file(tree, join_path(path, name), settings)
+        options.update(found.options)
+        if not names:
+            return FolderColumns(None, options, found.schema)
+        if found.schema is not None:
+            schemas.append(found.schema)
+    return FolderColumns(_merged(schemas, given, settings.format) if schemas else None, options)
+
+
+def _sample(tree: Tree, path: str, settings: Settings) -> list[str]:
+    """Return the sink's first and last file in path order, without listing every folder."""
+    names = []
+    for reverse in (False, True):
+        files = data_files(tree, path, settings, reverse=reverse)
+        name = next((name for name in files if published_file(settings.layout, name)), None)
+        if name is None:
+            break
+        names.append(name)
+    return names
+
+
+def inspect_file(tree: Tree, path: str, settings: Settings) -> FolderColumns:
+    """Read a footer or a header. A file that is damaged or was just deleted tells nothing."""
+    headed = path.endswith(".csv") and settings.is_enabled("header") and not other_lines(settings)
+    if settings.format not in COUNTED and not headed:
+        return FolderColumns()
+    try:
+        with tree.open(path) as stream:
+            return _header(stream, settings) if headed else _footer(stream, settings)
+    except RecordNotFound:
+        return FolderColumns()
+    except KitError:
+        raise
+    except (pyarrow.ArrowException, OSError, ValueError, csv.Error):
+        return FolderColumns()
+
+
+def _header(stream: BinaryIO, settings: Settings) -> FolderColumns:
+    separator = settings.option("sep") or settings.option("delimiter") or ","
+    if len(separator) != 1 or settings.option("quote") is not None:
+        return FolderColumns()
+    [names] = csv.reader([stream.readline().decode()], delimiter=separator, strict=True)
+    return FolderColumns(pyarrow.schema([(name, pyarrow.null()) for name in names]))
+
+
+def _footer(stream: BinaryIO, settings: Settings) -> FolderColumns:
+    from pyarrow import orc, parquet
+
+    if settings.format == "orc":
+        return FolderColumns(orc.ORCFile(stream).schema)
+    file = parquet.ParquetFile(stream, coerce_int96_timestamp_unit="us")
+    int96 = any(column.physical_type == "INT96" for column in file.schema)
+    return FolderColumns(file.schema_arrow, {TIMESTAMP_TYPE: "INT96"} if int96 else {})
+
+
+def _merged(
+    schemas: list[pyarrow.Schema], given: pyarrow.Schema, file_format: str
+) -> pyarrow.Schema:
+    """Return the widest columns of these files, or the last file's if they conflict."""
+    try:
+        merged = pyarrow.unify_schemas(schemas[::-1], promote_options="permissive")
+    except pyarrow.ArrowException:
+        merged = schemas[-1]
+    kinds = _kinds(merged)
+    for name, kind in _kinds(given).items():
+        # A footer does not tell these types: Spark stores some as plain numbers, or without zone.
+        vague = ("time", "duration", "date64", "fixed_size", "extension")
+        if name in kinds and any(str(part).startswith(vague) for part in (kind, *leaves(kind))):
+            spark_reads = readable_type(kinds[name], file_format) == kinds[name]
+            kinds[name] = readable_type(kind, file_format) if spark_reads else kind
+    return pyarrow.schema(kinds)
+
+
+def _kinds(schema: pyarrow.Schema) -> dict[str, pyarrow.DataType]:
+    return dict(zip(schema.names, schema.types, strict=True))
+
+
+# ----------------------------------------------------------------------------
+# Converting a window
+
+_OTHER_TYPE = (
+    "column {name} is {given} in these rows, and its values do not fit the type {published} of"
+    " the published files (to change a type, {retype})"
+)
+_OLD_IN_ORC = (
+    "Spark cannot read {names} correctly. In ORC files that were written without Spark, it shifts"
+    " dates before 1582-10-15 and fails on fractions of a second before 1970. Use format='parquet'"
+)
+_NOT_FOR_SPARK = (
+    "column {name} is stored as {kind}, so Spark cannot read the folder. The type is kept because"
+    " published files have it, a value needs it, or evolve='any' is set. If Spark must read the"
+    " files, convert the column to {readable} before the write, and use a new folder"
+)
+_AS_TEXT = (
+    "column {name} is {kind}, which Spark cannot read, so it is stored as {readable} with the same"
+    " values. Cast it before the write to choose the type yourself"
+)
+_DURATION = (
+    "column {name} is {kind}. Parquet has no durations, so Spark and DuckDB read plain numbers of"
+    " that unit. Convert it to a number before the write, and put the unit into its name"
+)
+_NANOSECONDS_IN_ORC = (
+    "column {name} has nanoseconds. The files keep them, but Spark reads only the microseconds"
+)
+_ADDED = (
+    "column {name} is new. Readers leave it out or fail unless they merge schemas (mergeSchema in"
+    " Spark, union_by_name in DuckDB). Pass {add} to accept new columns, or {fail} to refuse them"
+)
+_FOREIGN = (
+    "column {name} is {given} in the new rows, but {foreign} in the files that were there before."
+    " Readers take one file's types, and may round the other values or fail. Cast the column"
+    " before the write, or use another folder"
+)
+_NEW = "column {name} is not in the published files (pass {add} to add it)"
+_ADD = Fix("add the new columns", target={"evolve": ADD_COLUMNS})
+_ANY = Fix("write the rows as they are, for readers that merge schemas", target={"evolve": ANY})
+_FAIL = Fix("refuse new columns", target={"evolve": FAIL})
+
+
+class Conforming:
+    """Converts the frames of one run to the columns of the folder `path`."""
+
+    def __init__(self, settings: Settings, sink: str, path: str) -> None:
+        self._settings = settings
+        self._sink = sink
+        self._path = path
+        self._warned: set[str] = set()
+
+    @contextmanager
+    def converted(
+        self, frame: Frame, schema: pyarrow.Schema, published: pyarrow.Schema | None
+    ) -> Iterator[tuple[Frame, pyarrow.Schema | None]]:
+        """Yield the frame to write inside the block, and the folder's columns after that.
+
+        Raises FrameUnsuitable if a value would be changed or lost.
+        """
+        settings = self._settings
+        empty = isinstance(frame, pyarrow.Table) and not frame.num_rows
+        frame, schema = self._for_spark(frame, schema, published)
+        if empty or settings.format == "text" or settings.evolve == ANY:
+            yield frame, None
+            return
+        if published is not None and (settings.format != "json" or settings.evolve == FAIL):
+            frame, schema = self._respelled(frame, schema, published)
+        given = _kinds(schema)
+        folders = {name: given.pop(name) for name in settings.partition_by}
+        kinds = self._target(given, None if published is None else _kinds(published))
+        written = dict(kinds)
+        if settings.format == "csv" and settings.evolve != FAIL:
+            written |= {n: given[n] for n in given if n in kinds and _fits_csv(given[n], kinds[n])}
+        findings = self._findings(given, written)
+        target = pyarrow.schema({**written, **folders})
+        if settings.format == "json" and settings.evolve != FAIL:
+            self._warn_of_types(given, kinds)
+        elif isinstance(frame, pyarrow.Table):
+            frame = self._table(frame, target, findings)
+            if settings.format == "orc" and (names := misread_in_orc(frame.select(list(kinds)))):
+                self._warn(_OLD_IN_ORC.format(names=", ".join(names)))
+        elif findings or list(given) != list(kinds) or pyarrow.null() in target.types:
+            frame = cast_frame(frame, schema, target, findings)
+        try:
+            yield frame, pyarrow.schema(kinds)
+        except Exception as error:
+            text = str(error)
+            raised = [one for one in findings.values() if re.search(RAISED + re.escape(one), text)]
+            if not raised:
+                raise
+            raise self._refused(raised) from error
+
+    def compare(self, schema: pyarrow.Schema, foreign: pyarrow.Schema | None) -> None:
+        """Warn of columns that have another type in the files of another program."""
+        theirs = {each.name.lower(): normalized(each.type) for each in foreign or ()}
+        for name, given in _kinds(schema).items():
+            pair = normalized(given), theirs.get(name.lower(), pyarrow.null())
+            # Writers store times in different ways, which readers reconcile.
+            vague = (types.is_null(k) or types.is_temporal(k) for one in pair for k in leaves(one))
+            if pair[0] != pair[1] and not any(vague) and self._settings.evolve != ANY:
+                self._warn(_FOREIGN.format(name=name, given=pair[0], foreign=pair[1]))
+
+    def _for_spark(
+        self, table: Frame, schema: pyarrow.Schema, published: pyarrow.Schema | None
+    ) -> tuple[Frame, pyarrow.Schema]:
+        """Give each column a type that Spark can read, unless a value or the folder forbids it."""
+        file_format, converts = self._settings.format, self._settings.evolve != ANY
+        if not isinstance(table, pyarrow.Table) or not table.num_rows or file_format not in COUNTED:
+            return table, schema
+        known = {each.name.lower(): each.type for each in published or () if converts}
+        for at, (name, given) in enumerate(_kinds(table.schema).items()):
+            if name in self._settings.partition_by:
+                continue
+            stored = known.get(name.lower())
+            if converts and (stored is None or readable_type(stored, file_format) == stored):
+                column = readable_column(table[name], file_format)
+                if column.type != given:
+                    table = table.set_column(at, table.field(at).with_type(column.type), column)
+                    if stored is None and any(map(becomes_text, leaves(normalized(given)))):
+                        self._warn(_AS_TEXT.format(name=name, kind=given, readable=column.type))
+            self._warn_of_spark(name, table[name], table[name].type if stored is None else stored)
+        return table, table.schema
+
+    def _warn_of_spark(
+        self, name: str, column: pyarrow.ChunkedArray, stored: pyarrow.DataType
+    ) -> None:
+        if self._settings.format == "orc":
+            if has_nanoseconds(column):
+                self._warn(_NANOSECONDS_IN_ORC.format(name=name))
+        elif (readable := readable_type(stored, "parquet")) != stored:
+            self._warn(_NOT_FOR_SPARK.format(name=name, kind=stored, readable=readable))
+        elif any(map(types.is_duration, leaves(normalized(stored)))):
+            self._warn(_DURATION.format(name=name, kind=stored))
+
+    def _respelled(
+        self, frame: Frame, schema: pyarrow.Schema, published: pyarrow.Schema
+    ) -> tuple[Frame, pyarrow.Schema]:
+        """Give a column the published name if the two differ only in letter case."""
+        kept = {*published.names, *self._settings.partition_by, *self._settings.sort_by}
+        free = {name.lower(): name for name in published.names if name not in schema.names}
+        names = [name if name in kept else free.pop(name.lower(), name) for name in schema.names]
+        if names == schema.names:
+            return frame, schema
+        schema = pyarrow.schema(map(pyarrow.Field.with_name, schema, names))
+        if isinstance(frame, pyarrow.Table):
+            return pyarrow.table(frame.columns, schema=schema), schema
+        return frame.toDF(*names), schema
+
+    def _target(
+        self, given: dict[str, pyarrow.DataType], published: dict[str, pyarrow.DataType] | None
+    ) -> dict[str, pyarrow.DataType]:
+        """Return the published columns in their order, followed by those that may be added."""
+        kinds = dict(published or {})
+        adds = not kinds or self._settings.evolve != FAIL
+        for name, kind in given.items():
+            if name in kinds:
+                settles = pyarrow.null() in leaves(kinds[name])
+            else:
+                # A column without a type can wait for its first value.
+                waits = bool(published) and kind == pyarrow.null()
+                clashes = name.lower() in map(str.lower, published or ())
+                settles = (adds and not waits and not clashes) or name in self._settings.sort_by
+            if settles:
+                kinds[name] = self._stored_type(name, kind)
+                if published and name not in published and self._settings.evolve == WARN:
+                    self._warn(_ADDED.format(name=name, **self._advice()))
+        return kinds
+
+    def _stored_type(self, name: str, kind: pyarrow.DataType) -> pyarrow.DataType:
+        if self._settings.format in ("csv", "json"):
+            return normalized(kind)
+        if pyarrow.null() in leaves(kind):
+            stored = normalized(kind, pyarrow.string())
+            self._warn(
+                f"column {name} has only NULLs and no type, so it is stored as {stored}. If later"
+                " rows have values of another type, cast it to that type before the write"
+            )
+            return stored
+        if self._settings.format != "parquet":
+            return normalized(kind)
+        if pyarrow.types.is_dictionary(kind):
+            # pandas picks the narrowest index, which a window with more categories overflows.
+            return pyarrow.dictionary(pyarrow.int32(), normalized(kind), kind.ordered)
+        return normalized(kind) if kind.num_fields else kind
+
+    def _table(
+        self, table: pyarrow.Table, target: pyarrow.Schema, findings: Mapping[str, str]
+    ) -> pyarrow.Table:
+        if list(_kinds(table.schema).items()) == list(_kinds(target).items()):
+            return table
+        # A missing column takes space too.
+        return map_slices(partial(self._cast, target, findings), table, row_bytes=8 * len(target))
+
+    def _cast(
+        self, target: pyarrow.Schema, findings: Mapping[str, str], table: pyarrow.Table
+    ) -> pyarrow.Table:
+        kinds = _kinds(target)
+        cast = {n: cast_array(table[n], kinds.get(n, pyarrow.null())) for n in table.column_names}
+        if lost := [findings[name] for name, column in cast.items() if column is None]:
+            raise self._refused(lost)
+        missing = {n: pyarrow.nulls(len(table), kinds[n]) for n in kinds if n not in cast}
+        # pandas would restore the old types from its metadata.
+        metadata = {
+            key: value
+            for key, value in (table.schema.metadata or {}).items()
+            if key != b"pandas" or not findings
+        }
+        return pyarrow.table(cast | missing, metadata=metadata).select(target.names)
+
+    def _warn_of_types(
+        self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
+    ) -> None:
+        """JSON has each value with its name and type, so a change of type loses nothing."""
+        for name in self._findings(given, kinds):
+            are_exact = name in kinds and all(map(types.is_decimal, (given[name], kinds[name])))
+            if name in kinds and not are_exact and pyarrow.null() not in leaves(given[name]):
+                self._warn(
+                    f"column {name} was first published as {kinds[name]}, and now has another"
+                    " type. The files have the exact values, but a reader that infers types from"
+                    " the first files may round them or fail. Cast the column before the write"
+                )
+
+    def _findings(
+        self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
+    ) -> dict[str, str]:
+        """Return the columns that differ, each with what to report if it cannot be converted."""
+        found = {}
+        for name, kind in given.items():
+            if name not in kinds:
+                found[name] = _NEW.format(name=name, **self._advice())
+            elif normalized(kind) != normalized(kinds[name]):
+                values = {"name": name, "given": kind, "published": kinds[name]}
+                found[name] = _OTHER_TYPE.format(**values, **self._advice())
+        return found
+
+    def _advice(self) -> dict[str, str]:
+        """Spell the remedies as the user would pass them."""
+        add, fail, any_type = map(words().passing, (_ADD, _FAIL, _ANY))
+        retype = f"use a new folder, or pass {any_type} if your readers merge schemas"
+        if self._settings.single_file:
+            retype = "write the whole file again"
+        return {"add": add, "fail": fail, "retype": retype}
+
+    def _warn(self, text: str) -> None:
+        if text not in self._warned:
+            self._warned.add(text)
+            warn(ReadersMayDiffer(f"Sink {self._sink}, folder {self._path}: {text}."))
+
+    def _refused(self, findings: list[str]) -> FrameUnsuitable:
+        are_new = all(words().passing(_ADD) in finding for finding in findings)
+        error = FrameUnsuitable(
+            sink=self._sink, path=self._path, findings="; ".join(findings), outgrown=not are_new
+        )
+        if are_new:
+            return error.fixed_by(_ADD)
+        return error if self._settings.single_file else error.fixed_by(_ANY)
+
+
+def _fits_csv(given: pyarrow.DataType, published: pyarrow.DataType) -> bool:
+    """Return whether no cast is needed. CSV readers infer text, integers or fractions, no width."""
+
+    def is_whole(kind: pyarrow.DataType) -> bool:
+        return bool(types.is_integer(kind) or (types.is_decimal(kind) and kind.scale == 0))
+
+    if is_whole(published):
+        return is_whole(given)
+    is_number = bool(types.is_floating(given) or types.is_decimal(given))
+    if types.is_floating(published):
+        return is_number  # integers are cast, which checks that a float can hold them
+    takes_numbers = types.is_decimal(published) or types.is_string(published)
+    return bool(takes_numbers and (is_number or is_whole(given)))

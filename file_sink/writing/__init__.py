@@ -1,0 +1,1 @@
+"""Writes rows to staged files, which readers do not see yet."""

@@ -1,1 +1,0 @@
-"""FileSink on a real S3 server."""

@@ -1,1 +1,0 @@
-"""FileSink in the mode `overwrite`."""
