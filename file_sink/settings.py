@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
 from file_sink.filesystems.buckets import ObjectTree
 from file_sink.filesystems.hdfs import HdfsTree
-from file_sink.filesystems.tree import LocalTree, Tree
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import Tree
 from file_sink.layout import FILES, LAYOUTS, WINDOW_COLUMN, WINDOWS, Places
 from windowlog.access.buckets.object_store import is_object_url
 from windowlog.access.hdfs.paths import WITH_STORAGE, hdfs_path, is_hdfs, refuse_here, webhdfs_of

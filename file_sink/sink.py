@@ -17,11 +17,10 @@ from file_sink.errors import (
 )
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
-from file_sink.filesystems.tree import ExchangingTree, LocalTree
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import ExchangingTree
 from file_sink.layout import Places
-from file_sink.publishing.appending import (
-    newest_window,
-)
+from file_sink.publishing.existing_files import newest_window
 from file_sink.publishing.owners import spares_other_files
 from file_sink.rollups.joiners import check_rollup
 from file_sink.runs.batches import BatchRun, OverwritingRun

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from file_sink.errors import FolderTaken
 from file_sink.filesystems.hdfs import HdfsTree
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.layout import (
     FILES,
     WINDOWS,
@@ -19,7 +19,7 @@ from file_sink.layout import (
     parent_of,
     published_file,
 )
-from file_sink.publishing.appending import is_data
+from file_sink.publishing.existing_files import is_data
 from file_sink.publishing.overwriting import SUCCESS, contents_of
 from file_sink.settings import FORMATS
 from windowlog.errors import RecordNotFound, StorageFailed

@@ -20,7 +20,7 @@ from pyarrow import types
 
 from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
 from file_sink.layout import FILES, from_spark, join_path, published_file
-from file_sink.publishing.appending import data_files
+from file_sink.publishing.existing_files import data_files
 from file_sink.settings import ADD_COLUMNS, ANY, COUNTED, FAIL, WARN, other_lines
 from file_sink.writing.spark_types import (
     becomes_text,

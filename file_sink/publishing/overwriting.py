@@ -17,9 +17,11 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from file_sink.filesystems.hdfs import HdfsTree
-from file_sink.filesystems.tree import ExchangingTree, LocalTree
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import ExchangingTree
 from file_sink.layout import as_read, folders_of, join_path, overwrite_window, parent_of
-from file_sink.publishing.appending import CLAIM_TIMEOUT_S, is_data, is_read
+from file_sink.publishing.appending import CLAIM_TIMEOUT_S
+from file_sink.publishing.existing_files import is_data, is_read
 from windowlog import records
 from windowlog.errors import (
     RecordExists,

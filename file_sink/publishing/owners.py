@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from file_sink.layout import FILES, join_path, published_file
-from file_sink.publishing.appending import is_read
+from file_sink.publishing.existing_files import is_read
 from file_sink.publishing.overwriting import contents_of, replaced_folders
 from windowlog.errors import tell
 from windowlog.location import locate_path

@@ -21,12 +21,12 @@ import pyarrow
 
 from file_sink.errors import FolderTaken, FolderUnsuitable, RollUpRefused, RowsLost
 from file_sink.filesystems.buckets import BucketTree
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.layout import join_path, parent_of
 from file_sink.manifests import Manifest, Overwrite, Rolled, Staged, StagedFile, WholeFile
-from file_sink.publishing.appending import Proposed
 from file_sink.publishing.clearing import delete_files
 from file_sink.publishing.columns import Conforming, FolderColumns, inspect_file
+from file_sink.publishing.committing import Proposed
 from file_sink.runs.windows import SinkRun
 from file_sink.settings import ADD_COLUMNS, FAIL
 from file_sink.writing.concatenating import join

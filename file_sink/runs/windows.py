@@ -24,10 +24,11 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.tree import ExchangingTree, walk
 from file_sink.layout import Places
 from file_sink.manifests import Manifest, Manifests, Overwrite, RunCommit, Staged
-from file_sink.publishing.appending import (
-    Committing,
-    Proposed,
-    Publishing,
+from file_sink.publishing.appending import Publishing
+from file_sink.publishing.clearing import delete_empty_partitions, delete_files, own_files
+from file_sink.publishing.columns import Conforming, FolderColumns, find_columns
+from file_sink.publishing.committing import Committing, Proposed
+from file_sink.publishing.existing_files import (
     check_logs,
     foreign_rows,
     is_read,
@@ -37,8 +38,6 @@ from file_sink.publishing.appending import (
     refuse_published,
     warn_of_hidden_files,
 )
-from file_sink.publishing.clearing import delete_empty_partitions, delete_files, own_files
-from file_sink.publishing.columns import Conforming, FolderColumns, find_columns
 from file_sink.publishing.overwriting import (
     SUCCESS,
     Exchanging,

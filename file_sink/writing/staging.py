@@ -13,7 +13,8 @@ import pyarrow
 from file_sink import layout
 from file_sink.errors import CountsDiffer, FormatUnavailable, FrameUnsuitable, TooManyFiles
 from file_sink.filesystems.buckets import BucketTree
-from file_sink.filesystems.tree import LocalTree, walk
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import walk
 from file_sink.layout import join_path
 from file_sink.manifests import Staged, StagedFile
 from file_sink.settings import COUNTED, can_hold, row_counter

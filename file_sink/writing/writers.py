@@ -18,7 +18,7 @@ from pyarrow import compute, types
 
 from file_sink import layout
 from file_sink.errors import FolderUnsuitable, FormatUnavailable, FrameUnsuitable
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.layout import file_name, join_path, parent_of
 from windowlog.caller import words
 from windowlog.errors import KitError, StorageFailed

@@ -14,7 +14,7 @@ ALLOWED = {
     "windowlog/spark/ranges.py": 2,
     "windowlog/spark/versions.py": 3,
     # Empty frames for their schema, and probes.
-    "file_sink/state/store.py": 2,
+    "file_sink/state/schema.py": 2,
     "lake_sink/spark/table.py": 1,
     "windowed/engine/keeper.py": 1,
     "windowed/spark/class_archive.py": 3,

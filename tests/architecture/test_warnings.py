@@ -9,7 +9,7 @@ CHANNELS |= dict.fromkeys(("logger.warning", "logger.info", "logger.log", "self.
 # These use each channel for another event.
 SEVERAL_EVENTS = {
     "connectors/files/errors.py give",
-    "file_sink/state/store.py checkpoints",
+    "file_sink/state/checkpoints.py checkpoints",
     "lake_sink/sink.py held",
     "windowed/jobs/batch.py write_once",
     "windowlog/storage/mirror_sides.py begin",

@@ -2,8 +2,8 @@
 
 import pytest
 
-from file_sink.publishing import appending
-from file_sink.rollups import joiners
+from file_sink.publishing import committing
+from file_sink.rollups import sweeping
 from tests.file_sink.hdfs_world import Place
 from tests.windowlog.storage.conftest import no_fsync, proxy, quick_folder
 from tests.windowlog.storage.lossy_proxy import LossyProxy
@@ -14,13 +14,13 @@ __all__ = ["no_fsync", "proxy", "quick_folder"]
 @pytest.fixture(autouse=True)
 def no_reader(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nobody lists the folder while it is exchanged: a roll-up need not wait for the next one."""
-    monkeypatch.setattr(joiners, "LISTING_S", 0.0)
+    monkeypatch.setattr(sweeping, "LISTING_S", 0.0)
 
 
 @pytest.fixture(autouse=True)
 def no_waiting_for_drivers(monkeypatch):
     """Drivers take turns with roll-ups in one thread, so a roll-up would wait in vain."""
-    monkeypatch.setattr(appending, "PUBLISH_TIMEOUT_S", 0.0)
+    monkeypatch.setattr(committing, "PUBLISH_TIMEOUT_S", 0.0)
 
 
 @pytest.fixture

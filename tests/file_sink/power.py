@@ -16,8 +16,8 @@ from typing import Any
 
 import pytest
 
-from file_sink.filesystems import tree
-from file_sink.filesystems.tree import exchange_folders, rename_exclusively
+from file_sink.filesystems import local as local_tree
+from file_sink.filesystems.local import exchange_folders, rename_exclusively
 from tests.windowlog.storage.watched_os import Choose, WatchedOs
 from windowlog.storage import local
 
@@ -105,9 +105,9 @@ def powered(base: Path) -> Iterator[PoweredOs]:
     base.mkdir()
     with pytest.MonkeyPatch.context() as patch:
         fake = PoweredOs(base)
-        for module in (local, tree):
+        for module in (local, local_tree):
             patch.setattr(module, "os", fake)
-        patch.setattr(tree, "rename_exclusively", fake.rename)
-        patch.setattr(tree, "exchange_folders", fake.exchange)
-        patch.setattr(tree, "shutil", SimpleNamespace(rmtree=fake.rmtree))
+        patch.setattr(local_tree, "rename_exclusively", fake.rename)
+        patch.setattr(local_tree, "exchange_folders", fake.exchange)
+        patch.setattr(local_tree, "shutil", SimpleNamespace(rmtree=fake.rmtree))
         yield fake

@@ -9,7 +9,8 @@ import pytest
 
 from connectors import FileInput
 from file_sink import FileSink
-from file_sink.filesystems.tree import LocalTree, Tree
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import Tree
 from file_sink.layout import Places, folders_of, from_spark, newest_published
 from windowed import Pipeline
 from windowed.testing import RowsInput

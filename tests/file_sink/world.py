@@ -11,7 +11,8 @@ from typing import Any, BinaryIO
 from uuid import uuid4
 
 from file_sink import FileSink
-from file_sink.filesystems.tree import Entry, Kind, LocalTree
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import Entry, Kind
 from tests.file_sink.readers import paths, rows_by_pyarrow, rows_of_json
 from windowed import Pipeline
 from windowed.testing import RowsInput

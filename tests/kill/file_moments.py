@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from file_sink import FileSink
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.writing.staging import Staging
 from tests.kill.moments import OF_ALL, Trap, after, in_staging
 from windowlog.storage.local import LocalStorage

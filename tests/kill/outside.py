@@ -19,7 +19,7 @@ from random import Random
 from typing import Any
 
 from file_sink import FileSink
-from file_sink.rollups import joiners
+from file_sink.rollups import sweeping
 from tests.kill import outside_reader
 from tests.kill.plain_gear import Tell
 from windowed import Listener, Pipeline
@@ -113,7 +113,7 @@ def _run_and_kill(pipeline: Callable[[], Pipeline], delay_s: float, pause: _Paus
     if child == 0:
         status = 1
         try:
-            joiners.LISTING_S = LISTING_S
+            sweeping.LISTING_S = LISTING_S
             listeners = [Tell(writer), pause]
             pipeline().run(None, progress=False, listeners=listeners)
             status = 0

@@ -20,7 +20,7 @@ import sqlalchemy.dialects.postgresql
 import sqlalchemy.dialects.sqlite  # noqa: F401
 
 import connectors.files.input
-import file_sink.rollups.joiners
+import file_sink.rollups.sweeping
 import jdbc_sink.databases
 import windowed.engine.loop
 from tests.kill.check import Checker
@@ -130,7 +130,7 @@ def _child(world: World, trap: Trap, writer: int) -> None:
         warnings.filterwarnings("ignore", category=MirrorAway)
         warnings.filterwarnings("ignore", ".*partitions instead of")
         windowed.engine.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
-        file_sink.rollups.joiners.LISTING_S = 0  # who looks, does so when this driver is dead
+        file_sink.rollups.sweeping.LISTING_S = 0  # who looks, does so when this driver is dead
         install_all(trap, world.archive, world.variant)
         build(world.root).run(None, progress=False, listeners=[Tell(writer)])
         status = 0

@@ -14,7 +14,7 @@ from urllib.parse import urlsplit
 import pyarrow
 
 from file_sink import FileState
-from file_sink.state.store import StateFiles
+from file_sink.state.checkpoints import StateFiles
 from tests.kill.moments import MOMENTS, Trap, after
 from tests.kill.variants import Rows, Variant, Windows
 from windowed.engine import lookups

@@ -12,7 +12,7 @@ from connectors import FileInput
 from connectors.files.errors import FileInDoubt
 from connectors.files.filesystems import local
 from file_sink import FileSink, FileState
-from file_sink.filesystems import tree
+from file_sink.filesystems import local as local_tree
 from jdbc_sink import JdbcSink
 from lake_sink import DeltaSink, IcebergSink
 from windowed import Pipeline, exactly_once
@@ -116,7 +116,7 @@ def test_a_state_without_hard_links_is_refused_before_any_commit(monkeypatch):
 
 def test_a_sink_without_renames_is_refused_before_its_commit(monkeypatch):
     with monkeypatch.context() as patch:
-        unsupported(patch, tree, "rename_exclusively", errno.ENOSYS)
+        unsupported(patch, local_tree, "rename_exclusively", errno.ENOSYS)
         with pytest.raises(StorageUnsuitable, match=r"atomic renames.*DeltaSink"):
             copy(sinks={"out": FileSink("mount/out", format="json")})
     assert os.listdir("mount/out.staging/staged") == []

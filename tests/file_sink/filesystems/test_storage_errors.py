@@ -12,7 +12,7 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.errors import FolderUnsuitable
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.writing.writers import unreached_error
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
@@ -59,7 +59,7 @@ def test_a_bind_mount_is_refused_before_and_during_a_run(tmp_path, monkeypatch):
     def across_mounts(source, target):
         raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), source, None, target)
 
-    monkeypatch.setattr("file_sink.filesystems.tree.rename_exclusively", across_mounts)
+    monkeypatch.setattr("file_sink.filesystems.local.rename_exclusively", across_mounts)
     with pytest.raises(StorageUnsuitable, match="another mount"):
         bench.sink.committed(window.id)
     bench.die()

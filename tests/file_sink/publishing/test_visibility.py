@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from tests.file_sink.bench import OTHER_RUN, Bench, words
 from tests.file_sink.readers import rows_by_duckdb, rows_by_pyarrow
 from windowlog.errors import Fenced

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from file_sink.errors import RollUpRefused
-from file_sink.publishing import appending
+from file_sink.publishing import committing
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.publishing.test_fencing import Paused
 from tests.file_sink.readers import rows_by_pyarrow
@@ -115,7 +115,7 @@ def test_the_command_waits_for_a_driver_to_publish(tmp_path, monkeypatch):
         roll_up(bench)
     assert Counter(rows_by_pyarrow(bench.path)) == rows(3)
 
-    monkeypatch.setattr(appending, "PUBLISH_TIMEOUT_S", 3600)
+    monkeypatch.setattr(committing, "PUBLISH_TIMEOUT_S", 3600)
     instead_of_sleep(monkeypatch, lambda seconds: bench.sink.committed(4))
     roll_up(bench)
     assert len(bench.published()) == 2

@@ -13,9 +13,9 @@ from typing import Any
 import pytest
 
 from file_sink.errors import NotRolledUp, RollUpRefused
-from file_sink.rollups import rolling
+from file_sink.rollups import choosing
 from file_sink.rollups.joiners import NotJoinable, ParquetJoiner
-from file_sink.rollups.rolling import RollUp
+from file_sink.rollups.twin import RollUp
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.publishing.test_fencing import Paused
 from tests.file_sink.readers import rows_by_pyarrow
@@ -228,7 +228,7 @@ def test_a_roll_up_of_too_many_files_says_that_there_are_more(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Said again, it goes on."""
-    monkeypatch.setattr(rolling, "REPLACED_MAX", 4)
+    monkeypatch.setattr(choosing, "REPLACED_MAX", 4)
     bench = filled(tmp_path / "out", 9, layout="files")
     said = roll_up(bench)
     assert said == [

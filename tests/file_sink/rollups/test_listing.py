@@ -16,7 +16,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from file_sink.rollups import joiners, rolling
+from file_sink.rollups import rolling, sweeping
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.rollups.test_joining import filled, roll_up
 from tests.file_sink.rollups.test_races import old_trees
@@ -36,7 +36,7 @@ PAUSES = 12
 @pytest.fixture(autouse=True)
 def readers(no_reader: None, monkeypatch: pytest.MonkeyPatch) -> None:
     """There are some, which take their time."""
-    monkeypatch.setattr(joiners, "LISTING_S", LISTING_S)
+    monkeypatch.setattr(sweeping, "LISTING_S", LISTING_S)
 
 
 class Waits(Exception):

@@ -12,7 +12,7 @@ import pytest
 
 from file_sink.errors import NotRolledUp, RollUpRefused
 from file_sink.rollups import rolling
-from file_sink.rollups.rolling import RollUp
+from file_sink.rollups.twin import RollUp
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import paths, rows_by_pyarrow
 from tests.file_sink.rollups.test_joining import roll_up, rows

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import pyarrow
 
 from file_sink import FileSink
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from tests.file_sink.hdfs_world import rows_at
 from windowed import write_once
 

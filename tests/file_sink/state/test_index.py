@@ -28,7 +28,7 @@ def only(indexed):
 
 
 def test_a_start_with_the_index_reads_no_rows(job, monkeypatch):
-    monkeypatch.delattr("file_sink.state.store._read")
+    monkeypatch.delattr("file_sink.state.checkpoints._read")
     for crash in (False, True, False):
         with job.running(crash):
             job.step(get=[5, 500])

@@ -90,7 +90,7 @@ def test_a_long_run_finds_damage_in_a_file_that_it_does_not_read(tmp_path, monke
         job.files()[0].write_bytes(flipped(job.files()[0].read_bytes()))
         job.step()
         job.step()
-        monkeypatch.setattr("file_sink.state.store.VERIFY_EVERY_S", 0)
+        monkeypatch.setattr("file_sink.state.checkpoints.VERIFY_EVERY_S", 0)
         with pytest.raises(CheckpointDamaged, match="has a damaged file"):
             job.step()
     job.run(get=range(101))

@@ -70,7 +70,7 @@ def test_spark_and_the_kit_agree_on_each_form(tmp_path, spark):
 
 def test_a_checkpoint_with_pyarrows_name_for_list_items_is_usable(tmp_path, monkeypatch):
     with monkeypatch.context() as earlier:
-        earlier.setattr("file_sink.state.store._type_names", lambda _: {"a": "list<item: int64>"})
+        earlier.setattr("file_sink.state.schema._type_names", lambda _: {"a": "list<item: int64>"})
         save(opened(tmp_path, "a array<long>"), pa.table({"a": [[1]]}))
     assert not opened(tmp_path, "a array<long>").checkpoints()[0].problem
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from file_sink.errors import CountsDiffer, FormatUnavailable, FrameUnsuitable
-from file_sink.filesystems.tree import LocalTree
+from file_sink.filesystems.local import LocalTree
 from file_sink.settings import Settings
 from file_sink.writing.writers import write_frame
 from tests.file_sink.bench import Bench

@@ -14,7 +14,7 @@ import pytest
 from connectors import FileInput, TableInput
 from file_sink import FileSink, FileState
 from file_sink.manifests import Manifests
-from file_sink.publishing import appending
+from file_sink.publishing import appending, committing, existing_files
 from jdbc_sink import JdbcSink, replace_window, upsert
 from tests.jdbc_sink import windows
 from tests.jdbc_sink.conftest import _databases_on_servers  # noqa: F401 (a fixture)
@@ -257,7 +257,7 @@ def test_a_roll_up_during_the_redo_stops_it_without_repeating_rows(shop):
 
 
 def test_an_unpublished_window_must_be_run_first(shop, monkeypatch):
-    monkeypatch.setattr(appending, "PUBLISH_TIMEOUT_S", 0.01)
+    monkeypatch.setattr(committing, "PUBLISH_TIMEOUT_S", 0.01)
     shop.run(1)
     with before(appending.Publishing, "publish", crash), pytest.raises(Crash):
         shop.run(1)
@@ -293,7 +293,7 @@ def test_an_interrupted_redo_is_reported_until_it_is_finished(shop, log):
 
 def test_a_run_publishes_what_a_redo_committed_and_a_redo_can_be_abandoned(shop):
     shop.run()
-    shop.interrupt("1..2", (appending.Committing, "settle"))
+    shop.interrupt("1..2", (committing.Committing, "settle"))
     assert "that of 1..2" in shop.refuses("1 --abandon")
     shop.command("redo 1..2 --abandon --apply")
     shop.run(1)
@@ -347,7 +347,7 @@ def test_a_driver_that_commits_during_each_listing_does_not_starve_a_redo(shop, 
     def slow_listing(*arguments):
         assert shop.count < 5
         shop.run(1)
-        return appending.joined_files(*arguments)
+        return existing_files.joined_files(*arguments)
 
     shop.run(1)
     monkeypatch.setattr("file_sink.runs.windows.joined_files", slow_listing)

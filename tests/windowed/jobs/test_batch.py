@@ -13,7 +13,7 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.errors import FolderTaken, FolderUnsuitable
-from file_sink.filesystems import tree
+from file_sink.filesystems import local
 from jdbc_sink import JdbcSink, accumulate, append, call
 from jdbc_sink.errors import TargetUnsuitable
 from tests.docs.blocks import module_of
@@ -195,9 +195,9 @@ def test_runs_share_the_columns_of_a_folder(place):
 @pytest.mark.parametrize("values", [[2], []])
 def test_a_paused_redo_does_not_undo_what_another_call_published(place, values):
     write(place, "day", [1])
-    files = tree.LocalTree()
+    files = local.LocalTree()
     slow = sink_at(place, storage=files)
-    other = sink_at(place, storage=(others := tree.LocalTree()))
+    other = sink_at(place, storage=(others := local.LocalTree()))
 
     def publish_and_die():
         before_first(others, "sync", crash)
@@ -221,7 +221,7 @@ def test_a_call_that_skips_leaves_the_files_of_a_redo_alone(place):
 
 @on("files")
 def test_a_killed_redo_of_an_unpublished_run_is_completed(place):
-    first, second = sink_at(place), sink_at(place, storage=(files := tree.LocalTree()))
+    first, second = sink_at(place), sink_at(place, storage=(files := local.LocalTree()))
     before_first(first, "hold", lambda: before_first(first, "committed", crash))
 
     def die_after_exchange():
@@ -260,7 +260,7 @@ def test_other_sinks_refuse_a_redo_before_anything_is_written(tmp_path):
 
 @on("files")
 def test_a_redo_needs_an_atomic_exchange(place, monkeypatch):
-    monkeypatch.setattr(tree, "_RENAMEAT2", None)
+    monkeypatch.setattr(local, "_RENAMEAT2", None)
     write(place, "day", [1])
     with pytest.raises(FolderUnsuitable, match="redo=True"):
         write(place, "day", [2], redo=True)

@@ -13,7 +13,13 @@ from jdbc_sink.mirrors import changes
 from jdbc_sink.writing.clearing import Clearing
 from lake_sink.run import Run
 from tests.windowlog.copies import Job
-from tests.windowlog.mirrors.test_sweeps import MODES, PLACES, by_hand, on, place  # noqa: F401 (a fixture)
+from tests.windowlog.mirrors.test_sweeps import (  # noqa: F401 (a fixture)
+    MODES,
+    PLACES,
+    by_hand,
+    on,
+    place,
+)
 from windowlog.errors import NotHeld, OtherRows, OtherRowsKept
 
 # ruff: noqa: F811 (the fixture)

@@ -1,0 +1,190 @@
+"""Carries out the manifests of windows and roll-ups in their order."""
+
+from __future__ import annotations
+
+import logging
+import math
+from collections.abc import Callable
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, TypeAlias
+
+from file_sink.manifests import Manifest
+from windowlog.errors import Fenced
+from windowlog.retry import Backoff
+
+if TYPE_CHECKING:
+    from file_sink.manifests import Manifests, Rolled
+    from file_sink.rollups.rolling import Rolling
+    from file_sink.rollups.twin import RollUpPlan
+    from file_sink.writing.staging import Staging
+
+logger = logging.getLogger(__name__)
+
+Moves: TypeAlias = "Callable[[], tuple[Manifest, list[Manifest]] | None]"
+Proposed: TypeAlias = tuple[list[str], Callable[[], None] | None]
+
+# The `rollup` command needs a moment at which every held window is published. With a busy driver
+# such moments are short, so the command polls often, and may lose the race for the next manifest.
+PUBLISH_TIMEOUT_S = 5.0
+_POLL_S = 0.05
+_MAX_LOST_RACES = 100
+
+
+class Committing:
+    """Publishes windows and roll-ups in manifest order, for one run of one sink.
+
+    `moves` reads the manifests. `rolling` is None if the file system cannot exchange folders.
+    """
+
+    def __init__(
+        self,
+        sink: str,
+        manifests: Manifests,
+        moves: Moves,
+        publish: Callable[[Manifest], None],
+        staging: Staging,
+        rolling: Rolling | None,
+    ) -> None:
+        self._sink = sink
+        self._manifests = manifests
+        self._moves = moves
+        self._publish_one = publish
+        self._staging = staging
+        self._rolling = rolling
+        self._swept = False
+
+    def committed(self, window_id: int) -> None:
+        """Publish every move up to this window; then join files, if a roll-up is ready."""
+        newest = self._publish(window_id)
+        if self._rolling is None or newest is None:
+            return
+        rolled = self._rolling.take_built()
+        if rolled is not None:
+            self._roll(newest, rolled)
+            self._rolling.warn_if_unswitched()
+        # A new roll-up sweeps old ones, so it may start only when all manifests are settled.
+        self._rolling.start_if_due(window_id)
+
+    def _publish(self, window_id: int) -> Manifest | None:
+        """Publish up to this window. Return the newest manifest, or None if some still wait."""
+        debris = [] if self._swept or self._rolling is None else self._rolling.existing()
+        moves = self._moves()
+        if moves is None:
+            return None
+        newest, unpublished = moves
+        # On the first call, also delete the manifests that a dead driver left behind.
+        published = 0 if self._swept else self._manifests.mark()
+        waiting: list[Manifest] = []
+        for manifest in unpublished:
+            # A roll-up or redo waits only for the windows that were held before it.
+            if waiting or (not manifest.keeps_ledgers and manifest.held.window_id > window_id):
+                waiting.append(manifest)
+                continue
+            if manifest.staged.overwrite and manifest is not unpublished[0]:
+                # Once its files are deleted, an earlier manifest could not be published again.
+                self._manifests.published(published)
+            self._apply(manifest)
+            published = manifest.number
+            if manifest.staged.overwrite and manifest is not unpublished[-1]:
+                # Or a driver that is still at it would take the next one's files for old ones.
+                self._manifests.published(published)
+        if published:
+            self._manifests.published(published)
+        self._swept = True
+        # Delete attempts that can no longer be held, but keep held windows that still wait.
+        kept = {move.staged.folder for move in waiting}
+        last = newest.held.window_id if self._staging.number is None else newest.number
+        self._staging.sweep(last + 1, kept)
+        if self._rolling is not None:
+            self._rolling.sweep(debris, unpublished)
+        return None if waiting else newest
+
+    def _apply(self, manifest: Manifest) -> None:
+        if manifest.rolled is None:
+            self._publish_one(manifest)
+            if self._rolling is not None and manifest.staged.folder:
+                self._rolling.new_windows += 1
+            return
+        assert self._rolling is not None, "it was rolled up here"
+        self._rolling.settle(manifest)
+
+    def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
+        """Record a roll-up and switch to it. Return False if another driver was faster."""
+        try:
+            self._manifests.move(newest, replace(newest.follower(self._sink), rolled=rolled))
+        except Fenced:
+            return False
+        self._publish(newest.held.window_id)
+        return True
+
+    def _unpublished(self) -> list[Manifest]:
+        moves = self._moves()
+        return moves[1] if moves is not None else []
+
+    def propose(self) -> Proposed:
+        """Implement `FileSink.roll_up`."""
+        moves = self._moves()
+        if moves is None or self._sink not in moves[0].ledgers:
+            return ["nothing is published yet"], None
+        assert self._rolling is not None, "the sink has refused"
+        newest, unpublished = moves
+        held = [move.held.window_id - 1 for move in unpublished if not move.keeps_ledgers]
+        up_to = min([newest.held.window_id, *held])
+        plan = self._rolling.plan(up_to)
+        if not plan.joins:
+            return ["there are no small files to join", *plan.skipped_lines()], None
+        lines = plan.lines()
+        if grace_s := self._rolling.grace_s():
+            lines.append(
+                "readers may still be listing the folder that the last roll-up replaced, so"
+                f" this roll-up starts in {math.ceil(grace_s)} s"
+            )
+        return lines, partial(self._roll_up, self._rolling, plan, up_to)
+
+    def _roll_up(self, rolling: Rolling, plan: RollUpPlan, up_to: int) -> None:
+        if any(move.keeps_ledgers for move in self._unpublished()):
+            # Settle a dead driver's roll-up or redo before anything is swept.
+            self._publish(0)
+            plan = rolling.plan(up_to)
+            if not plan.joins:
+                return
+        rolling.wait_for_readers()
+        built = rolling.begin(plan, up_to, self._unpublished())
+        if built.failure is not None:
+            rolling.warn_once(built.failure)
+        for _ in range(_MAX_LOST_RACES):
+            newest = self.wait_until_published()
+            if newest is None:
+                break
+            rolled = rolling.complete(built)
+            if rolled is None or (self._roll(newest, rolled) and not rolling.is_switched(rolled)):
+                raise rolling.unswitched()
+            if rolling.is_switched(rolled):
+                return
+        raise rolling.refused(
+            "the sink holds windows that are not published yet",
+            "Run the pipeline to publish them, then run `rollup --apply` again.",
+        )
+
+    def settle(self) -> None:
+        """Carry out the roll-ups and redos that wait for no window."""
+        self._publish(0)
+
+    def is_stalled(self) -> bool:
+        """Tell whether a held window waits, and no driver publishes it. Changes nothing."""
+        waiting = [move.number for move in self._unpublished() if not move.keeps_ledgers]
+        backoff = Backoff(PUBLISH_TIMEOUT_S, "the running pipeline", logger, max_pause_s=_POLL_S)
+        while waiting and self._manifests.mark() < waiting[-1]:
+            if not backoff.wait("it has windows to publish"):
+                return True
+        return False
+
+    def wait_until_published(self) -> Manifest | None:
+        """Return the newest manifest once all held windows are published, or None on a timeout."""
+        backoff = Backoff(PUBLISH_TIMEOUT_S, "the running pipeline", logger, max_pause_s=_POLL_S)
+        # Only a driver may publish windows, because only it knows whether every sink holds them.
+        while (newest := self._publish(0)) is None:
+            if not backoff.wait("it has windows to publish"):
+                return None
+        return newest
