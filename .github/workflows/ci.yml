@@ -15,7 +15,8 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    # The run may take 60 minutes. The rest is for the set-up and slow downloads.
+    timeout-minutes: 90
     # The tests install Debian's servers as root, and keep their files in /dev/shm.
     container:
       image: python:3.11-bookworm

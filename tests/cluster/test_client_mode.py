@@ -17,7 +17,7 @@ from tests.samples.counting import words_in_files
 from tests.servers import ask
 from tests.speed import QUICK_PYTHON_WORKERS
 
-pytestmark = [pytest.mark.soak, pytest.mark.spark, pytest.mark.kill]
+pytestmark = [pytest.mark.spark, pytest.mark.kill]
 
 TROUBLES = ("error", "straggler", "executor", "worker")
 SINKS = ("table", "files")

@@ -3,15 +3,12 @@
 import os
 from pathlib import Path
 
-import pytest
-
 from tests.docs.blocks import DOCS
 from tests.docs.terminal import follow, matches
 from tests.machine import need_java
 from windowed.testing.services.standing import stop
 
 
-@pytest.mark.soak
 def test_every_step_prints_what_the_page_shows(postgresql, tmp_path, monkeypatch):
     """The page starts its own server. The fixture installs the programs."""
     need_java()

@@ -99,7 +99,6 @@ def _soak(*words):
     return pytest.param(*words, marks=pytest.mark.soak)
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
     ("sink", "mode"),
     [
