@@ -84,11 +84,20 @@ def file_groups(folders=("",), files_max=10):
     }
 
 
+def _parse_share(text):
+    """Return the slice of the parts that a share stands for: 2/8 is parts 2, 10, 18 and so on."""
+    match = re.fullmatch(r"(\d+)/(\d+)", text)
+    if not match or not 1 <= int(match[1]) <= int(match[2]):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a share such as 2/8")
+    return slice(int(match[1]) - 1, None, int(match[2]))
+
+
 def parser(check, description):
     made = argparse.ArgumentParser(description=description, allow_abbrev=False)
     add = made.add_argument
     add("--list", action="store_true", help="show the state of each part, and run nothing")
     add("--only", nargs="+", default=[], metavar="NAME", help="beginnings of names; * is allowed")
+    add("--share", type=_parse_share, default="1/1", help="one machine's share, such as 2/8")
     add("--jobs", type=int, default=1, help="parts at the same time; default: 1")
     add("--minutes", type=float, default=math.inf, help="start no further part after this time")
     add("--results", type=Path, default=ROOT / ".run/parts" / check, metavar="FOLDER")
@@ -107,7 +116,7 @@ class Check:
             if not (names := {p.name for p in parts if fnmatchcase(p.name, f"{pattern}*")}):
                 sys.exit(f"No part's name begins with {pattern!r}. --list shows the names.")
             chosen |= names
-        self.parts = [part for part in parts if part.name in chosen]
+        self.parts = [part for part in parts if part.name in chosen][options.share]
 
     def _results(self):
         lines = self._file.read_text().splitlines() if self._file.exists() else []

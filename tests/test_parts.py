@@ -48,6 +48,19 @@ def test_options_limit_what_runs(run):
         run(codes, "--only", "a", "c")
 
 
+def test_the_shares_together_run_each_part_once(run):
+    codes = dict.fromkeys("abcde", "")
+    assert run(codes, "--share", "1/2") == (0, "ace")
+    assert run(codes, "--share", "2/2") == (0, "bd")
+
+
+@pytest.mark.parametrize("share", ["0/2", "3/2", "2"])
+def test_an_impossible_share_is_refused(run, share, capsys):
+    with pytest.raises(SystemExit):
+        run({"a": ""}, "--share", share)
+    assert "is not a share such as 2/8" in capsys.readouterr().err
+
+
 def test_jobs_run_at_the_same_time(run, tmp_path):
     os.mkfifo(tmp_path / "pipe")
     assert run({"a": "open('pipe')", "b": "open('pipe', 'w')"}, "--jobs", "2")[0] == 0

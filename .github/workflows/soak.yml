@@ -1,0 +1,54 @@
+name: Soak
+
+on:
+  schedule:
+    - cron: "17 2 * * 6" # Saturdays at 02:17 UTC
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+
+jobs:
+  soak:
+    runs-on: ubuntu-latest
+    # GitHub ends a job after six hours, so several jobs share the parts of tests/soak.py.
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        share: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+    # The tests install Debian's servers as root, and some keep their files in /dev/shm.
+    container:
+      image: python:3.11-bookworm
+      options: --init --tmpfs /dev/shm:rw,exec,size=8g
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      # The tests install Azurite with npm.
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 20
+      # The checkout belongs to another user than the container's.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      # GitHub sets CI=true, so a test fails if one of these is missing.
+      - name: Install what the tests do not install themselves
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends openjdk-17-jdk-headless maven firebird3.0-server-core libkrb5-dev
+          make warm
+          .venv/bin/python -m pip install --constraint constraints.txt --editable '.[kerberos]'
+      # The last part may take another hour. If parts are left over, the job fails: add shares above.
+      - run: make soak PARTS="--share ${{ matrix.share }}/${{ strategy.job-total }} --minutes 270"
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: soak-${{ matrix.share }}
+          path: .run/parts/soak
+          include-hidden-files: true
