@@ -11,7 +11,12 @@ from uuid import uuid4
 from windowed.commands._common import LOG_REFUSALS, SEE_SHOW, Opened, Proposal, refuse
 from windowed.engine import lifecycle
 from windowed.progress import count_text
-from windowed.recovery.facts import ReadOnlyMemory, furthest, highest_window, lacks_positions
+from windowed.recovery.facts import (
+    ReadOnlyMemory,
+    furthest_positions,
+    highest_window,
+    lacks_positions,
+)
 from windowed.recovery.refusals import StateLost, command_line, names_text
 from windowlog import records
 from windowlog.contracts import STATE, Checkpoint, InputContext, SinkContext, StateContext
@@ -230,7 +235,7 @@ def _positions(
             f"there is no sink {', '.join(sorted(unknown))}",
             f"Pass one of: {', '.join(held)}.",
         )
-    positions, elsewhere = furthest(held)
+    positions, elsewhere = furthest_positions(held)
     unnamed = [name for name in elsewhere if name not in losing]
     if unnamed:
         options = " ".join(f"--accept-loss {name}" for name in unnamed)
@@ -243,7 +248,7 @@ def _starts(
     parts: Parts, held: Mapping[str, Held | None], sought: Mapping[str, Seek], words: list[str]
 ) -> dict[str, Json]:
     starts: dict[str, Json] = {}
-    positions, _ = furthest(held)
+    positions, _ = furthest_positions(held)
     known = positions or any(
         lacks_positions(held[n], s.target().exists) for n, s in parts.sinks.items()
     )

@@ -36,8 +36,8 @@ from windowed.recovery.refusals import (
     NewSink,
     continue_command,
     sink_location,
-    unfinished_changes,
-    unfinished_for_rejects,
+    unfinished_window_for_changes,
+    unfinished_window_for_rejects,
 )
 from windowlog.contracts import SinkContext
 from windowlog.errors import RecordNotFound
@@ -98,7 +98,7 @@ def _check_unpublished(opened: Opened, name: str, first: int, words: list[str]) 
 
 def _check_rejects(opened: Opened, name: str, first: int, words: list[str]) -> None:
     """Refuse a start after which records would be reported as set aside, but not stored."""
-    needed = unfinished_for_rejects(opened.parts, opened.facts, name)
+    needed = unfinished_window_for_rejects(opened.parts, opened.facts, name)
     if needed is not None and first > needed and opened.refusals().keys() == {NewSink}:
         command = continue_command(opened.parts, opened.facts, name, needed)
         reason = f"window {needed} is unfinished, and what it sets aside would be stored nowhere"
@@ -107,7 +107,7 @@ def _check_rejects(opened: Opened, name: str, first: int, words: list[str]) -> N
 
 def _check_changes(opened: Opened, name: str, first: int, words: list[str]) -> None:
     """Refuse to drop changes that a mirror or history would then lack for ever."""
-    needed = unfinished_changes(opened.parts, opened.facts, name)
+    needed = unfinished_window_for_changes(opened.parts, opened.facts, name)
     if needed is not None and first > needed:
         command = continue_command(opened.parts, opened.facts, name, needed)
         reason = f"window {needed} is unfinished, and sink {name} would never get its changes"
@@ -235,7 +235,7 @@ def _check_new_name(
     """Require a name that is new, or whose ledger row was retired by a rename to `old`."""
     rows = {kind: names for kind, names in opened.refusals().items() if kind in LOG_REFUSALS}
     sink = next(sink for sink in opened.facts.sinks if sink.name == name)
-    if opened.facts.superseded(sink) and not rows:
+    if opened.facts.is_superseded(sink) and not rows:
         return  # The row is so old that the log no longer has its window to compare with.
     back = held is not None and held.digest == retired_digest(
         _kept_digest(opened, held, words), old

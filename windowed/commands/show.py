@@ -19,7 +19,7 @@ from windowed.engine import lifecycle
 from windowed.monitoring.json_lines import history_path, read_events
 from windowed.monitoring.page import Status, render
 from windowed.progress import count_text, size_text
-from windowed.recovery.anew import after_refusal
+from windowed.recovery.anew import way_after_refusal
 from windowed.recovery.refusals import sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowlog.access.urls import redacted
@@ -105,7 +105,7 @@ def _refused(row: str | None, error: Exception) -> dict[str, Any]:
 
 def _start(opened: Opened, decision: Decision) -> dict[str, Any]:
     facts = opened.facts
-    if decision.refused and after_refusal(opened.parts, facts) is not None:
+    if decision.refused and way_after_refusal(opened.parts, facts) is not None:
         text = "begins anew, since no committed row depends on the log"
         return {"row": decision.row.letter, "answer": "plan", "text": text, "choices": []}
     if decision.refused:

@@ -14,7 +14,7 @@ from windowed.commands._common import Locator, opened_pipeline
 from windowed.commands.skip import amount_named
 from windowed.engine.lifecycle import unfinished_text
 from windowed.progress import count_text
-from windowed.recovery.anew import after_refusal
+from windowed.recovery.anew import way_after_refusal
 from windowlog import codec, records
 from windowlog.errors import KitError, RecordNotFound
 from windowlog.recordings import DECISION_KIND, ROWS_KIND
@@ -120,7 +120,7 @@ def inspect(opened: Opened) -> Report:
     """Run all checks."""
     report = Report()
     refusals = opened.refusals()
-    if refusals and after_refusal(opened.parts, opened.facts) is not None:
+    if refusals and way_after_refusal(opened.parts, opened.facts) is not None:
         refusals = {}
     for kind, names in refusals.items():
         report.findings.append(f"the pipeline cannot start: {kind.__name__} ({', '.join(names)})")

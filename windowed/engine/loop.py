@@ -285,7 +285,7 @@ class Loop:
         self.replayed += 1
         self._log(logging.INFO, "replaying window %d (%s)", window.id, _describe(window))
         self.listener.planned(window, replay=True)
-        uneven = self._facts.uneven(window)
+        uneven = self._facts.sinks_with_skipped_rows(window)
         if uneven:
             message = "window %d has skipped parts, whose rows may already be in: %s"
             self._log(logging.WARNING, message, window.id, ", ".join(uneven))

@@ -15,7 +15,7 @@ import pyarrow
 from windowed.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
 from windowed.engine.announcing import keeps_history
 from windowed.engine.first_window import read_first_window
-from windowed.recovery.facts import resolved
+from windowed.recovery.facts import resolve_local_path
 from windowed.run_errors import ReadsOwnTarget, RowsDeleted, RowsWereDeleted
 from windowlog.errors import tell, warn
 from windowlog.findings import Findings
@@ -111,7 +111,7 @@ def _with_logged_source(target: Target, facts: Facts) -> Target:
         return target
     for identity in facts.recorded_inputs().values():
         if identity.kind == "table":
-            source = Location(resolved(identity).place.partition(", ")[0])
+            source = Location(resolve_local_path(identity).place.partition(", ")[0])
             return replace(target, claim=replace(target.claim, source=source))
     return target
 

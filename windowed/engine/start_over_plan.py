@@ -13,7 +13,7 @@ from windowed.engine.first_window import FirstWindow, as_first_run, read_first_w
 from windowed.engine.owners import Ledgers
 from windowed.engine.staging import previews_of
 from windowed.progress import count_text
-from windowed.recovery.facts import fence_purpose, furthest
+from windowed.recovery.facts import fence_purpose, furthest_positions
 from windowed.recovery.refusals import sink_location
 from windowed.run_errors import CannotStartOver, LogServesOther, NothingToReload
 from windowlog.contracts import InputContext, has_fitting_preflight
@@ -207,7 +207,7 @@ def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> R
     """Open the input without its history, which may be damaged, and ask what it keeps."""
     source, fresh = parts.inputs[name], as_first_run(parts).log
     ids: dict[str, Any] = {"pipeline": parts.pipeline, "log_id": parts.log.header.log_id}
-    position: Json = furthest(held)[0].get(name)
+    position: Json = furthest_positions(held)[0].get(name)
     if window is not None:
         is_same = name in window.inputs and window.inputs[name].kind == source.identity().kind
         position = window.positions.get(name) if is_same else None

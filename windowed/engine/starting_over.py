@@ -272,7 +272,7 @@ def recover_from_failure(
     close_quietly(parts)
     try:
         facts = lifecycle.open_and_read(parts, run_id, spark)
-        way = None if decide(facts).refused else anew.after_failure(parts, facts)
+        way = None if decide(facts).refused else anew.way_after_failure(parts, facts)
     except KitError:
         return None  # The run's own error says more.
     return None if way is None else _take(parts, run_id, spark, facts, way)
@@ -283,13 +283,13 @@ def _way_at_start(
 ) -> Way | None:
     """Return how a run would begin anew, or None if it takes the decision. Changes nothing."""
     if decision.refused:
-        return anew.after_refusal(parts, facts)
+        return anew.way_after_refusal(parts, facts)
     window = facts.log.window
     if window is None or facts.held_max >= window.id or not anew.may_be_unbound(facts):
         return None
     # To begin anew at every start would let overlapping runs fence each other for ever.
     asked = [name for name in parts.inputs if _is_worth_planning(parts, name, window)]
-    found = anew.unbound(parts, facts) if asked else None
+    found = anew.find_unbound_log(parts, facts) if asked else None
     if found is None or not found.may_drop_plans:
         return None
     fresh = as_first_run(parts)

@@ -1,4 +1,4 @@
-"""When a start needs no repair although the recovery table refuses it, or its replay has failed.
+"""Decides whether a start can go on by itself after a refusal or a failed replay, and in which way.
 
     way         when                                           what happens
     SAME_LOG    no row is committed, and the plans must stay   the ledgers take the present sinks
@@ -8,8 +8,9 @@
     REJECTS     a copy has begun to set records aside          their sink joins; see rejects.py
     TABLES      a mirror has got or lost tables                its sink follows; see mirrors.py
 
-Nothing here changes anything. `windowed/engine/starting_over.py` asks the guard, and takes these
-ways.
+A log is called unbound while no sink has committed a row of it, so that its inputs and sinks may
+still change. This module only reads. `windowed/engine/starting_over.py` asks the guard of deletes,
+and carries the decision out.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING
 from uuid import uuid4
 
 from windowed.copying import is_full_load
-from windowed.recovery.facts import HOLDS_NOTHING, RELOADS, Facts, fence_purpose
+from windowed.recovery.facts import HOLDS_NOTHING, RELOADS, Facts, SinkFacts, fence_purpose
 from windowed.recovery.refusals import (
     InputChanged,
     LogMismatch,
@@ -30,8 +31,8 @@ from windowed.recovery.refusals import (
     TargetChanged,
     TargetLost,
 )
-from windowed.recovery.rejects import is_late, late_entries
-from windowed.recovery.table import TABLE
+from windowed.recovery.rejects import is_late_sink, late_entries
+from windowed.recovery.table import list_refusals
 from windowlog import records
 from windowlog.errors import KitError
 
@@ -64,144 +65,170 @@ class Unbound:
     may_drop_plans: bool
 
 
-def after_refusal(parts: Parts, facts: Facts) -> Way | None:
+def way_after_refusal(parts: Parts, facts: Facts) -> Way | None:
     """Return the way for a start that the table refuses, or None if the refusal stands."""
     if any(fence_purpose(sink.held) == RELOADS for sink in facts.sinks):
         return Way.RELOAD
     if late_entries(parts, facts):
         has_mirror = any(source.frames_at(None) is not None for source in parts.inputs.values())
         return Way.TABLES if has_mirror else Way.REJECTS
-    kinds = {
-        row.refusal
-        for row in TABLE
-        for name in (row.condition(facts) if row.refusal else ())
-        if not (row.refusal is NewSink and is_late(parts, facts, NewSink, name))
+    refusals = {
+        refusal
+        for refusal, name in list_refusals(facts)
+        if not (refusal is NewSink and is_late_sink(parts, facts, NewSink, name))
     }
-    mendable = {TargetChanged, TargetLost, InputChanged}
-    if kinds <= {*mendable, LogMismatch} and (found := unbound(parts, facts)):
+    harmless_without_rows = {TargetChanged, TargetLost, InputChanged, LogMismatch}
+    unbound = find_unbound_log(parts, facts) if refusals <= harmless_without_rows else None
+    if unbound is not None:
         # The run that has fenced a ledger for another log may still create that log's header.
-        is_contested = any(s.held and s.held.log_id != facts.header.log_id for s in facts.sinks)
-        if found.may_drop_plans and (facts.has_windows or not facts.header.exists or is_contested):
+        is_contested = any(entry.log_id != facts.header.log_id for entry in facts.ledger_entries)
+        needs_new_header = facts.has_windows or not facts.header.exists or is_contested
+        if unbound.may_drop_plans and needs_new_header:
             return Way.NEW_LOG
-        if InputChanged not in kinds:
+        if InputChanged not in refusals:
             return Way.SAME_LOG
-    return Way.FULL_LOAD if _needs_no_history(parts, facts) else None
+    return Way.FULL_LOAD if _can_repeat_full_load(parts, facts) else None
 
 
-def after_failure(parts: Parts, facts: Facts) -> Way | None:
-    """Return the way for a run that has failed on what an earlier run has left, if there is one."""
+def way_after_failure(parts: Parts, facts: Facts) -> Way | None:
+    """Return the way for a run that failed on an earlier run's plan or target, or else None."""
     window = facts.log.window
     is_pending = window is not None and facts.held_min < window.id
-    if (found := unbound(parts, facts)) is not None:
-        if found.may_drop_plans and parts.is_copy and is_pending:
+    unbound = find_unbound_log(parts, facts)
+    if unbound is not None:
+        if unbound.may_drop_plans and parts.is_copy and is_pending:
             return Way.NEW_LOG
         if any(_has_empty_target(parts, name) for name in parts.sinks):
-            return Way.NEW_LOG if found.may_drop_plans else Way.SAME_LOG
+            return Way.NEW_LOG if unbound.may_drop_plans else Way.SAME_LOG
         return None
     # A user who skips bad records one by one must not lose the earlier skips.
     is_stuck = window is not None and is_pending and not window.skips
-    return Way.FULL_LOAD if is_stuck and _needs_no_history(parts, facts) else None
+    return Way.FULL_LOAD if is_stuck and _can_repeat_full_load(parts, facts) else None
 
 
 def may_be_unbound(facts: Facts) -> bool:
-    """Tell from the facts alone whether `unbound` is worth its reads."""
-    log, window = facts.log, facts.log.window
-    if facts.header.positions or log.oldest > facts.header.first or log.damaged:
+    """Return False if the facts alone rule out an unbound log, which saves further reads."""
+    if facts.header.positions or facts.log.oldest > facts.header.first or facts.log.damaged:
+        # The log continues an earlier one, or some of its plans can no longer be read.
         return False
-    held = [sink.held for sink in facts.sinks if sink.held and not fence_purpose(sink.held)]
-    return window is None or _is_empty(window) or all(one.window_id < window.id for one in held)
+    window = facts.log.window
+    if window is None or _is_empty_window(window):
+        return True
+    unfenced_entries = [entry for entry in facts.ledger_entries if not fence_purpose(entry)]
+    return all(entry.window_id < window.id for entry in unfenced_entries)
 
 
-def unbound(parts: Parts, facts: Facts) -> Unbound | None:
-    """Return None unless it is certain that no sink has committed a row of this log."""
-    if not may_be_unbound(facts) or (windows := _uncommitted(parts.log, facts.log)) is None:
+def find_unbound_log(parts: Parts, facts: Facts) -> Unbound | None:
+    """Return an `Unbound` if it is certain that no sink has committed a row of this log."""
+    if not may_be_unbound(facts):
         return None
-    ledgers = {sink.name: sink.held for sink in facts.sinks}
-    if any(ledgers.get(name) is None for window in windows for name in window.sinks):
+    windows = _read_windows_if_uncommitted(parts.log, facts.log)
+    if windows is None:
         return None
-    mismatched = LogMismatch.condition(facts)
+    entries = {sink.name: sink.held for sink in facts.sinks}
+    if any(entries.get(name) is None for window in windows for name in window.sinks):
+        # A sink took part, and no ledger entry shows how far it came.
+        return None
+    mismatched_sinks = LogMismatch.condition(facts)
     for sink in facts.sinks:
         if sink.held is None or fence_purpose(sink.held) == HOLDS_NOTHING:
             continue
-        if sink.name in mismatched:
+        if sink.name in mismatched_sinks or not _has_written_no_rows(parts, facts, sink):
             return None
-        # Before the first window, positions stand for the rows of an earlier log. And a transform
-        # may make rows of an empty window.
-        is_rowless = not sink.held.positions or (
-            sink.held.window_id >= facts.header.first
-            and (
-                parts.is_copy
-                or (
-                    sink.held.identity.target == sink.identity.target
-                    and _has_empty_target(parts, sink.name)
-                )
-            )
-        )
-        if not is_rowless:
-            return None
-    return Unbound(not windows or _may_drop(parts, facts, windows))
+    return Unbound(may_drop_plans=not windows or _may_drop_plans(parts, facts, windows))
+
+
+def _has_written_no_rows(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
+    """Tell whether a sink that holds at most empty windows has certainly written no rows."""
+    assert sink.held is not None
+    if not sink.held.positions:
+        return True
+    if sink.held.window_id < facts.header.first:
+        # Before the first window, positions stand for the rows of an earlier log.
+        return False
+    if parts.is_copy:
+        return True
+    # A transform may make rows from an empty window, so only the target can tell.
+    has_same_target = sink.held.identity.target == sink.identity.target
+    return has_same_target and _has_empty_target(parts, sink.name)
 
 
 def bound_inputs(log: WindowLog, pipeline: str) -> dict[str, InputIdentity]:
     """Return the logged inputs, or none if the log alone shows no committed row."""
-    header, state = log.open(pipeline, str(uuid4())), log.scan()
-    is_young = not header.positions and state.oldest == header.first and not state.damaged
-    if state.window is None or (is_young and _uncommitted(log, state) is not None):
+    header = log.open(pipeline, str(uuid4()))
+    state = log.scan()
+    if state.window is None:
+        return {}
+    has_all_plans = not header.positions and state.oldest == header.first and not state.damaged
+    if has_all_plans and _read_windows_if_uncommitted(log, state) is not None:
         return {}
     return dict(state.window.inputs)
 
 
-def _uncommitted(log: WindowLog, state: LogState) -> list[Window] | None:
-    """Return all windows, unless a later one or an input's memory follows one that has rows."""
+def _read_windows_if_uncommitted(log: WindowLog, state: LogState) -> list[Window] | None:
+    """Return all logged windows, or None if the log shows that a window with rows was committed.
+
+    A window was committed if a later window follows it, or if an input has saved its memory of it.
+    """
     if state.window is None:
         return []
-    windows = []
+    earlier_windows = []
     for window_id in range(state.first, state.newest):
-        windows.append(log.read(window_id))
-        if not _is_empty(windows[-1]):
+        window = log.read(window_id)
+        if not _is_empty_window(window):
             return None
-    versions = (log.memory(name).version() or 0 for name in state.window.plans)
-    if not _is_empty(state.window) and any(version >= state.newest for version in versions):
-        return None
-    return [*windows, state.window]
+        earlier_windows.append(window)
+    if not _is_empty_window(state.window):
+        for name in state.window.plans:
+            remembered_window = log.memory(name).version() or 0
+            if remembered_window >= state.newest:
+                return None
+    return [*earlier_windows, state.window]
 
 
-def _may_drop(parts: Parts, facts: Facts, windows: list[Window]) -> bool:
-    """Tell whether the plans hold no decision of a user, no pinned start and no only copy."""
+def _may_drop_plans(parts: Parts, facts: Facts, windows: list[Window]) -> bool:
+    """Tell whether a new log can replace these windows without losing anything.
+
+    It would lose a user's reset, skip or schema, the position at which an input has started, and
+    rows that cannot be read or computed again.
+    """
     if facts.resets or windows[-1].skips or not parts.deterministic:
         return False
-    changed = InputChanged.condition(facts)
+    changed_inputs = InputChanged.condition(facts)
+    empty_windows = [window for window in windows if _is_empty_window(window)]
     for name, source in parts.inputs.items():
-        if name in changed:
+        if name in changed_inputs:
             continue
         if not (source.plans_afresh or source.is_full) or source.cannot_repeat():
             return False
-        # An empty window has a schema only by the command `schema`.
-        ends = (w.plans[name].end for w in windows if name in w.plans and _is_empty(w))
+        # An empty window has a schema only if a user has set it with the command `schema`.
+        ends = [window.plans[name].end for window in empty_windows if name in window.plans]
         if any(source.schema_at(end) for end in ends):
             return False
-    return not any(_irreplaceable(parts, facts))
+    return not any(_irreplaceable_inputs(parts, facts))
 
 
-def _needs_no_history(parts: Parts, facts: Facts) -> bool:
-    return is_full_load(parts) and not any(_irreplaceable(parts, facts))
+def _can_repeat_full_load(parts: Parts, facts: Facts) -> bool:
+    """Tell whether the pipeline is a full load, and no former input still needs the log."""
+    return is_full_load(parts) and not any(_irreplaceable_inputs(parts, facts))
 
 
-def _irreplaceable(parts: Parts, facts: Facts) -> Iterator[str]:
+def _irreplaceable_inputs(parts: Parts, facts: Facts) -> Iterator[str]:
     """Yield the former inputs that may have taken rows from their source, or keep a slot there."""
     recorded = facts.recorded_inputs()
     for name in InputChanged.condition(facts):
         if name not in recorded:
             continue
         source = parts.inputs.get(name)
-        if source is not None and _family(source.identity()) == _family(recorded[name]):
+        if source is not None and _base_kind(source.identity()) == _base_kind(recorded[name]):
             if source.is_consumed or source.limits_deliveries:
                 yield name
         elif parts.log.storage.within(records.ROWS).list():
             yield name
 
 
-def _family(identity: InputIdentity) -> str:
+def _base_kind(identity: InputIdentity) -> str:
+    """Return an input's kind without the variant that may follow a slash."""
     return identity.kind.partition("/")[0]
 
 
@@ -209,9 +236,12 @@ def _has_empty_target(parts: Parts, name: str) -> bool:
     """Tell whether the sink has created a target that has no rows."""
     with suppress(KitError):
         offer = parts.sinks[name].clearing(keeps_rows=True)
-        return offer is not None and offer[1] is not None
+        if offer is not None:
+            _, remove_empty_target = offer
+            return remove_empty_target is not None
     return False
 
 
-def _is_empty(window: Window) -> bool:
+def _is_empty_window(window: Window) -> bool:
+    """Tell whether no input has anything to read in this window."""
     return all(plan.empty for plan in window.plans.values())

@@ -1,4 +1,8 @@
-"""The facts that recovery decides on: a snapshot of the log, inputs, sinks and state."""
+"""The facts that recovery decides on: a snapshot of the log, inputs, sinks and state.
+
+A sink holds a window once it has committed it, and `Held` is its ledger row. In this file, "first"
+is the id of the log's first window, so first - 1 means "before any window".
+"""
 
 from __future__ import annotations
 
@@ -18,7 +22,12 @@ from windowlog.wiring import Adoption, Header, Held, InputIdentity, SinkIdentity
 
 @dataclass(frozen=True, slots=True)
 class StateFacts:
-    """The state's checkpoints, and the kept windows after which a user emptied it, ascending."""
+    """What is stored of a pipeline's state.
+
+    Attributes:
+        where: The location of the checkpoints, for messages.
+        emptied: The kept windows after which a user emptied the state, in ascending order.
+    """
 
     where: str
     checkpoints: tuple[Checkpoint, ...]
@@ -66,8 +75,8 @@ class Facts:
     """Everything that `decide` looks at.
 
     Attributes:
-        digests: By window: the header's (at first - 1), those of the plans that were read, and
-            that of the window before the oldest of them.
+        digests: The known digests by window id. They cover the header (at first - 1), the plans
+            that were read, and the window before the oldest of these plans.
         adoptions: The adoptions of inputs stored beside the newest plan.
         resets: By input, the newest kept window in which a user set its position.
         unheld: By input, the oldest window with its rows that some sink lacks.
@@ -90,29 +99,41 @@ class Facts:
         return self.log.newest >= self.header.first
 
     @property
+    def ledger_entries(self) -> list[Held]:
+        """The ledger rows of the sinks that have one."""
+        return [sink.held for sink in self.sinks if sink.held is not None]
+
+    @property
     def held_min(self) -> int:
         """The lowest window in any ledger row, or first - 1 if there is no row."""
-        return min((s.held.window_id for s in self.sinks if s.held), default=self.header.first - 1)
+        window_ids = [entry.window_id for entry in self.ledger_entries]
+        return min(window_ids, default=self.header.first - 1)
 
     @property
     def held_max(self) -> int:
         """The highest window in any ledger row, or first - 1 if there is no row."""
-        return max((s.held.window_id for s in self.sinks if s.held), default=self.header.first - 1)
+        window_ids = [entry.window_id for entry in self.ledger_entries]
+        return max(window_ids, default=self.header.first - 1)
 
     @property
     def needed_from(self) -> int:
         """The oldest kept plan that a replay or an input's memory may need."""
-        return max(self.log.oldest, min([self.start, *self._folded()]))
+        oldest_needed = min([self.start, *self._remembered_windows()])
+        return max(self.log.oldest, oldest_needed)
 
     @property
-    def looked_at_from(self) -> int:
+    def oldest_plan_to_read(self) -> int:
         """The oldest plan that must be read to find out which checkpoints match this log."""
-        checkpoints = self.state.checkpoints if self.state is not None else ()
-        held = [one.window_id for one in checkpoints if one.window_id <= self.held_min]
-        windows = [window_id for window_id in held if window_id >= self.log.mark]
-        if self.state is not None and not windows:
-            windows = [self.header.first - 1]
-        return max(self.log.oldest, min([self.held_min, *windows, *self._folded()]))
+        window_ids = [self.held_min, *self._remembered_windows()]
+        if self.state is not None:
+            checkpoint_windows = [
+                checkpoint.window_id
+                for checkpoint in self.state.checkpoints
+                if self.log.mark <= checkpoint.window_id <= self.held_min
+            ]
+            # Without a checkpoint, the state is rebuilt from the first window on.
+            window_ids.append(min(checkpoint_windows, default=self.header.first - 1))
+        return max(self.log.oldest, min(window_ids))
 
     @property
     def start(self) -> int:
@@ -131,10 +152,13 @@ class Facts:
 
         If the state cannot be restored at all, this is the oldest kept plan.
         """
-        oldest, newest = self.log.oldest, self.log.newest
-        for first in range(oldest, newest + 2) if self.state is not None else ():
-            if any(point.window_id >= oldest - 1 for point in self.restarts(first - 1)):
-                return first
+        oldest = self.log.oldest
+        if self.state is None:
+            return oldest
+        for window_id in range(oldest, self.log.newest + 2):
+            earlier_points = self.restarts(window_id - 1)
+            if any(point.window_id >= oldest - 1 for point in earlier_points):
+                return window_id
         return oldest
 
     def restarts(self, reach: int | None = None) -> tuple[Restart, ...]:
@@ -145,29 +169,37 @@ class Facts:
         """
         if self.state is None:
             return ()
-        reach = self.held_min if reach is None else reach
-        found: dict[int, Restart] = {}
-        emptied = max([w for w in self.state.emptied if w <= reach], default=None)
-        if emptied is not None:
-            found[emptied] = Restart(emptied, None)
+        if reach is None:
+            reach = self.held_min
+        before_first = self.header.first - 1
+        points: dict[int, Restart] = {}
+        emptied_windows = [window_id for window_id in self.state.emptied if window_id <= reach]
+        last_emptied = max(emptied_windows, default=None)
+        if last_emptied is not None:
+            points[last_emptied] = Restart(last_emptied, checkpoint=None)
         elif STATE not in self.header.positions:
-            found[self.header.first - 1] = Restart(self.header.first - 1, None)
-        for one in self.state.checkpoints:
-            if one.problem or self.digests.get(one.window_id) != one.digest:
+            # The log has not taken over an earlier log's state, so the state began empty.
+            points[before_first] = Restart(before_first, checkpoint=None)
+        for checkpoint in self.state.checkpoints:
+            window_id = checkpoint.window_id
+            if checkpoint.problem or self.digests.get(window_id) != checkpoint.digest:
                 continue
-            kept = self.log.mark <= one.window_id or one.window_id == self.header.first - 1
-            later = emptied is None or one.window_id > emptied
-            if kept and later and one.window_id <= reach:
-                found[one.window_id] = Restart(one.window_id, one)
-        return tuple(found[window_id] for window_id in sorted(found))
+            is_kept = self.log.mark <= window_id or window_id == before_first
+            is_after_emptying = last_emptied is None or window_id > last_emptied
+            if is_kept and is_after_emptying and window_id <= reach:
+                points[window_id] = Restart(window_id, checkpoint)
+        return tuple(points[window_id] for window_id in sorted(points))
 
-    def _folded(self) -> list[int]:
-        return [i.memory if i.memory is not None else 0 for i in self.inputs if i.remembers]
+    def _remembered_windows(self) -> list[int]:
+        """Return the last window that each input with a memory has saved, or 0 if it has none."""
+        return [source.memory or 0 for source in self.inputs if source.remembers]
 
     def held_windows(self) -> dict[str, int]:
         """Return the window that each sink holds, or first - 1 if it holds none."""
-        nothing = self.header.first - 1
-        return {s.name: s.held.window_id if s.held else nothing for s in self.sinks}
+        before_first = self.header.first - 1
+        return {
+            sink.name: sink.held.window_id if sink.held else before_first for sink in self.sinks
+        }
 
     def sinks_behind(self, window_id: int) -> tuple[str, ...]:
         """Return the sinks that do not hold this window yet."""
@@ -175,25 +207,25 @@ class Facts:
 
     def positions(self) -> dict[str, Json]:
         """Return where each input's next plan starts, taking adoptions into account."""
-        found = dict(self.header.positions)
-        if self.log.window is not None:
-            found = self.log.window.positions
+        window = self.log.window
+        positions = dict(self.header.positions) if window is None else window.positions
         for adoption in self.adoptions:
-            found[adoption.input] = adoption.end
-        return found
+            positions[adoption.input] = adoption.end
+        return positions
 
-    def uneven(self, window: Window) -> list[str]:
+    def sinks_with_skipped_rows(self, window: Window) -> list[str]:
         """Return the sinks that hold this window and may have rows that are now skipped in it.
 
         A ledger records the number of skips only for its newest window, so a sink that is past
         this window is always included.
         """
 
-        def may_have(held: Held) -> bool:
-            older = held.window_id > window.id and bool(window.skips)
-            return older or (held.window_id == window.id and held.skips < len(window.skips))
+        def may_have_skipped_rows(entry: Held) -> bool:
+            if entry.window_id > window.id:
+                return bool(window.skips)
+            return entry.window_id == window.id and entry.skips < len(window.skips)
 
-        return [sink.name for sink in self.sinks if sink.held and may_have(sink.held)]
+        return [sink.name for sink in self.sinks if sink.held and may_have_skipped_rows(sink.held)]
 
     def former_sinks(self, sink: SinkFacts) -> tuple[str, ...]:
         """Return the sinks that wrote to this sink's target and are no longer configured."""
@@ -202,30 +234,34 @@ class Facts:
 
     def predecessors(self, sink: SinkFacts) -> tuple[str, ...]:
         """Return the former sinks that wrote last, or all of them if their windows are unknown."""
-        gone = self.former_sinks(sink)
-        windows = self._windows_at(sink)
-        newest = max((windows.get(name, 0) for name in gone), default=0)
-        return tuple(name for name in gone if windows.get(name, 0) == newest)
+        former_sinks = self.former_sinks(sink)
+        windows = self._windows_of_other_sinks(sink)
+        newest = max((windows.get(name, 0) for name in former_sinks), default=0)
+        return tuple(name for name in former_sinks if windows.get(name, 0) == newest)
 
-    def superseded(self, sink: SinkFacts) -> bool:
-        """Whether this sink's window was purged while another name continued at its target."""
-        held, windows = sink.held, self._windows_at(sink)
-        if held is None or held.log_id != self.header.log_id:
+    def is_superseded(self, sink: SinkFacts) -> bool:
+        """Tell whether a former sink wrote on to this sink's target, and the plans are purged."""
+        entry = sink.held
+        if entry is None or entry.log_id != self.header.log_id:
             return False
-        newer = any(windows.get(name, 0) > held.window_id for name in self.former_sinks(sink))
-        return newer and held.window_id < self.log.oldest - 1
+        windows = self._windows_of_other_sinks(sink)
+        is_behind = any(windows.get(name, 0) > entry.window_id for name in self.former_sinks(sink))
+        is_next_plan_purged = entry.window_id < self.log.oldest - 1
+        return is_behind and is_next_plan_purged
 
-    def _windows_at(self, sink: SinkFacts) -> dict[str, int]:
-        # Not strict: a sink need not report the windows.
+    def _windows_of_other_sinks(self, sink: SinkFacts) -> dict[str, int]:
+        """Return the window that each other sink holds in this sink's target, by name."""
+        # The lengths may differ, because a sink need not report the windows.
         return dict(zip(sink.target.other_sinks, sink.target.other_windows, strict=False))
 
-    def renamed_to(self, sink: SinkFacts, other: str) -> bool:
-        """Whether this sink's ledger row was retired by a rename to `other`."""
-        held = sink.held
-        known = self.digests.get(held.window_id) if held is not None else None
-        return (
-            held is not None and known is not None and held.digest == retired_digest(known, other)
-        )
+    def was_renamed_to(self, sink: SinkFacts, new_name: str) -> bool:
+        """Tell whether this sink's ledger row was retired by a rename to `new_name`."""
+        if sink.held is None:
+            return False
+        logged_digest = self.digests.get(sink.held.window_id)
+        if logged_digest is None:
+            return False
+        return sink.held.digest == retired_digest(logged_digest, new_name)
 
     def configured_inputs(self) -> dict[str, InputIdentity]:
         """Return the inputs that the pipeline has now."""
@@ -243,13 +279,19 @@ class Facts:
         return recorded
 
 
-def furthest(held: Mapping[str, Held | None]) -> tuple[Mapping[str, Json], tuple[str, ...]]:
+def furthest_positions(
+    held: Mapping[str, Held | None],
+) -> tuple[Mapping[str, Json], tuple[str, ...]]:
     """Return the input positions of the most advanced sink, and the sinks that differ from it."""
-    found = [row for row in held.values() if row is not None]
-    newest = max(found, key=lambda row: row.window_id, default=None)
-    positions = newest.positions if newest is not None else {}
-    elsewhere = [n for n, h in held.items() if (h.positions if h is not None else {}) != positions]
-    return positions, tuple(elsewhere)
+    entries = [entry for entry in held.values() if entry is not None]
+    newest_entry = max(entries, key=lambda entry: entry.window_id, default=None)
+    positions = newest_entry.positions if newest_entry is not None else {}
+    differing_sinks = []
+    for name, entry in held.items():
+        sink_positions = entry.positions if entry is not None else {}
+        if sink_positions != positions:
+            differing_sinks.append(name)
+    return positions, tuple(differing_sinks)
 
 
 def lacks_positions(held: Held | None, target_exists: bool) -> bool:
@@ -276,17 +318,22 @@ RELOADS = "reloads"
 
 
 def fence_entry(entry: Held, purpose: str) -> Held:
-    """Return the ledger row with a digest that no window has, and from which the purpose shows."""
+    """Return a copy of the ledger row from which no running driver can commit.
+
+    No window has its digest. The digest encodes the purpose, which `fence_purpose` reads back.
+    """
     text = f"{purpose}: {entry.log_id} {entry.window_id}"
     return replace(entry, digest=codec.digest(text.encode()))
 
 
 def fence_purpose(held: Held | None) -> str | None:
     """Return the purpose of a row that `fence_entry` has made, or None for any other."""
-    purposes = (
-        (STARTS_OVER, HOLDS_NOTHING, LOADS_IN_FULL, RELOADS) if held and not held.positions else ()
-    )
-    return next((one for one in purposes if held and fence_entry(held, one) == held), None)
+    if held is None or held.positions:
+        return None
+    for purpose in (STARTS_OVER, HOLDS_NOTHING, LOADS_IN_FULL, RELOADS):
+        if fence_entry(held, purpose) == held:
+            return purpose
+    return None
 
 
 def highest_window(log: WindowLog, inputs: Iterable[str], held: Mapping[str, Held | None]) -> int:
@@ -294,23 +341,28 @@ def highest_window(log: WindowLog, inputs: Iterable[str], held: Mapping[str, Hel
     storage = log.storage
     folders = [storage.within(records.WINDOWS), storage.within(records.MARKS)]
     folders += [storage.within(records.INPUTS).within(name) for name in inputs]
-    seen = [number for folder in folders for number in records.attempts_by_record(folder.list())]
-    seen += [
-        first - 1 for first in records.attempts_by_record(storage.within(records.HEADERS).list())
-    ]
-    return max([0, *seen, *(row.window_id for row in held.values() if row is not None)])
+    window_ids = [0]
+    for folder in folders:
+        window_ids.extend(records.attempts_by_record(folder.list()))
+    # A header is numbered after the first window of its log, which may not exist yet.
+    header_names = storage.within(records.HEADERS).list()
+    window_ids.extend(first - 1 for first in records.attempts_by_record(header_names))
+    window_ids.extend(entry.window_id for entry in held.values() if entry is not None)
+    return max(window_ids)
 
 
-# A local folder, or a database's file and what is read from it.
+# Matches a database's file with what is read from it, or a local folder. Both alternatives have
+# three groups: the text before the path, the path, and the text after it.
 _LOCAL_PLACE = re.compile(r"((?:sqlite|duckdb):///)(.+?)(, .*)|()(/.*)()", re.DOTALL)
 
 
-def resolved(identity: InputIdentity) -> InputIdentity:
+def resolve_local_path(identity: InputIdentity) -> InputIdentity:
     """Return the identity with the real path in its place, so that two spellings are equal."""
-    if (match := _LOCAL_PLACE.fullmatch(identity.place)) is None:
+    match = _LOCAL_PLACE.fullmatch(identity.place)
+    if match is None:
         return identity
-    start, path, rest = (group for group in match.groups() if group is not None)
-    return replace(identity, place=f"{start}{os.path.realpath(path)}{rest}")
+    prefix, path, suffix = (group for group in match.groups() if group is not None)
+    return replace(identity, place=f"{prefix}{os.path.realpath(path)}{suffix}")
 
 
 # ----------------------------------------------------------------------------
@@ -361,45 +413,62 @@ def read_facts(
     look newer than the ledgers, which is valid, and never older.
     """
     sink_facts = tuple(
-        SinkFacts(name, sink.identity(), sink.held(), sink.target()) for name, sink in sinks.items()
+        SinkFacts(name=name, identity=sink.identity(), held=sink.held(), target=sink.target())
+        for name, sink in sinks.items()
     )
-    state = log.scan()
-    input_facts = tuple(_input_facts(log, name, source) for name, source in inputs.items())
-    all_noted = log.notes.adoptions_from(state.oldest)
-    noted = tuple(adoption for adoption in all_noted if adoption.input != STATE)
+    log_state = log.scan()
+    input_facts = tuple(_read_input_facts(log, name, source) for name, source in inputs.items())
+    adoptions = log.notes.adoptions_from(log_state.oldest)
+    input_adoptions = [adoption for adoption in adoptions if adoption.input != STATE]
+    newest_adoptions = tuple(
+        adoption for adoption in input_adoptions if adoption.window_id == log_state.newest
+    )
+    resets = {
+        adoption.input: adoption.window_id for adoption in input_adoptions if adoption.identity
+    }
     facts = Facts(
         header=log.header,
-        log=state,
+        log=log_state,
         digests={},
-        adoptions=tuple(adoption for adoption in noted if adoption.window_id == state.newest),
+        adoptions=newest_adoptions,
         inputs=input_facts,
         sinks=sink_facts,
-        resets={adoption.input: adoption.window_id for adoption in noted if adoption.identity},
-        state=_state(store, all_noted),
+        resets=resets,
+        state=_read_state_facts(store, adoptions),
     )
-    return _with_plans(log, _as_logged(facts, inputs))
+    facts = _keep_logged_identities(facts, inputs)
+    return _read_needed_plans(log, facts)
 
 
-def _as_logged(facts: Facts, inputs: Mapping[str, Input]) -> Facts:
+def _keep_logged_identities(facts: Facts, inputs: Mapping[str, Input]) -> Facts:
     """Give an input its logged identity if it only adds frames, or spells a path in another way."""
+    logged_identities = facts.recorded_inputs()
+    input_facts = []
+    for source in facts.inputs:
+        logged = logged_identities.get(source.name, source.identity)
+        is_same_input = (
+            logged == source.identity
+            or resolve_local_path(logged) == resolve_local_path(source.identity)
+            or inputs[source.name].extends(logged)
+        )
+        input_facts.append(replace(source, identity=logged) if is_same_input else source)
+    return replace(facts, inputs=tuple(input_facts))
 
-    def spelled(source: InputFacts) -> InputFacts:
-        was = facts.recorded_inputs().get(source.name, source.identity)
-        is_same = was == source.identity or resolved(was) == resolved(source.identity)
-        goes_on = is_same or inputs[source.name].extends(was)
-        return replace(source, identity=was) if goes_on else source
 
-    return replace(facts, inputs=tuple(map(spelled, facts.inputs)))
-
-
-def _state(store: StateStore | None, noted: tuple[Adoption, ...]) -> StateFacts | None:
+def _read_state_facts(
+    store: StateStore | None, adoptions: tuple[Adoption, ...]
+) -> StateFacts | None:
+    """List the state's checkpoints and when it was emptied. Return None if there is no state."""
     if store is None:
         return None
-    emptied = sorted({adoption.window_id for adoption in noted if adoption.input == STATE})
-    return StateFacts(store.describe(), store.checkpoints(), tuple(emptied))
+    emptied = sorted({adoption.window_id for adoption in adoptions if adoption.input == STATE})
+    return StateFacts(
+        where=store.describe(), checkpoints=store.checkpoints(), emptied=tuple(emptied)
+    )
 
 
-def _input_facts(log: WindowLog, name: str, source: Input) -> InputFacts:
+def _read_input_facts(log: WindowLog, name: str, source: Input) -> InputFacts:
+    """Describe an input. If it has a memory, read its newest record to see whether it is intact."""
     facts = InputFacts(name, source.identity(), source.remembers, memory=None)
     if not source.remembers:
         return facts
@@ -409,44 +478,51 @@ def _input_facts(log: WindowLog, name: str, source: Input) -> InputFacts:
     except RecordTorn:
         torn, intact = memory.damaged()
         return replace(facts, memory=memory.version(), torn=torn, intact=intact)
-    return replace(facts, memory=newest[0] if newest is not None else None)
+    if newest is None:
+        return facts
+    window_id, _ = newest
+    return replace(facts, memory=window_id)
 
 
-def _with_plans(log: WindowLog, facts: Facts) -> Facts:
-    """Add what the needed plans say.
+def _read_needed_plans(log: WindowLog, facts: Facts) -> Facts:
+    """Read the plans that recovery needs, and return the facts with what these plans say.
 
     Only their digests show which checkpoint is usable. If none is, older plans are needed too.
     """
-    oldest = facts.looked_at_from
-    found = _read_down(log, facts, oldest)
-    while found.needed_from < oldest:
-        oldest = found.needed_from
-        found = _read_down(log, facts, oldest)
-    return found
+    oldest = facts.oldest_plan_to_read
+    facts_with_plans = _read_plans_back_to(log, facts, oldest)
+    while facts_with_plans.needed_from < oldest:
+        oldest = facts_with_plans.needed_from
+        facts_with_plans = _read_plans_back_to(log, facts, oldest)
+    return facts_with_plans
 
 
-def _read_down(log: WindowLog, facts: Facts, oldest: int) -> Facts:
-    """Read the plans from the newest to `oldest`, and add digests, damage and unheld rows."""
+def _read_plans_back_to(log: WindowLog, facts: Facts, oldest: int) -> Facts:
+    """Read the plans from the newest to `oldest`, and fill in `digests`, `unheld` and the damage.
+
+    Each plan names the digest of the one before. A plan that breaks this chain counts as damaged.
+    """
     digests = {facts.header.first - 1: facts.header.digest}
     damaged: list[int] = []
     unheld: dict[str, int] = {}
-    expected: str | None = None
+    expected_digest: str | None = None
     for window_id in range(facts.log.newest, oldest - 1, -1):
         try:
             window = log.read(window_id)
         except (RecordNotFound, RecordTorn):
             window = None
-        if window is None or expected not in (None, window.digest):
+        if window is None or expected_digest not in (None, window.digest):
             damaged.append(window_id)
-            expected = None  # A bad record's link to its predecessor cannot be trusted either.
+            # A bad record's link to its predecessor cannot be trusted either.
+            expected_digest = None
             continue
         if window_id > facts.held_min:
             unheld |= {name: window_id for name, plan in window.plans.items() if not plan.empty}
         digests[window_id] = window.digest
-        expected = window.previous
-    if expected is not None and oldest > facts.header.first:
-        digests.setdefault(oldest - 1, expected)
-    if expected not in (None, facts.header.digest) and oldest == facts.header.first:
+        expected_digest = window.previous
+    if expected_digest is not None and oldest > facts.header.first:
+        digests.setdefault(oldest - 1, expected_digest)
+    if expected_digest not in (None, facts.header.digest) and oldest == facts.header.first:
         damaged.append(facts.header.first)
     all_damaged = tuple(sorted({*facts.log.damaged, *damaged}))
     log_state = replace(facts.log, damaged=all_damaged)

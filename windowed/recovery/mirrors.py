@@ -20,54 +20,77 @@ if TYPE_CHECKING:
 def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     """Tell whether a sink's tables have changed only as those of its input have."""
     assert sink.held is not None
-    if (followed := _followed(parts, facts, sink.held.window_id)) is None:
+    followed_frames = _read_followed_frames(parts, facts, sink.held.window_id)
+    if followed_frames is None:
         return False
-    old, new = modes_by_table(sink.held.identity), modes_by_table(sink.identity)
-    # A table lacks its mode if the ledger remarks on a changed zone or schema.
-    if any(map(is_template, old)) or not all(old.values()):
+    old_modes = modes_by_table(sink.held.identity)
+    new_modes = modes_by_table(sink.identity)
+    # A table has no mode here if the stored identity notes a changed time zone or schema.
+    if any(is_template(table) for table in old_modes) or not all(old_modes.values()):
         return False
     if parts.sinks[sink.name].routes:
-        [(template, mode)] = new.items()
-        routed = {filled(template, frame): mode for frame in followed}
-        return bool(routed) and routed.items() <= old.items()
-    added, removed = ({*map(bare, a.keys() - b.keys())} for a, b in ((new, old), (old, new)))
-    is_same = all(old[table] == new[table] for table in old.keys() & new.keys())
-    named = _named(parts)
-    # What a transform makes of a table that it no longer reads is not known.
-    may_remove = parts.is_copy and bool(old.keys() & new.keys()) and removed.isdisjoint(named)
-    return is_same and added <= named - followed and (may_remove if removed else bool(added))
+        # A template replaces a list of tables. It must lead to the same tables and modes.
+        [(template, mode)] = new_modes.items()
+        routed_modes = {filled(template, frame): mode for frame in followed_frames}
+        return bool(routed_modes) and routed_modes.items() <= old_modes.items()
+
+    added_tables = {bare(table) for table in new_modes.keys() - old_modes.keys()}
+    removed_tables = {bare(table) for table in old_modes.keys() - new_modes.keys()}
+    kept_tables = old_modes.keys() & new_modes.keys()
+    configured_frames = _configured_frames(parts)
+    if any(old_modes[table] != new_modes[table] for table in kept_tables):
+        return False
+    if not added_tables.issubset(configured_frames - followed_frames):
+        return False
+    if not removed_tables:
+        return bool(added_tables)
+    # Only a copy may lose tables. With a transform, it is unknown which frames filled them.
+    return parts.is_copy and bool(kept_tables) and removed_tables.isdisjoint(configured_frames)
 
 
 def lacks_only_former_tables(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
-    """Tell whether a template has lost only tables that a copy no longer follows."""
+    """Tell whether a sink with a template still has a table for each frame that a copy follows."""
     assert sink.held is not None
-    own, followed = parts.sinks[sink.name], _followed(parts, facts, sink.held.window_id)
+    connector = parts.sinks[sink.name]
+    followed_frames = _read_followed_frames(parts, facts, sink.held.window_id)
     are_mirrors = all(source.frames_at(None) is not None for source in parts.inputs.values())
-    if not (followed and own.routes and parts.is_copy and are_mirrors):
+    if not (followed_frames and connector.routes and parts.is_copy and are_mirrors):
         return False
-    return all(own.target_columns(frame).types for frame in followed)
+    return all(connector.target_columns(frame).types for frame in followed_frames)
 
 
 def takes_only_new_frames(parts: Parts, facts: Facts, name: str) -> bool:
     """Tell whether a new sink, or each of its tables, is named after a table that joins now."""
-    held = [sink.held.window_id for sink in facts.sinks if sink.held and sink.name != name]
-    followed = _followed(parts, facts, min(held)) if held else None
-    sink = parts.sinks[name]
-    if followed is None or sink.routes:
+    windows_of_others = [
+        other.held.window_id for other in facts.sinks if other.held and other.name != name
+    ]
+    if not windows_of_others:
         return False
-    return {*map(bare, sink.tables or [name])} <= _named(parts) - followed
+    followed_frames = _read_followed_frames(parts, facts, min(windows_of_others))
+    sink = parts.sinks[name]
+    if followed_frames is None or sink.routes:
+        return False
+    tables = {bare(table) for table in sink.tables or [name]}
+    joining_frames = _configured_frames(parts) - followed_frames
+    return tables.issubset(joining_frames)
 
 
-def _followed(parts: Parts, facts: Facts, window_id: int) -> set[str] | None:
+def _read_followed_frames(parts: Parts, facts: Facts, window_id: int) -> set[str] | None:
     """Return the frames that mirrors followed at the end of a window, or None if unknown."""
     if not facts.log.oldest <= window_id <= facts.log.newest or window_id in facts.log.damaged:
         return None
     positions = parts.log.read(window_id).positions
-    found = [source.frames_at(positions.get(name)) for name, source in parts.inputs.items()]
-    known = [frames for frames in found if frames is not None]
-    return {frame for frames in known for frame in frames} if known else None
+    frames_of_mirrors = []
+    for name, source in parts.inputs.items():
+        frames = source.frames_at(positions.get(name))
+        if frames is not None:
+            frames_of_mirrors.append(frames)
+    if not frames_of_mirrors:
+        return None
+    return {frame for frames in frames_of_mirrors for frame in frames}
 
 
-def _named(parts: Parts) -> set[str]:
+def _configured_frames(parts: Parts) -> set[str]:
+    """Return the frames that the arguments of the pipeline's mirroring inputs name."""
     mirrors = (source for source in parts.inputs.values() if source.frames_at(None) is not None)
     return {frame for source in mirrors for frame in source.named_frames}

@@ -20,7 +20,7 @@ from windowed.recovery.facts import (
     InputFacts,
     SinkFacts,
     fence_purpose,
-    furthest,
+    furthest_positions,
     lacks_positions,
 )
 from windowlog.access.urls import redacted
@@ -31,6 +31,7 @@ from windowlog.sink_place import SinkPlace
 
 if TYPE_CHECKING:
     from windowed.components import Parts
+    from windowlog.wiring import InputIdentity
 
 Names = tuple[str, ...]
 
@@ -58,7 +59,7 @@ class Problem:
         """Whether a start-over was interrupted, so that the targets may be partly cleared."""
         return any(fence_purpose(sink.held) == STARTS_OVER for sink in self.facts.sinks)
 
-    def adopt(self, *arguments: str) -> str:
+    def adopt_command(self, *arguments: str) -> str:
         """Return an `adopt` command line for this pipeline."""
         return command_line(self.parts, "adopt", *arguments)
 
@@ -88,11 +89,15 @@ class Refused(KitError):
         """Build the error with its message and choices."""
         log = problem.facts.log
         # Every refusal has the same keys in `values`, so that one handler can read them all.
-        unused = dict.fromkeys(
+        empty_details = dict.fromkeys(
             ("log_ends", "others", "arrivals", "changes", "checkpoints", "earlier_place"), ""
         )
+        if problem.is_starting_over:
+            choices = list(_offer_start_over(problem))
+        else:
+            choices = list(cls.remedies(problem))
         return cls(
-            choices=list((_start_over if problem.is_starting_over else cls.remedies)(problem)),
+            choices=choices,
             unfinished=problem.is_starting_over,
             has_rows=any(sink.target.may_have_rows for sink in problem.facts.sinks),
             pipeline=problem.parts.pipeline,
@@ -103,10 +108,12 @@ class Refused(KitError):
             oldest=log.oldest,
             newest=log.newest,
             beyond=log.newest + 1,
-            positions="; ".join(_position_text(problem.facts, sink) for sink in problem.sinks),
+            positions="; ".join(
+                _describe_sink_position(problem.facts, sink) for sink in problem.sinks
+            ),
             targets=", ".join(location.target for location in problem.locations),
             memories=" and ".join(location.memory for location in problem.locations),
-            **(unused | cls.details(problem)),
+            **(empty_details | cls.details(problem)),
         )
 
 
@@ -123,15 +130,18 @@ class LogCorrupted(Refused):
     @staticmethod
     def condition(facts: Facts) -> Names:
         """A missing or damaged plan is still needed, or lies beyond the end of the log."""
-        log = facts.log
-        return tuple(str(w) for w in log.damaged if w >= facts.needed_from or w > log.newest)
+        return tuple(
+            str(window_id)
+            for window_id in facts.log.damaged
+            if window_id >= facts.needed_from or window_id > facts.log.newest
+        )
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Restore the log or replace it."""
         yield "Restore the log folder from a backup", ""
-        yield from _new_log(problem)
-        yield from _start_over(problem)
+        yield from _offer_new_log(problem)
+        yield from _offer_start_over(problem)
 
 
 class PositionLost(Refused):
@@ -143,19 +153,24 @@ class PositionLost(Refused):
     @staticmethod
     def condition(facts: Facts) -> Names:
         """The last plan is torn, and a sink holds its window."""
+        if not facts.log.torn:
+            return ()
 
-        def holds_torn(sink: SinkFacts) -> bool:
-            torn = facts.header.log_id, facts.log.newest + 1
-            return sink.held is not None and (sink.held.log_id, sink.held.window_id) == torn
+        def holds_torn_window(sink: SinkFacts) -> bool:
+            return (
+                sink.held is not None
+                and sink.held.log_id == facts.header.log_id
+                and sink.held.window_id == facts.log.newest + 1
+            )
 
-        return _sinks(facts, holds_torn) if facts.log.torn else ()
+        return _names_of_sinks_where(facts, holds_torn_window)
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Restore the log or replace it."""
         yield "Restore the log folder from a backup", ""
-        yield from _new_log(problem)
-        yield from _start_over(problem)
+        yield from _offer_new_log(problem)
+        yield from _offer_start_over(problem)
 
 
 class LogMismatch(Refused):
@@ -168,7 +183,7 @@ class LogMismatch(Refused):
     def condition(facts: Facts) -> Names:
         """A sink is ahead of the log, or its ledger has a different log id or digest."""
 
-        def mismatch(sink: SinkFacts) -> bool:
+        def contradicts_log(sink: SinkFacts) -> bool:
             held = sink.held
             return held is not None and (
                 held.window_id > facts.log.newest
@@ -176,7 +191,7 @@ class LogMismatch(Refused):
                 or held.digest != facts.digests.get(held.window_id, held.digest)
             )
 
-        return _sinks(facts, mismatch)
+        return _names_of_sinks_where(facts, contradicts_log)
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
@@ -196,11 +211,11 @@ class LogMismatch(Refused):
         yield "Restore the newest backup of the log", ""
         for sink in problem.sinks:
             for other in problem.facts.former_sinks(sink):
-                if problem.facts.renamed_to(sink, other):
-                    why = f"Rename sink {other} back to {sink.name}"
-                    yield why, problem.adopt(sink.name, "--renamed-from", other)
-        yield from _new_log(problem)
-        yield from _start_over(problem)
+                if problem.facts.was_renamed_to(sink, other):
+                    explanation = f"Rename sink {other} back to {sink.name}"
+                    yield explanation, problem.adopt_command(sink.name, "--renamed-from", other)
+        yield from _offer_new_log(problem)
+        yield from _offer_start_over(problem)
 
 
 # ----------------------------------------------------------------------------
@@ -217,29 +232,29 @@ class TargetLost(Refused):
     def condition(facts: Facts) -> Names:
         """A ledger says that rows were written to a target that does not exist."""
 
-        def lost(sink: SinkFacts) -> bool:
+        def has_lost_target(sink: SinkFacts) -> bool:
             held = sink.held
             if held is None or held.identity.target != sink.identity.target:
                 return False  # A different target is TargetChanged.
             # A ledger row without positions was adopted before its target was created.
             return bool(held.positions) and not sink.target.exists
 
-        return _sinks(facts, lost)
+        return _names_of_sinks_where(facts, has_lost_target)
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Name the tables of a template that are gone."""
-        routing = (sink for sink in problem.sinks if problem.parts.sinks[sink.name].routes)
-        missing = ", ".join(table for sink in routing for table in sink.target.missing)
-        return {"changes": missing and f" ({missing})"}
+        template_sinks = [sink for sink in problem.sinks if problem.parts.sinks[sink.name].routes]
+        missing = ", ".join(table for sink in template_sinks for table in sink.target.missing)
+        return {"changes": f" ({missing})" if missing else ""}
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Restore the target or fill a new one."""
         for location in problem.locations:
             yield f"Restore {location.target} from a backup", ""
-        yield from _sink_starts(problem)
-        yield from _start_over(problem)
+        yield from _offer_first_windows(problem)
+        yield from _offer_start_over(problem)
 
 
 class TargetChanged(Refused):
@@ -251,18 +266,25 @@ class TargetChanged(Refused):
     @staticmethod
     def condition(facts: Facts) -> Names:
         """A sink's target or mode differs from the one in its ledger."""
-        return _sinks(facts, lambda s: s.held is not None and s.held.identity != s.identity)
+
+        def has_changed(sink: SinkFacts) -> bool:
+            return sink.held is not None and sink.held.identity != sink.identity
+
+        return _names_of_sinks_where(facts, has_changed)
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Name the old and the new configuration."""
-        changes = (
-            f"sink {sink.name} {'wrote' if sink.held.positions else 'was set up to write'} to"
-            f" {sink.held.identity.target} ({sink.held.identity.mode}),"
-            f" but is now configured to write to {sink.identity.target} ({sink.identity.mode})"
-            for sink in problem.sinks
-            if sink.held is not None
-        )
+        changes = []
+        for sink in problem.sinks:
+            if sink.held is None:
+                continue
+            verb = "wrote" if sink.held.positions else "was set up to write"
+            stored = sink.held.identity
+            changes.append(
+                f"sink {sink.name} {verb} to {stored.target} ({stored.mode}),"
+                f" but is now configured to write to {sink.identity.target} ({sink.identity.mode})"
+            )
         return {"changes": "; ".join(changes)}
 
     @staticmethod
@@ -272,13 +294,12 @@ class TargetChanged(Refused):
             yield f"Change the target and mode of sink {name} back", ""
         facts = problem.facts
         for name in problem.names:
-            first = facts.held_windows()[name] + 1
+            next_window = facts.held_windows()[name] + 1
             # "oldest" would write earlier windows again, and "now" would skip the unfinished one.
-            if facts.oldest_begin < first <= facts.log.newest and not _after_published(
-                problem, name
-            ):
-                yield _continuing(problem, name, first)
-        yield from _sink_starts(problem, is_offered=True)
+            has_stopped_midway = facts.oldest_begin < next_window <= facts.log.newest
+            if has_stopped_midway and _choice_after_published_windows(problem, name) is None:
+                yield _choice_to_continue(problem, name, next_window)
+        yield from _offer_first_windows(problem, has_offered_to_continue=True)
 
 
 class LedgerLost(Refused):
@@ -290,30 +311,42 @@ class LedgerLost(Refused):
     @staticmethod
     def condition(facts: Facts) -> Names:
         """The newest window lists a sink that has no ledger row."""
-        listed = facts.log.window.sinks if facts.log.window is not None else ()
-        return _sinks(facts, lambda sink: sink.held is None and sink.name in listed)
+        window = facts.log.window
+        if window is None:
+            return ()
+        return _names_of_sinks_where(
+            facts, lambda sink: sink.held is None and sink.name in window.sinks
+        )
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Restore the ledger, or state what the target contains (the likelier case first)."""
-        newest, oldest = problem.facts.log.newest, problem.facts.oldest_begin
-        for ledger in dict.fromkeys(location.memory for location in problem.locations):
+        newest = problem.facts.log.newest
+        oldest = problem.facts.oldest_begin
+        distinct_ledgers = dict.fromkeys(location.memory for location in problem.locations)
+        for ledger in distinct_ledgers:
             yield f"Restore {ledger} from a backup, move it back, or correct the sink's path", ""
         loss = " (earlier windows are lost to it)" if oldest > problem.facts.header.first else ""
         for sink in problem.sinks:
-            if only := _after_published(problem, sink.name):
-                yield only
+            only_choice = _choice_after_published_windows(problem, sink.name)
+            if only_choice is not None:
+                yield only_choice
                 continue
-            target = f"If the target of sink {sink.name}"
-            keep = (
-                f"{target} has all rows up to window {newest}, continue from there",
-                problem.adopt(sink.name, "--from", "now"),
+            if_target = f"If the target of sink {sink.name}"
+            continue_choice = (
+                f"{if_target} has all rows up to window {newest}, continue from there",
+                problem.adopt_command(sink.name, "--from", "now"),
             )
-            replay = (
-                f"{target} is missing or empty, replay from window {oldest}{loss}",
-                problem.adopt(sink.name, "--from", "oldest"),
+            replay_choice = (
+                f"{if_target} is missing or empty, replay from window {oldest}{loss}",
+                problem.adopt_command(sink.name, "--from", "oldest"),
             )
-            yield from (keep, replay) if sink.target.may_have_rows else (replay, keep)
+            if sink.target.may_have_rows:
+                yield continue_choice
+                yield replay_choice
+            else:
+                yield replay_choice
+                yield continue_choice
 
 
 class SinkRenamed(Refused):
@@ -326,32 +359,36 @@ class SinkRenamed(Refused):
     def condition(facts: Facts) -> Names:
         """A sink with a new or long unused name has the target of a sink that was removed."""
 
-        def renamed(sink: SinkFacts) -> bool:
-            new = facts.has_windows and sink.held is None and bool(facts.former_sinks(sink))
-            return new or facts.superseded(sink)
+        def looks_renamed(sink: SinkFacts) -> bool:
+            if sink.held is None:
+                return facts.has_windows and bool(facts.former_sinks(sink))
+            return facts.is_superseded(sink)
 
-        return _sinks(facts, renamed)
+        return _names_of_sinks_where(facts, looks_renamed)
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Name the sinks and their predecessors."""
-        arrivals = (
-            f"sink {sink.name} is new"
-            if sink.held is None
-            else f"sink {sink.name} was last used in window {sink.held.window_id}"
-            for sink in problem.sinks
-        )
-        others = (name for sink in problem.sinks for name in problem.facts.predecessors(sink))
-        return {"arrivals": "; ".join(arrivals), "others": ", ".join(others)}
+        arrivals = []
+        predecessors: list[str] = []
+        for sink in problem.sinks:
+            if sink.held is None:
+                arrivals.append(f"sink {sink.name} is new")
+            else:
+                arrivals.append(f"sink {sink.name} was last used in window {sink.held.window_id}")
+            predecessors.extend(problem.facts.predecessors(sink))
+        return {"arrivals": "; ".join(arrivals), "others": ", ".join(predecessors)}
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Confirm the rename, or treat the sink as new."""
         for sink in problem.sinks:
             for other in problem.facts.predecessors(sink):
-                why = f"If sink {other} was renamed to {sink.name}, continue at its position"
-                yield why, problem.adopt(sink.name, "--renamed-from", other)
-        yield from _sink_starts(problem)
+                explanation = (
+                    f"If sink {other} was renamed to {sink.name}, continue at its position"
+                )
+                yield explanation, problem.adopt_command(sink.name, "--renamed-from", other)
+        yield from _offer_first_windows(problem)
 
 
 class NewSink(Refused):
@@ -363,12 +400,12 @@ class NewSink(Refused):
     @staticmethod
     def condition(facts: Facts) -> Names:
         """The log has windows, and a sink has no ledger row."""
-        return _sinks(facts, lambda sink: facts.has_windows and sink.held is None)
+        return _names_of_sinks_where(facts, lambda sink: facts.has_windows and sink.held is None)
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Choose the first window."""
-        return _sink_starts(problem)
+        return _offer_first_windows(problem)
 
 
 class PlansPurged(Refused):
@@ -388,7 +425,7 @@ class PlansPurged(Refused):
         """Restore a newer backup or accept the gap."""
         for location in problem.locations:
             yield f"Restore a newer backup of {location.target} together with {location.memory}", ""
-        yield from _sink_starts(problem)
+        yield from _offer_first_windows(problem)
 
 
 # ----------------------------------------------------------------------------
@@ -405,52 +442,64 @@ class InputChanged(Refused):
         """An input was added, removed or pointed at another location since the newest window."""
         if not facts.has_windows:
             return ()
-        recorded, configured = facts.recorded_inputs(), facts.configured_inputs()
+        recorded = facts.recorded_inputs()
+        configured = facts.configured_inputs()
         names = sorted(recorded.keys() | configured.keys())
         return tuple(name for name in names if recorded.get(name) != configured.get(name))
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Describe each change."""
-        old, new = (
-            {name: f"{identity.kind} {identity.place}" for name, identity in inputs.items()}
-            for inputs in (problem.facts.recorded_inputs(), problem.facts.configured_inputs())
-        )
-
-        def change(name: str) -> str:
-            if name not in old:
-                return f"input {name} ({new[name]}) is new"
-            if name not in new:
-                return f"input {name} ({old[name]}) was removed"
-            return f"input {name} read {old[name]}, but is now configured to read {new[name]}"
-
         recorded = problem.facts.recorded_inputs()
-        earlier_places = (recorded[name].place for name in problem.names if name in recorded)
+        configured = problem.facts.configured_inputs()
+
+        def describe_source(identity: InputIdentity) -> str:
+            return f"{identity.kind} {identity.place}"
+
+        def describe_change(name: str) -> str:
+            if name not in recorded:
+                return f"input {name} ({describe_source(configured[name])}) is new"
+            if name not in configured:
+                return f"input {name} ({describe_source(recorded[name])}) was removed"
+            return (
+                f"input {name} read {describe_source(recorded[name])},"
+                f" but is now configured to read {describe_source(configured[name])}"
+            )
+
+        earlier_places = [recorded[name].place for name in problem.names if name in recorded]
         return {
-            "changes": "; ".join(map(change, problem.names)),
-            "earlier_place": next(earlier_places, ""),
+            "changes": "; ".join(describe_change(name) for name in problem.names),
+            "earlier_place": earlier_places[0] if earlier_places else "",
         }
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Undo the change or accept it. An input with rows to replay must keep its position."""
-        recorded, configured = problem.facts.recorded_inputs(), problem.facts.configured_inputs()
-        unheld = [name for name in problem.names if name in problem.facts.unheld]
-        undo = "Change inputs= back"
-        if unheld:
-            undo += f" and run the pipeline: rows of {names_text('input', unheld)} must be replayed"
-        yield undo, ""
+        recorded = problem.facts.recorded_inputs()
+        configured = problem.facts.configured_inputs()
+        inputs_to_replay = [name for name in problem.names if name in problem.facts.unheld]
+        explanation = "Change inputs= back"
+        if inputs_to_replay:
+            inputs = names_text("input", inputs_to_replay)
+            explanation += f" and run the pipeline: rows of {inputs} must be replayed"
+        yield explanation, ""
         for name in problem.names:
             if name in configured and name in recorded:
-                why = f"If the data of input {name} was only moved, keep its position"
-                yield why, problem.adopt(name, "--from", "same")
-            if name in unheld:
+                explanation = f"If the data of input {name} was only moved, keep its position"
+                yield explanation, problem.adopt_command(name, "--from", "same")
+            if name in inputs_to_replay:
                 continue
             if name in configured:
-                yield f"Read all data of input {name}", problem.adopt(name, "--from", "beginning")
-                yield f"Read only future data of input {name}", problem.adopt(name, "--from", "end")
+                yield (
+                    f"Read all data of input {name}",
+                    problem.adopt_command(name, "--from", "beginning"),
+                )
+                yield (
+                    f"Read only future data of input {name}",
+                    problem.adopt_command(name, "--from", "end"),
+                )
             else:
-                yield f"Continue without input {name}", problem.adopt(name, "--gone")
+                yield f"Continue without input {name}", problem.adopt_command(name, "--gone")
 
 
 class MemoryLost(Refused):
@@ -463,33 +512,38 @@ class MemoryLost(Refused):
     @staticmethod
     def condition(facts: Facts) -> Names:
         """An input's memory is damaged or older than the kept plans, and no reset replaces it."""
+        has_purged_plans = facts.log.oldest > facts.header.first
 
-        def lost(source: InputFacts) -> bool:
-            purged = facts.log.oldest > facts.header.first
-            memory = source.memory if source.memory is not None else -1
-            reset = facts.resets.get(source.name, -1)
-            too_old = purged and max(memory, reset) < facts.log.oldest - 1
-            return source.remembers and (too_old or (bool(source.torn) and reset < memory))
+        def has_lost_memory(source: InputFacts) -> bool:
+            saved_window = source.memory if source.memory is not None else -1
+            reset_window = facts.resets.get(source.name, -1)
+            is_too_old = has_purged_plans and max(saved_window, reset_window) < facts.log.oldest - 1
+            is_damaged = bool(source.torn) and reset_window < saved_window
+            return source.remembers and (is_too_old or is_damaged)
 
-        return tuple(source.name for source in facts.inputs if lost(source))
+        return tuple(source.name for source in facts.inputs if has_lost_memory(source))
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Rebuild the memory from the plans if possible; otherwise restore it or reset."""
         facts = problem.facts
-        for source in (each for each in facts.inputs if each.name in problem.names):
-            since = source.intact if source.intact is not None else facts.header.first - 1
-            if source.torn and since >= facts.log.oldest - 1:
+        affected_inputs = [source for source in facts.inputs if source.name in problem.names]
+        for source in affected_inputs:
+            intact_window = source.intact if source.intact is not None else facts.header.first - 1
+            if source.torn and intact_window >= facts.log.oldest - 1:
                 records = " and ".join(f"inputs/{source.name}/{name}" for name in source.torn)
                 effect = "The next run rebuilds it from the plans; nothing is lost or read twice"
                 yield f"Delete {records} from the log folder. {effect}", ""
         yield "Restore the log's inputs/ folder from a backup", ""
         for name in problem.names:
-            for to, why in (
-                ("beginning", f"Read all data of input {name} again"),
-                ("end", f"Skip all data that is now in input {name}"),
-            ):
-                yield why, command_line(problem.parts, "reset", name, "--to", to)
+            yield (
+                f"Read all data of input {name} again",
+                command_line(problem.parts, "reset", name, "--to", "beginning"),
+            )
+            yield (
+                f"Skip all data that is now in input {name}",
+                command_line(problem.parts, "reset", name, "--to", "end"),
+            )
 
 
 class StateLost(Refused):
@@ -504,16 +558,17 @@ class StateLost(Refused):
         """No usable checkpoint, and no empty state, is recent enough for the kept plans."""
         if facts.state is None:
             return ()
-        restorable = bool(facts.restarts()) and facts.start >= facts.log.oldest - 1
-        return () if restorable else (STATE,)
+        is_restorable = bool(facts.restarts()) and facts.start >= facts.log.oldest - 1
+        return () if is_restorable else (STATE,)
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Say why each checkpoint is unusable."""
-        facts, state = problem.facts, problem.facts.state
+        facts = problem.facts
+        state = facts.state
         assert state is not None, "the condition requires a state"
 
-        def why(checkpoint: Checkpoint) -> str:
+        def describe_defect(checkpoint: Checkpoint) -> str:
             if checkpoint.problem:
                 return checkpoint.problem
             if checkpoint.window_id > facts.held_min:
@@ -524,130 +579,179 @@ class StateLost(Refused):
 
         if not state.checkpoints:
             return {"checkpoints": f"there is no checkpoint of this log in {state.where}"}
-        reasons = (f"the checkpoint of window {c.window_id} {why(c)}" for c in state.checkpoints)
+        reasons = [
+            f"the checkpoint of window {checkpoint.window_id} {describe_defect(checkpoint)}"
+            for checkpoint in state.checkpoints
+        ]
         return {"checkpoints": f"no checkpoint in {state.where} can be used ({'; '.join(reasons)})"}
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:
         """Bring the state back, or continue with an empty one."""
-        facts, state = problem.facts, problem.facts.state
+        facts = problem.facts
+        state = facts.state
         assert state is not None, "the condition requires a state"
         reasons = [checkpoint.problem for checkpoint in state.checkpoints]
-        if any("has other columns" in each or "has another key" in each for each in reasons):
+        if any("has other columns" in reason or "has another key" in reason for reason in reasons):
             yield "Change schema= and key= of state= back", ""
         yield (
             f"Restore {state.where} from a backup, move it back, or correct the path in state=",
             "",
         )
-        why = (
+        explanation = (
             f"Continue with an empty state after window {facts.held_min}. The sinks keep their"
             " rows, but results of the new state may overwrite them"
         )
         # The decision is stored beside that window's plan. Without the plan it takes a new log.
         if facts.held_min >= facts.log.oldest:
-            yield why, problem.adopt("--empty-state")
+            yield explanation, problem.adopt_command("--empty-state")
         else:
-            yield from _new_log(problem, "--empty-state", why=f"{why}. Start a new log")
-        yield from _start_over(problem)
+            yield from _offer_new_log(
+                problem, "--empty-state", explanation=f"{explanation}. Start a new log"
+            )
+        yield from _offer_start_over(problem)
 
 
 # ----------------------------------------------------------------------------
 # Choices that several refusals offer
 
 
-def _new_log(
-    problem: Problem, *options: str, why: str = "If the log cannot be restored, start a new one"
+def _offer_new_log(
+    problem: Problem,
+    *options: str,
+    explanation: str = "If the log cannot be restored, start a new one",
 ) -> Iterator[Choice]:
+    """Yield the `adopt --log` commands that start a new log where the furthest sink stands.
+
+    If rows were written and the ledgers do not tell where some inputs continue, there are two
+    commands: one skips the present data of these inputs, and the other reads it again.
+    """
     facts = problem.facts
-    positions, differing = furthest({sink.name: sink.held for sink in facts.sinks})
-    undecided = [i.name for i in facts.inputs if i.remembers or i.name not in positions]
-    written = positions or any(lacks_positions(s.held, s.target.exists) for s in facts.sinks)
-    rest = [*(word for name in differing for word in ("--accept-loss", name)), *options]
-    if differing:
-        why += f" ({names_text('sink', differing)} will never get the rows that only others hold)"
-    if not written or not undecided:
-        yield why, problem.adopt("--log", *rest)
+    positions, differing_sinks = furthest_positions({sink.name: sink.held for sink in facts.sinks})
+    undecided_inputs = [
+        source.name for source in facts.inputs if source.remembers or source.name not in positions
+    ]
+    may_have_written = bool(positions) or any(
+        lacks_positions(sink.held, sink.target.exists) for sink in facts.sinks
+    )
+    loss_options = []
+    for name in differing_sinks:
+        loss_options += ["--accept-loss", name]
+    if differing_sinks:
+        sinks = names_text("sink", differing_sinks)
+        explanation += f" ({sinks} will never get the rows that only others hold)"
+    if not may_have_written or not undecided_inputs:
+        yield explanation, problem.adopt_command("--log", *loss_options, *options)
         return
-    inputs = names_text("input", undecided)
-    for start, cost in (
-        ("end", f"skip all data that is now in {inputs}"),
-        ("beginning", f"read all data of {inputs} again"),
-    ):
-        starts = [word for name in undecided for word in ("--from", f"{name}={start}")]
-        yield f"{why} and {cost}", problem.adopt("--log", *starts, *rest)
+    inputs = names_text("input", undecided_inputs)
+    consequences = {
+        "end": f"skip all data that is now in {inputs}",
+        "beginning": f"read all data of {inputs} again",
+    }
+    for start, consequence in consequences.items():
+        start_options = []
+        for name in undecided_inputs:
+            start_options += ["--from", f"{name}={start}"]
+        command = problem.adopt_command("--log", *start_options, *loss_options, *options)
+        yield f"{explanation} and {consequence}", command
 
 
-def _start_over(problem: Problem) -> Iterator[Choice]:
+def _offer_start_over(problem: Problem) -> Iterator[Choice]:
+    """Yield the `start-over` command, if all inputs can be read again and all sinks be cleared."""
     parts = problem.parts
     if any(source.cannot_repeat() for source in parts.inputs.values()):
         return
     with suppress(KitError):
         if all(sink.clearing(keeps_rows=False) is not None for sink in parts.sinks.values()):
-            why = "Delete the rows of every sink, and read all inputs again"
-            yield why, command_line(parts, "start-over")
+            explanation = "Delete the rows of every sink, and read all inputs again"
+            yield explanation, command_line(parts, "start-over")
 
 
-def _sink_starts(problem: Problem, *, is_offered: bool = False) -> Iterator[Choice]:
-    """Start each sink at the oldest kept plan, or as late as it may, unless that `is_offered`."""
-    oldest, newest = problem.facts.oldest_begin, problem.facts.log.newest
+def _offer_first_windows(
+    problem: Problem, *, has_offered_to_continue: bool = False
+) -> Iterator[Choice]:
+    """Yield the commands that start each affected sink as early as possible, or as late as is safe.
+
+    With `has_offered_to_continue`, the choice to continue where the sink stopped is not repeated.
+    """
+    parts = problem.parts
+    facts = problem.facts
+    oldest = facts.oldest_begin
     for name in problem.names:
-        if only := _after_published(problem, name):
-            yield only
+        only_choice = _choice_after_published_windows(problem, name)
+        if only_choice is not None:
+            yield only_choice
             continue
-        replay = f"Replay from window {oldest} into sink {name}, if it has none of those rows yet"
-        if oldest > problem.facts.header.first:
-            replay += " (earlier windows can no longer be replayed)"
-        yield replay, problem.adopt(name, "--from", "oldest")
-        if (first := unfinished_for_rejects(problem.parts, problem.facts, name)) is not None:
-            why = f"Begin sink {name} with the unfinished window {first}"
-            yield why, continue_command(problem.parts, problem.facts, name, first)
+        explanation = (
+            f"Replay from window {oldest} into sink {name}, if it has none of those rows yet"
+        )
+        if oldest > facts.header.first:
+            explanation += " (earlier windows can no longer be replayed)"
+        yield explanation, problem.adopt_command(name, "--from", "oldest")
+
+        rejects_window = unfinished_window_for_rejects(parts, facts, name)
+        if rejects_window is not None:
+            explanation = f"Begin sink {name} with the unfinished window {rejects_window}"
+            yield explanation, continue_command(parts, facts, name, rejects_window)
             continue
-        if (first := unfinished_changes(problem.parts, problem.facts, name)) is not None:
-            if first > oldest and not is_offered:
-                yield _continuing(problem, name, first)
-            continue
-        future = f"Write only the windows after window {newest} to sink {name}"
-        yield future, problem.adopt(name, "--from", "now")
+        changes_window = unfinished_window_for_changes(parts, facts, name)
+        if changes_window is None:
+            explanation = f"Write only the windows after window {facts.log.newest} to sink {name}"
+            yield explanation, problem.adopt_command(name, "--from", "now")
+        elif changes_window > oldest and not has_offered_to_continue:
+            yield _choice_to_continue(problem, name, changes_window)
 
 
-def _continuing(problem: Problem, name: str, first: int) -> Choice:
-    why = f"Continue where sink {name} stopped, with the unfinished window {first}"
-    return why, continue_command(problem.parts, problem.facts, name, first)
+def _choice_to_continue(problem: Problem, name: str, window_id: int) -> Choice:
+    """Return the choice that continues a sink with this unfinished window."""
+    explanation = f"Continue where sink {name} stopped, with the unfinished window {window_id}"
+    return explanation, continue_command(problem.parts, problem.facts, name, window_id)
 
 
-def unfinished_changes(parts: Parts, facts: Facts, name: str) -> int | None:
+def unfinished_window_for_changes(parts: Parts, facts: Facts, name: str) -> int | None:
     """Return the next window of a sink that applies changes, if it is logged and can be replayed.
 
-    Later changes do not make up for it, so without it the sink would stay wrong.
+    The sink must not skip that window, because later changes would not correct its rows.
     """
-    sink, held = parts.sinks[name], next(each.held for each in facts.sinks if each.name == name)
+    sink = parts.sinks[name]
+    held = next(sink_facts.held for sink_facts in facts.sinks if sink_facts.name == name)
     if held is None or not any(map(sink.applies_changes, sink.tables or (None,))):
         return None
-    first = held.window_id + 1
-    return first if facts.oldest_begin <= first <= facts.log.newest else None
+    next_window = held.window_id + 1
+    can_be_replayed = facts.oldest_begin <= next_window <= facts.log.newest
+    return next_window if can_be_replayed else None
 
 
-def unfinished_for_rejects(parts: Parts, facts: Facts, name: str) -> int | None:
+def unfinished_window_for_rejects(parts: Parts, facts: Facts, name: str) -> int | None:
     """Return the window that a new sink for rejects must not miss, as a run will still read it."""
     is_new = all(sink.held is None for sink in facts.sinks if sink.name == name)
-    is_due = is_new and facts.oldest_begin <= facts.held_min + 1 <= facts.log.newest
-    return facts.held_min + 1 if is_due and takes_only_rejects(parts, name) else None
-
-
-def _after_published(problem: Problem, name: str) -> Choice | None:
-    """Return the only choice for a sink with published windows that it never writes again."""
-    parts, facts = problem.parts, problem.facts
-    free = parts.sinks[name].free_from()
-    if free <= facts.oldest_begin:
+    if not is_new:
         return None
+    next_window = facts.held_min + 1
+    can_be_replayed = facts.oldest_begin <= next_window <= facts.log.newest
+    return next_window if can_be_replayed and takes_only_rejects(parts, name) else None
+
+
+def _choice_after_published_windows(problem: Problem, name: str) -> Choice | None:
+    """Return the only choice for a sink that cannot write its published windows again.
+
+    Return None if no such window is in the way of a replay.
+    """
+    parts = problem.parts
+    facts = problem.facts
+    first_free = parts.sinks[name].free_from()
+    if first_free <= facts.oldest_begin:
+        return None
+    last_published = first_free - 1
     target = sink_location(parts, name).target
-    if free > facts.log.newest + 1:
-        why = (
-            f"{target} has windows up to {free - 1}, but the log ends at window {facts.log.newest}"
+    if last_published > facts.log.newest:
+        explanation = (
+            f"Give sink {name} another location, or move the existing data away: {target} has"
+            f" windows up to {last_published}, but the log ends at window {facts.log.newest}"
         )
-        return f"Give sink {name} another location, or move the existing data away: {why}", ""
-    why = f"Continue sink {name} after window {free - 1}, the newest one in {target}"
-    return why, continue_command(parts, facts, name, free)
+        return explanation, ""
+    explanation = f"Continue sink {name} after window {last_published}, the newest one in {target}"
+    return explanation, continue_command(parts, facts, name, first_free)
 
 
 # ----------------------------------------------------------------------------
@@ -673,23 +777,26 @@ def sink_location(parts: Parts, name: str) -> SinkPlace:
 
 def names_text(noun: str, names: Sequence[str]) -> str:
     """Return `sink a` or `sinks a, b`."""
-    return f"{noun}{'s' if len(names) > 1 else ''} {', '.join(names)}"
+    label = f"{noun}s" if len(names) > 1 else noun
+    return f"{label} {', '.join(names)}"
 
 
-def _position_text(facts: Facts, sink: SinkFacts) -> str:
+def _describe_sink_position(facts: Facts, sink: SinkFacts) -> str:
+    """Say which window a sink holds, and whether its log id or digest differs from this log's."""
     if sink.held is None:
         return f"sink {sink.name} holds no window"
     if fence_purpose(sink.held) == STARTS_OVER:
         return f"starting over is unfinished in sink {sink.name}"
-    logged = facts.digests.get(sink.held.window_id)
     text = f"sink {sink.name} holds window {sink.held.window_id}"
     if sink.held.log_id != facts.header.log_id:
-        this = f" (this log is {facts.header.log_id})" if facts.header.exists else ""
-        return f"{text} of log {sink.held.log_id}{this}"
-    if logged is not None and logged != sink.held.digest:
-        return f"{text} with different contents (digest {sink.held.digest[:12]}, not {logged[:12]})"
+        this_log = f" (this log is {facts.header.log_id})" if facts.header.exists else ""
+        return f"{text} of log {sink.held.log_id}{this_log}"
+    logged_digest = facts.digests.get(sink.held.window_id)
+    if logged_digest is not None and logged_digest != sink.held.digest:
+        digests = f"digest {sink.held.digest[:12]}, not {logged_digest[:12]}"
+        return f"{text} with different contents ({digests})"
     return text
 
 
-def _sinks(facts: Facts, test: Callable[[SinkFacts], bool]) -> Names:
-    return tuple(sink.name for sink in facts.sinks if test(sink))
+def _names_of_sinks_where(facts: Facts, predicate: Callable[[SinkFacts], bool]) -> Names:
+    return tuple(sink.name for sink in facts.sinks if predicate(sink))

@@ -1,8 +1,8 @@
-"""Starts the sinks and tables that a job has got later, if they have missed nothing.
+"""Lets sinks and tables that were added to a job start without `adopt`, if they missed no rows.
 
-Those for rejects begin with the next window of the others, since none before has set anything
-aside. That may be the unfinished window whose bad record has stopped the copy. mirrors.py says
-which tables of a mirror can begin there too.
+Such a sink is called late. A sink for rejects begins with the next window of the other sinks,
+because no earlier window has rejected a record. That may be the unfinished window whose bad record
+has stopped the copy. mirrors.py says which tables of a mirror can begin there too.
 """
 
 from __future__ import annotations
@@ -17,42 +17,54 @@ from windowed.recovery.mirrors import (
     takes_only_new_frames,
 )
 from windowed.recovery.refusals import NewSink, PlansPurged, TargetChanged, TargetLost
-from windowed.recovery.table import TABLE
+from windowed.recovery.table import list_refusals
 from windowlog.wiring import Held
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowed.recovery.facts import Facts, SinkFacts
+    from windowed.recovery.facts import Facts
     from windowed.recovery.refusals import Refused
 
 
 def late_entries(parts: Parts, facts: Facts, run_id: str = "") -> dict[str, Held]:
-    """Return their new ledger entries, if nothing else keeps the copy from starting."""
-    refused = [(row.refusal, name) for row in TABLE if row.refusal for name in row.condition(facts)]
-    if not all(is_late(parts, facts, *each) for each in refused):
+    """Return the new ledger entry of each late sink, by name. Writes nothing.
+
+    The result is empty if the start is also refused for another reason.
+    """
+    refusals = list_refusals(facts)
+    if not all(is_late_sink(parts, facts, refusal, name) for refusal, name in refusals):
         return {}
-    late = [sink for sink in facts.sinks if any(sink.name == name for _, name in refused)]
-    others = [sink.held.window_id for sink in facts.sinks if sink.held and sink not in late]
+    late_names = {name for _, name in refusals}
+    late_sinks = [sink for sink in facts.sinks if sink.name in late_names]
+    windows_of_others = [
+        sink.held.window_id for sink in facts.sinks if sink.held and sink.name not in late_names
+    ]
     entries = {}
-    for sink in late:
+    for sink in late_sinks:
         if sink.held is not None and sink.held.identity != sink.identity:
-            # Positions would demand the tables that are yet to be created.
+            # With positions in the entry, tables that are yet to be created would count as lost.
             positions = sink.held.positions if sink.target.exists else {}
             entry = replace(sink.held, identity=sink.identity, run_id=run_id, positions=positions)
-        elif sink.held is not None and (TargetLost, sink.name) in refused:
+        elif sink.held is not None and (TargetLost, sink.name) in refusals:
             entry = replace(sink.held, run_id=run_id)
-        elif others:
-            at = min(others)
-            entry = Held(facts.header.log_id, at, facts.digests[at], run_id, sink.identity)
+        elif windows_of_others:
+            window_id = min(windows_of_others)
+            entry = Held(
+                log_id=facts.header.log_id,
+                window_id=window_id,
+                digest=facts.digests[window_id],
+                run_id=run_id,
+                identity=sink.identity,
+            )
         else:
             return {}
         entries[sink.name] = entry
     return entries
 
 
-def is_late(parts: Parts, facts: Facts, refusal: type[Refused], name: str) -> bool:
-    """Tell whether this refusal of a sink only means that frames have come or gone."""
-    sink: SinkFacts | None = next((each for each in facts.sinks if each.name == name), None)
+def is_late_sink(parts: Parts, facts: Facts, refusal: type[Refused], name: str) -> bool:
+    """Tell whether a sink is refused only because rejects or mirrored tables came or went."""
+    sink = next((sink for sink in facts.sinks if sink.name == name), None)
     if sink is None or facts.log.window is None:
         return False
     if refusal is TargetChanged and sink.held is not None:
@@ -60,8 +72,9 @@ def is_late(parts: Parts, facts: Facts, refusal: type[Refused], name: str) -> bo
         return adds_rejects or follows_its_input(parts, facts, sink)
     if refusal is TargetLost:
         return lacks_only_former_tables(parts, facts, sink)
-    # One that is behind although it took part was restored from a backup, and lacks records.
-    was_absent = refusal in (NewSink, PlansPurged) and name not in facts.log.window.sinks
-    if not (was_absent and parts.is_copy):
+    if refusal not in (NewSink, PlansPurged) or not parts.is_copy:
+        return False
+    if name in facts.log.window.sinks:
+        # The sink is behind although it took part, so it was restored and lacks records.
         return False
     return takes_only_rejects(parts, name) or takes_only_new_frames(parts, facts, name)

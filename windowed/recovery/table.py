@@ -42,47 +42,62 @@ class Decision:
         return self.row.refusal is not None
 
 
-def _refuse(letter: str, refusal: type[Refused]) -> Row:
+def _refusing_row(letter: str, refusal: type[Refused]) -> Row:
     return Row(letter, refusal.condition, refusal)
 
 
-def _needs_replay(facts: Facts) -> Names:
-    """A sink or the state is behind the log."""
-    state = (STATE,) if facts.state and facts.start < facts.log.newest else ()
-    return (*facts.sinks_behind(facts.log.newest), *state)
+def _names_behind_log(facts: Facts) -> Names:
+    """Return the sinks that lack the newest window, and `STATE` if the state lacks it."""
+    sinks = facts.sinks_behind(facts.log.newest)
+    if facts.state is not None and facts.start < facts.log.newest:
+        return (*sinks, STATE)
+    return sinks
 
 
-def _always(facts: Facts) -> Names:
+def _name_newest_window(facts: Facts) -> Names:
+    """Return the newest window's id. The result is never empty, so its row always applies."""
     return (str(facts.log.newest),)
 
 
 TABLE = (
     # The log comes first: sinks and inputs are compared with its newest window, so a wrong log
     # path would otherwise be reported as a problem with a table.
-    _refuse("A", refusals.LogCorrupted),
-    _refuse("B", refusals.PositionLost),
-    _refuse("C", refusals.LogMismatch),
-    _refuse("T", refusals.TargetLost),
-    _refuse("U", refusals.TargetChanged),
-    _refuse("V", refusals.LedgerLost),
+    _refusing_row("A", refusals.LogCorrupted),
+    _refusing_row("B", refusals.PositionLost),
+    _refusing_row("C", refusals.LogMismatch),
+    _refusing_row("T", refusals.TargetLost),
+    _refusing_row("U", refusals.TargetChanged),
+    _refusing_row("V", refusals.LedgerLost),
     # Before W and D: a renamed sink looks new or outdated, but a replay would duplicate its rows.
-    _refuse("S", refusals.SinkRenamed),
-    _refuse("W", refusals.NewSink),
-    _refuse("X", refusals.InputChanged),
-    _refuse("Y", refusals.MemoryLost),
-    _refuse("D", refusals.PlansPurged),
-    _refuse("Z", refusals.StateLost),
-    Row("E", _needs_replay),
-    Row("F", _always),
+    _refusing_row("S", refusals.SinkRenamed),
+    _refusing_row("W", refusals.NewSink),
+    _refusing_row("X", refusals.InputChanged),
+    _refusing_row("Y", refusals.MemoryLost),
+    _refusing_row("D", refusals.PlansPurged),
+    _refusing_row("Z", refusals.StateLost),
+    Row("E", _names_behind_log),
+    Row("F", _name_newest_window),
 )
 
 
 def decide(facts: Facts) -> Decision:
     """Return the decision of the first row that applies."""
     for row in TABLE:
-        if concerned := row.condition(facts):
-            return Decision(row, concerned, range(facts.start + 1, facts.log.newest + 1))
+        concerned = row.condition(facts)
+        if concerned:
+            replay = range(facts.start + 1, facts.log.newest + 1)
+            return Decision(row, concerned, replay)
     raise AssertionError("the last row always applies")
+
+
+def list_refusals(facts: Facts) -> list[tuple[type[Refused], str]]:
+    """Return every refusal that applies, once for each window, sink or input that it concerns."""
+    return [
+        (row.refusal, name)
+        for row in TABLE
+        if row.refusal is not None
+        for name in row.condition(facts)
+    ]
 
 
 def refusal_error(parts: Parts, facts: Facts, decision: Decision) -> Refused:

@@ -35,4 +35,4 @@ def test_sinks_that_may_have_held_a_window_with_fewer_skips_are_named(
     assert facts.log.window is not None
     beside = [Skip(5, "input0", f"part {n}", "all", "why", n + 1) for n in range(recorded)]
     replayed = replace(facts.log.window, skips=tuple(beside))
-    assert facts.uneven(replayed) == (["sink0"] if named else [])
+    assert facts.sinks_with_skipped_rows(replayed) == (["sink0"] if named else [])

@@ -28,7 +28,12 @@ def _restarts(facts: Facts) -> list[tuple[int, Checkpoint | None]]:
 def test_a_pipeline_without_a_state_has_no_restarts() -> None:
     """It goes on from what all its sinks hold."""
     facts = facts_of(ALog(3, 8), [ASink(6), ASink(5)], [AnInput()])
-    assert (facts.restarts(), facts.start, facts.looked_at_from, facts.needed_from) == ((), 5, 5, 5)
+    assert (facts.restarts(), facts.start, facts.oldest_plan_to_read, facts.needed_from) == (
+        (),
+        5,
+        5,
+        5,
+    )
 
 
 def test_a_start_continues_from_the_newest_checkpoint_that_all_sinks_reach() -> None:
@@ -115,4 +120,4 @@ def test_plans_are_looked_at_down_to_the_oldest_checkpoint(
     """Only its plan's digest says whether it is this log's. Needed are those from the one on that
     is gone on from."""
     facts = _facts(*checkpoints, emptied=emptied)
-    assert (facts.looked_at_from, facts.needed_from) == (looked_at, needed)
+    assert (facts.oldest_plan_to_read, facts.needed_from) == (looked_at, needed)

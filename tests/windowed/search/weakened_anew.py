@@ -116,4 +116,4 @@ def full_load_clears(patch):
 
 
 def no_check_for_committed_rows(patch):
-    patch.setattr(anew, "unbound", lambda parts, facts: anew.Unbound(may_drop_plans=True))
+    patch.setattr(anew, "find_unbound_log", lambda parts, facts: anew.Unbound(may_drop_plans=True))
