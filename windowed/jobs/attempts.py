@@ -1,7 +1,8 @@
 """Notes in a stream's checkpoint that tell an early return from a restored sink.
 
-Both leave a ledger several batches behind. So a writer that Spark does not call directly notes each
-batch before any sink commits it. A ledger at the batch noted last has missed nothing.
+A ledger is several batches behind if the user's function returned before it called the writer, but
+also if the sink was restored from a backup. So a writer that Spark does not call directly notes
+each batch before any sink commits it. A ledger at the last noted batch has missed nothing.
 
     windowed/STREAM/0, windowed/STREAM/1    the last two attempts
 
@@ -14,7 +15,7 @@ import json
 import logging
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from windowed.components import error_name
 from windowed.jobs.recording import safe_name
@@ -24,8 +25,15 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# In place of a digest: from this batch on, the writer got every batch and did not note them.
+# A note with this digest says that the writer got every later batch, and did not note them.
 _ALL_FOLLOWING = ""
+
+
+class _Note(NamedTuple):
+    """The batch that an attempt was about to write. Notes sort by their batch."""
+
+    batch_id: int
+    digest: str
 
 
 class Attempts:
@@ -36,36 +44,55 @@ class Attempts:
         self._checkpoint = checkpoint
         self._files = [f"windowed/{safe_name(name)}/{number}" for number in (0, 1)]
         self._is_writable = True
-        self._notes: dict[str, tuple[int, str]] = {}
+        self._notes_by_file: dict[str, _Note] = {}
         for file, content in checkpoint.files.read(self._files).items():
-            # Nothing was committed after a note that is torn.
+            # A torn note can be ignored, because nothing was committed after it.
             with suppress(ValueError, LookupError, TypeError, OverflowError):
-                note = json.loads(content)
-                self._notes[file] = int(note["batch"]), str(note["digest"])
+                stored = json.loads(content)
+                self._notes_by_file[file] = _Note(int(stored["batch"]), str(stored["digest"]))
 
-    def note(self, batch: Batch, *, gets_all: bool) -> Batch:
-        """Note the batch durably, and return it with what is known of earlier attempts."""
-        earlier = [(note, file) for file, note in self._notes.items() if note[0] < batch.id]
-        last, kept = max(earlier) if earlier else (None, None)
-        if self._is_writable and not (gets_all and last and last[1] == _ALL_FOLLOWING):
-            free = next(file for file in self._files if file != kept)
-            self._write(free, batch.id, _ALL_FOLLOWING if gets_all else batch.digest)
+    def note_batch(self, batch: Batch, *, gets_every_batch: bool) -> Batch:
+        """Note the batch durably, and return it with what is known of earlier attempts.
+
+        If the writer `gets_every_batch` from Spark, one note covers all later batches.
+        """
+        last_note, last_file = self._find_last_note_before(batch.id)
+        is_covered = last_note is not None and last_note.digest == _ALL_FOLLOWING
+        if self._is_writable and not (gets_every_batch and is_covered):
+            other_file = next(file for file in self._files if file != last_file)
+            digest = _ALL_FOLLOWING if gets_every_batch else batch.digest
+            self._write_note(other_file, _Note(batch.id, digest))
+        if last_note is None:
+            return replace(batch, last_attempt=None, is_first_attempt=self._is_writable)
         # Without a gap, the checkpoint itself says what the ledger must have.
-        is_gap = last and last[1] != _ALL_FOLLOWING and last[0] not in batch.follows
-        attempted = last if last and is_gap and self._checkpoint.agrees_with(*last) else None
-        return replace(
-            batch, attempted=attempted, is_first_attempt=self._is_writable and last is None
+        has_gap = not is_covered and last_note.batch_id not in batch.predecessors
+        explains_gap = has_gap and self._checkpoint.agrees_with(
+            last_note.batch_id, last_note.digest
         )
+        last_attempt = last_note if explains_gap else None
+        return replace(batch, last_attempt=last_attempt, is_first_attempt=False)
 
-    def _write(self, file: str, batch_id: int, digest: str) -> None:
+    def _find_last_note_before(self, batch_id: int) -> tuple[_Note | None, str | None]:
+        """Return the newest note of an earlier batch and its file, or None for both."""
+        earlier_notes = [
+            (note, file) for file, note in self._notes_by_file.items() if note.batch_id < batch_id
+        ]
+        if not earlier_notes:
+            return None, None
+        return max(earlier_notes)
+
+    def _write_note(self, file: str, note: _Note) -> None:
+        """Store a note. If the stream's very first note fails, warn and go on without notes."""
+        content = json.dumps({"batch": note.batch_id, "digest": note.digest})
         try:
-            self._checkpoint.files.write(file, json.dumps({"batch": batch_id, "digest": digest}))
+            self._checkpoint.files.write(file, content)
         except Exception as error:
-            if self._notes:
-                raise  # An outdated note would vouch for a sink that lacks this batch.
-            # On some platforms, only Spark itself may write there.
+            if self._notes_by_file:
+                # With an outdated note, a sink that lacks this batch would be accepted later.
+                raise
+            # On some platforms, only Spark itself may write to the checkpoint.
             self._is_writable = False
             text = "%s: cannot write to the checkpoint (%s), so early returns need around()"
             logger.warning(text, self._name, error_name(error))
         else:
-            self._notes[file] = batch_id, digest
+            self._notes_by_file[file] = note

@@ -101,20 +101,24 @@ class RunResult:
     replaced: tuple[str, ...]
     skipped: tuple[str, ...]
     window_ids: Mapping[str, int]
-    # Not compared, so that a result still equals one that was built without it.
+    # The counts are not compared, so that a result still equals one that was built without them.
     counts: Mapping[str, RowCounts] = field(default_factory=dict, compare=False)
 
     def __str__(self) -> str:
-        parts = []
-        for sink, count in self.written.items():
-            counts = self.counts.get(sink, RowCounts(count or 0))
-            rows = "its rows" if count is None else count_text(counts.applied, "row")
-            others = f" ({text})" if (text := left_out_text(counts)) else ""
-            instead = " in place of the earlier ones" if sink in self.replaced else ""
-            parts.append(f"wrote {rows} to {sink}{instead}{others}")
+        clauses = []
+        for sink, row_count in self.written.items():
+            counts = self.counts.get(sink, RowCounts(row_count or 0))
+            rows = "its rows" if row_count is None else count_text(counts.applied, "row")
+            clause = f"wrote {rows} to {sink}"
+            if sink in self.replaced:
+                clause += " in place of the earlier ones"
+            left_out = left_out_text(counts)
+            if left_out:
+                clause += f" ({left_out})"
+            clauses.append(clause)
         if self.skipped:
-            parts.append(f"already written to {', '.join(self.skipped)}")
-        return f"{self.name}, run {self.run}: {'; '.join(parts)}"
+            clauses.append(f"already written to {', '.join(self.skipped)}")
+        return f"{self.name}, run {self.run}: {'; '.join(clauses)}"
 
 
 @known_arguments
@@ -176,16 +180,24 @@ def write_once(
         >>> print(write_once(rows, "orders", run="2026-12-24", sinks=sinks))
         orders, run 2026-12-24: already written to out
     """
-    job = Job(name, sinks, transform, listeners, retry, deterministic, record_in)
-    run = _run_text(run)
+    job = Job(
+        name=name,
+        sinks=sinks,
+        transform=transform,
+        listeners=listeners,
+        retry=retry,
+        deterministic=deterministic,
+        record_in=record_in,
+    )
+    run = _parse_run(run)
     _check_frame(frame)
     _refuse_micro_batch(run)
     _check_options(transform, redo, adopt)
-    with ExitStack() as at_end, job.working(run) as listener:
+    with ExitStack() as at_end, job.work_on(run) as listener:
         at_end.callback(listener.ended)
         if redo:
             _check_redo(job, run)
-        result = _Call(job, listener, frame, run, adopt, redo=redo).complete()
+        result = _RunWrite(job, listener, frame, run=run, adopt=adopt, redo=redo).complete_run()
         job.close()
     logger.info("%s", result)
     if result.skipped:
@@ -198,10 +210,15 @@ def write_once(
 # Arguments
 
 
-def _run_text(run: object) -> str:
+def _parse_run(run: object) -> str:
+    """Return the argument `run` as text, or raise BadArgument if it cannot identify a run."""
     if isinstance(run, datetime) and run.utcoffset() is not None:
         run = run.astimezone(UTC)
-    text = run.isoformat() if isinstance(run, date) else str(run) if type(run) is int else run
+    text = run
+    if isinstance(run, date):
+        text = run.isoformat()
+    elif type(run) is int:  # A bool does not count as a number.
+        text = str(run)
     if not isinstance(text, str) or not 0 < len(text) <= NAME_LENGTH_MAX:
         allowed = f"Pass a date, a whole number, or a string of 1 to {NAME_LENGTH_MAX} characters"
     elif text != text.strip() or not text.isprintable():
@@ -216,6 +233,7 @@ def _run_text(run: object) -> str:
 
 
 def _check_frame(frame: Any) -> None:
+    """Refuse anything but a static DataFrame or an Arrow table."""
     if not is_frame(frame):
         allowed = "Pass a Spark DataFrame or a pyarrow.Table"
         raise BadArgument(argument="frame", value=type_name(frame), allowed=allowed)
@@ -223,6 +241,7 @@ def _check_frame(frame: Any) -> None:
 
 
 def _refuse_micro_batch(run: str) -> None:
+    """Raise BadArgument if the caller is a function of `foreachBatch`, also in `run_batches`."""
     if classic.running_query_id() or StreamWriter.stand_in or _is_in_connect_worker():
         allowed = (
             "Inside foreachBatch, write_once would skip new rows whenever a run repeats, as batch"
@@ -234,14 +253,18 @@ def _refuse_micro_batch(run: str) -> None:
 def _is_in_connect_worker() -> bool:
     """Tell whether a Spark Connect server started this process to run a foreachBatch function.
 
-    Neither the frame nor its session shows that. The function may have started this thread.
+    Neither the frame nor its session shows that. All threads are searched for the server's worker
+    script, because the function may have started the current thread.
     """
-    threads = sys._current_frames().values()
-    calls = (call for thread in threads for call, _ in traceback.walk_stack(thread))
-    return any(call.f_code.co_filename.endswith(_CONNECT_WORKER) for call in calls)
+    for top_of_stack in sys._current_frames().values():
+        for stack_frame, _ in traceback.walk_stack(top_of_stack):
+            if stack_frame.f_code.co_filename.endswith(_CONNECT_WORKER):
+                return True
+    return False
 
 
 def _check_options(transform: Any, redo: object, adopt: object) -> None:
+    """Refuse an invalid `redo` or `adopt`, and a transform that has the parameter `window`."""
     if not isinstance(redo, bool):
         raise BadArgument(argument="redo", value=redo, allowed="Pass True or False")
     if adopt not in (None, KEEP_RUNS, FORGET_RUNS) and not recording.DISCARD.fullmatch(str(adopt)):
@@ -250,15 +273,17 @@ def _check_options(transform: Any, redo: object, adopt: object) -> None:
     try:
         parameters = signature_of(transform).parameters
     except (TypeError, ValueError):
-        return
+        return  # There is no transform, or it has no signature.
     if "window" in parameters:
         allowed = "A run gets its window ids only after the transform. Remove the parameter window"
         raise BadArgument(argument="transform", value=transform, allowed=allowed)
 
 
 def _check_redo(job: Job, run: str) -> None:
+    """Raise RedoUnsupported if any sink cannot replace the rows of a run."""
     for name, sink in job.sinks.items():
-        if (reason := sink.cannot_redo()) is not None:
+        reason = sink.cannot_redo()
+        if reason is not None:
             raise RedoUnsupported(job=job.name, sink=name, run=run, reason=reason)
 
 
@@ -266,11 +291,15 @@ def _check_redo(job: Job, run: str) -> None:
 # Writing
 
 
-class _Call:
-    """One call of `write_once`. Each attempt starts from what the ledgers say."""
+class _RunWrite:
+    """One call of `write_once`. Each attempt starts from what the ledgers say.
+
+    To a sink, a run is a window. The sink first stages the rows invisibly. It then holds the
+    window, which means that it commits the rows together with its ledger entry.
+    """
 
     def __init__(
-        self, job: Job, listener: Listener, frame: Frame, run: str, adopt: str | None, *, redo: bool
+        self, job: Job, listener: Listener, frame: Frame, *, run: str, adopt: str | None, redo: bool
     ) -> None:
         self._job = job
         self._listener = listener
@@ -280,200 +309,295 @@ class _Call:
         self._redo = redo
         self._timing = Timing()
         self._caches = ExitStack()
-        self._runs: dict[str, ListedRun] = {}
-        self._schemas: dict[str, Schema] = {}
-        self._window_ids: dict[str, int] = {}
-        self._written: dict[str, RowCounts | None] = {}
-        self._replaced: list[str] = []
-        self._unconfirmed: dict[str, Window] = {}
         self._has_staged = False
-        self._has_looked = False
-        self._made: dict[str, Output] = {}
+        self._has_checked_recording = False
+        self._replaced_sinks: list[str] = []
+        # The keys of all these dicts are the names of sinks.
+        self._sink_runs: dict[str, ListedRun] = {}
+        self._outputs: dict[str, Output] = {}
+        self._schemas: dict[str, Schema] = {}
+        # This has each sink that holds the run, whichever call has written it.
+        self._held_window_ids: dict[str, int] = {}
+        # This has only the sinks that this call has written. None is an unknown count.
+        self._written_counts: dict[str, RowCounts | None] = {}
+        # These windows were sent for a commit whose outcome is not known yet.
+        self._unconfirmed_windows: dict[str, Window] = {}
 
-    def complete(self) -> RunResult:
-        """Write what is missing, and tell the listener."""
+    def complete_run(self) -> RunResult:
+        """Write the run where it is missing, report the measurements, and return the result."""
         with self._caches:
-            self._retry()
-        name, written, ids = self._job.name, self._written, self._window_ids
-        skipped = tuple(sink for sink in self._job.sinks if sink not in written)
-        if written:
+            self._write_with_retries()
+        skipped_sinks = tuple(name for name in self._job.sinks if name not in self._written_counts)
+        if self._written_counts:
             metrics = WindowMetrics(
-                name,
-                max(ids.values()),
-                written=given(written),
+                self._job.name,
+                max(self._held_window_ids.values()),
+                written=given(self._written_counts),
                 seconds=self._timing.seconds,
-                replay=bool(skipped),
+                replay=bool(skipped_sinks),
                 run=self._run,
-                counts=known(written),
+                counts=known(self._written_counts),
             )
             self._listener.measured(metrics)
-        rows = {sink: None if one is None else one.given for sink, one in written.items()}
-        return RunResult(name, self._run, rows, tuple(self._replaced), skipped, ids, known(written))
+        row_counts = {
+            name: None if counts is None else counts.given
+            for name, counts in self._written_counts.items()
+        }
+        return RunResult(
+            name=self._job.name,
+            run=self._run,
+            written=row_counts,
+            replaced=tuple(self._replaced_sinks),
+            skipped=skipped_sinks,
+            window_ids=self._held_window_ids,
+            counts=known(self._written_counts),
+        )
 
-    def _retry(self) -> None:
-        retries, lost = Retries(self._job, self._listener), 0
+    def _write_with_retries(self) -> None:
+        """Attempt the write until it succeeds, and close the sinks and pause in between.
+
+        A race that is lost to another call has its own limit. Other errors follow the retry policy.
+        """
+        retries = Retries(self._job, self._listener)
+        lost_races = 0
         while True:
             try:
-                return self._attempt()
+                self._attempt_write()
+                return
             except Fenced:
-                lost += 1
-                if lost == LOST_RACES_MAX:
+                lost_races += 1
+                if lost_races == LOST_RACES_MAX:
                     raise
                 pause_s = random.uniform(0, min(_JITTER_S, self._job.retry.max_pause_s))
             except KitError as error:
-                if (announced_s := retries.pause_s(error)) is None:
+                planned_pause_s = retries.plan_retry(error)
+                if planned_pause_s is None:
                     raise
-                pause_s = announced_s
+                pause_s = planned_pause_s
             self._job.close()
             time.sleep(pause_s)
 
-    def _attempt(self) -> None:
+    def _attempt_write(self) -> None:
+        """Write the sinks that need the run, publish it in all sinks, and delete its recording."""
         with self._timing.step("decide"):
-            due = self._decide()
-        place, number = self._job.place, recording.run_number(self._run)
+            sinks_to_write = self._find_sinks_to_write()
+        place = self._job.recording_place
         recordings = place.recordings(BATCH_JOB) if place is not None else None
-        if due and recordings is not None:
-            self._write_in_phases(due, TwoPhases(recordings, number, self._run, self._job.run_id))
-        elif due:
-            self._write_directly(due)
+        if sinks_to_write:
+            if recordings is None:
+                self._write_directly(sinks_to_write)
+            else:
+                self._write_recorded(sinks_to_write, self._open_recording(recordings))
         with self._timing.step("committed"):
-            for name, run in self._each(self._runs):
-                run.sink.committed(self._window_ids[name])
-            if recordings is not None and (due or not self._is_foreign(recordings, number)):
-                recordings.purge(lambda recorded: recorded == number)
+            for name, sink_run in self._visit_sinks(self._sink_runs):
+                sink_run.sink.committed(self._held_window_ids[name])
+            if recordings is None:
+                return
+            if sinks_to_write or not self._is_recorded_for_other_database(recordings):
+                run_number = recording.run_number(self._run)
+                recordings.purge(lambda number: number == run_number)
 
-    def _is_foreign(self, recordings: Recordings, number: int) -> bool:
-        """Tell whether the run's recording is for another database, whose retry needs it."""
+    def _open_recording(self, recordings: Recordings) -> TwoPhases:
+        """Look up the run's recording, and return the two-phase commit that uses or makes it."""
+        return TwoPhases(
+            recordings,
+            window_id=recording.run_number(self._run),
+            digest=self._run,
+            run_id=self._job.run_id,
+        )
+
+    def _is_recorded_for_other_database(self, recordings: Recordings) -> bool:
+        """Tell whether the run's recording is for another database, whose retry still needs it."""
         with suppress(RecordingLost):
-            phases = TwoPhases(recordings, number, self._run, self._job.run_id)
-            return bool(phases.strangers(self._marks(phases)))
+            phases = self._open_recording(recordings)
+            return bool(phases.strangers(self._read_ledger_marks(phases)))
         return False
 
-    def _marks(self, phases: TwoPhases) -> dict[str, list[str]]:
-        """Read the marks after the decision, because a rival may have begun the run meanwhile."""
-        runs = self._each(self._runs if phases.decided is not None else ())
-        return {name: run.mark(reread=True) for name, run in runs}
+    def _read_ledger_marks(self, phases: TwoPhases) -> dict[str, list[str]]:
+        """Return the random marks that identify the sinks' ledgers, if the run has a recording.
 
-    def _write_directly(self, due: Sequence[str]) -> None:
+        They are read again after the recording, because another call may have begun the run since.
+        """
+        if phases.decided is None:
+            return {}
+        return {
+            name: sink_run.ledger_mark(reread=True)
+            for name, sink_run in self._visit_sinks(self._sink_runs)
+        }
+
+    def _write_directly(self, names: Sequence[str]) -> None:
+        """Transform the frame and write it to the named sinks, without a recording."""
         with self._timing.step("transform"):
-            outputs = {name: self._outputs()[name] for name in due}
-            for name in set(due) - self._schemas.keys():
+            all_outputs = self._transform_once()
+            outputs = {name: all_outputs[name] for name in names}
+            for name in set(names) - self._schemas.keys():
                 self._schemas[name] = arrow_schema(outputs[name], self._job.name)
         if len(self._job.sinks) > 1:
             warn_if_not_deterministic(self._job.name, plans_of(frames_of(outputs)), [])
-        self._write(outputs, lambda: None)
+        self._stage_and_commit(outputs, before_commit=lambda: None)
 
-    def _write_in_phases(self, due: Sequence[str], phases: TwoPhases) -> None:
+    def _write_recorded(self, names: Sequence[str], phases: TwoPhases) -> None:
+        """Write the run's recorded rows to the named sinks.
+
+        If there is no recording yet, compute the rows. They are recorded after all sinks have
+        staged them, and before any sink commits.
+        """
         recording.discard_if_asked(phases, self._adopt)
-        marks = self._marks(phases)
-        # A redo is to bring new rows, not those of an earlier call that was interrupted.
-        is_stale = self._redo and phases.decided is not None and not self._has_looked
-        if is_stale and not phases.strangers(marks):
+        marks = self._read_ledger_marks(phases)
+        # A redo must write new rows, and not those of an earlier call that was interrupted.
+        is_from_earlier_call = phases.decided is not None and not self._has_checked_recording
+        if self._redo and is_from_earlier_call and not phases.strangers(marks):
             phases.discard()
-        self._has_looked = True
+        self._has_checked_recording = True
         if phases.decided is None:
             with self._timing.step("transform"):
-                made = Made(self._outputs())
-            with self._timing.step("stage"), cached(self._shared_source(made.outputs)):
-                phases.compute(made)
+                new_outputs = self._transform_once()
+            with self._timing.step("stage"), cached(self._shared_source_frames(new_outputs)):
+                phases.compute(Made(new_outputs))
 
-        def decide() -> None:
+        def record_rows() -> None:
             if phases.decided is None:
-                phases.decide({name: run.mark() for name, run in self._runs.items()})
+                phases.decide(
+                    {name: sink_run.ledger_mark() for name, sink_run in self._sink_runs.items()}
+                )
 
-        def holders() -> set[str]:
-            return self._runs.keys() - set(due) | self._written.keys()
+        def get_holding_sinks() -> set[str]:
+            skipping_sinks = self._sink_runs.keys() - set(names)
+            return skipping_sinks | self._written_counts.keys()
 
-        with recording.explaining(phases, f"Run {self._run}", holders):
-            sinks = {name: self._job.sinks[name] for name in due}
-            phases.match(sinks, self._outputs, marks)
+        with recording.explain_refused_rows(phases, f"Run {self._run}", get_holding_sinks):
+            sinks = {name: self._job.sinks[name] for name in names}
+            phases.match(sinks, self._transform_once, marks)
             outputs = phases.made(session_of(self._frame), sinks).outputs
-            self._schemas = {name: arrow_schema(outputs[name], self._job.name) for name in due}
-            self._write(outputs, decide)
+            self._schemas = {name: arrow_schema(outputs[name], self._job.name) for name in names}
+            self._stage_and_commit(outputs, before_commit=record_rows)
 
-    def _each(self, names: Iterable[str]) -> Iterator[tuple[str, ListedRun]]:
-        """Visit sinks, and have each release its database file, which other runs wait for."""
+    def _visit_sinks(self, names: Iterable[str]) -> Iterator[tuple[str, ListedRun]]:
+        """Yield each name with the run's bookkeeping in that sink.
+
+        After its turn, each sink releases its database file, for which other runs may be waiting.
+        """
         for name in names:
-            yield name, self._runs[name]
-            self._runs[name].sink.idle()
+            yield name, self._sink_runs[name]
+            self._sink_runs[name].sink.idle()
 
-    def _decide(self) -> list[str]:
-        """Return the sinks to write. No ledger changes until every sink has passed its checks."""
-        self._runs = open_run(self._job, self._run, self._frame)
-        for _, run in self._each(self._runs):
-            run.check(self._runs, self._adopt if self._adopt in (KEEP_RUNS, FORGET_RUNS) else None)
-        found = {name: run.find() for name, run in self._each(self._runs)}
-        self._window_ids = {name: held for name, held in found.items() if held is not None}
-        self._job.words.window_ids = dict(self._window_ids)
-        self._confirm()
-        again = found.keys() - self._written.keys() if self._redo else ()
-        return [name for name, held in found.items() if held is None or name in again]
+    def _find_sinks_to_write(self) -> list[str]:
+        """Open the sinks, and return those that lack the run or have yet to redo it.
 
-    def _confirm(self) -> None:
+        No ledger changes until every sink has passed its checks.
+        """
+        self._sink_runs = open_run(self._job, self._run, self._frame)
+        adopt = self._adopt if self._adopt in (KEEP_RUNS, FORGET_RUNS) else None
+        for _, sink_run in self._visit_sinks(self._sink_runs):
+            sink_run.check_job_entry(self._sink_runs, adopt)
+        held_window_ids = {}
+        for name, sink_run in self._visit_sinks(self._sink_runs):
+            sink_run.store_job_entry()
+            window_id = sink_run.find_window_id()
+            if window_id is not None:
+                held_window_ids[name] = window_id
+        self._held_window_ids = held_window_ids
+        self._job.words.window_ids = dict(held_window_ids)
+        self._confirm_unknown_commits()
+        return [
+            name
+            for name in self._sink_runs
+            if name not in held_window_ids or (self._redo and name not in self._written_counts)
+        ]
+
+    def _confirm_unknown_commits(self) -> None:
         """Count the commits of this call that took effect, although their answer was lost."""
-        for name, run in self._each(self._unconfirmed.keys() & self._window_ids.keys()):
-            window = self._unconfirmed.pop(name)
-            if not run.is_overtaken(window):
-                self._written[name] = None
+        names = self._unconfirmed_windows.keys() & self._held_window_ids.keys()
+        for name, sink_run in self._visit_sinks(names):
+            window = self._unconfirmed_windows.pop(name)
+            if not sink_run.is_overtaken(window):
+                self._written_counts[name] = None
                 self._listener.held(window, name)
 
-    def _outputs(self) -> dict[str, Output]:
-        # Not a cached_property, which on Python 3.11 makes all threads' transforms take turns.
-        self._made = self._made or self._job.outputs(self._frame, cast("Window", None))
-        return self._made
+    def _transform_once(self) -> dict[str, Output]:
+        """Return each sink's output. Only the first call applies the transform."""
+        # On Python 3.11, a cached_property would make the transforms of all threads take turns.
+        if not self._outputs:
+            # The transform of a batch job never takes a window.
+            self._outputs = self._job.make_outputs(self._frame, cast("Window", None))
+        return self._outputs
 
-    def _write(self, outputs: Mapping[str, Output], staged: Callable[[], None]) -> None:
-        """Stage the outputs in their sinks, call `staged`, and commit them."""
+    def _stage_and_commit(
+        self, outputs: Mapping[str, Output], before_commit: Callable[[], None]
+    ) -> None:
+        """Stage the outputs in all their sinks, call `before_commit`, and commit each sink.
+
+        A failure discards what is staged. It becomes Fenced if another call has committed first.
+        """
         with self._timing.step("stage"):
-            windows = {name: run.begin(self._schemas[name]) for name, run in self._each(outputs)}
-        new_ids = {name: window.id for name, window in windows.items()}
-        self._job.words.window_ids |= new_ids | self._window_ids
+            windows = {
+                name: sink_run.begin_window(self._schemas[name])
+                for name, sink_run in self._visit_sinks(outputs)
+            }
+        new_window_ids = {name: window.id for name, window in windows.items()}
+        # In a redo, messages keep the id under which the run was first written.
+        self._job.words.window_ids.update(new_window_ids | self._held_window_ids)
         try:
             with self._timing.step("stage"):
-                self._stage(windows, outputs)
-                staged()
+                self._stage_outputs(windows, outputs)
+                before_commit()
             with self._timing.step("hold"):
-                for name, run in self._each(windows):
-                    self._commit(name, run.sink, windows[name])
+                for name, sink_run in self._visit_sinks(windows):
+                    self._commit_sink(name, sink_run.sink, windows[name])
         except Exception as error:
-            # The winner of a race deletes what the loser has staged, which can fail in any way.
-            overtaken = False
-            for name, window in windows.items():
-                with suppress(Exception):
-                    self._runs[name].sink.abandon(window)
-                    overtaken |= name not in self._written and self._runs[name].is_overtaken(window)
-            if overtaken and not isinstance(error, KitWarning):
+            # The winner of a race deletes what the loser has staged, so the loser may fail with
+            # any error. Only the ledgers tell whether a race was the cause.
+            is_overtaken = self._abandon_windows(windows)
+            if is_overtaken and not isinstance(error, KitWarning):
                 raise Fenced(pipeline=self._job.name, evidence="it committed first") from error
             raise
 
-    def _stage(self, windows: Mapping[str, Window], outputs: Mapping[str, Output]) -> None:
-        if self._job.place is None:
-            self._cache(outputs)
-        for name, run in self._each(windows):
-            run.sink.stage(windows[name], outputs[name])
+    def _abandon_windows(self, windows: Mapping[str, Window]) -> bool:
+        """Discard the staged rows, ignoring errors. Return whether another call committed first."""
+        is_overtaken = False
+        for name, window in windows.items():
+            sink_run = self._sink_runs[name]
+            with suppress(Exception):
+                sink_run.sink.abandon(window)
+                if name not in self._written_counts and sink_run.is_overtaken(window):
+                    is_overtaken = True
+        return is_overtaken
 
-    def _cache(self, outputs: Mapping[str, Output]) -> None:
-        frames, shared = frames_of(outputs), self._shared_source(outputs)
-        # After a failed attempt, more may follow.
-        self._caches.enter_context(cached([*shared, *frames] if self._has_staged else shared))
+    def _stage_outputs(self, windows: Mapping[str, Window], outputs: Mapping[str, Output]) -> None:
+        """Stage each sink's output. Recorded rows are computed already, and need no cache."""
+        if self._job.recording_place is None:
+            self._cache_reused_frames(outputs)
+        for name, sink_run in self._visit_sinks(windows):
+            sink_run.sink.stage(windows[name], outputs[name])
+
+    def _cache_reused_frames(self, outputs: Mapping[str, Output]) -> None:
+        """Cache the frames that Spark would compute more than once, until this call ends."""
+        frames = self._shared_source_frames(outputs)
+        if self._has_staged:
+            # One attempt has failed and more may follow, so the outputs are cached as well.
+            frames.extend(frames_of(outputs))
+        self._caches.enter_context(cached(frames))
         self._caches.enter_context(computed_once(outputs))
         self._has_staged = True
 
-    def _shared_source(self, outputs: Mapping[str, Output]) -> list[Frame]:
-        """Return the job's frame if several outputs should share one reading of it."""
-        return [self._frame] if len(set(map(id, frames_of(outputs)))) > 1 else []
+    def _shared_source_frames(self, outputs: Mapping[str, Output]) -> list[Frame]:
+        """Return the frames to cache: the job's frame, if several different outputs read it."""
+        distinct_frames = {id(frame) for frame in frames_of(outputs)}
+        return [self._frame] if len(distinct_frames) > 1 else []
 
-    def _commit(self, name: str, sink: Sink, window: Window) -> None:
-        if name in self._window_ids:
+    def _commit_sink(self, name: str, sink: Sink, window: Window) -> None:
+        """Commit a sink's staged rows, as a redo if it holds the run. Count and report them."""
+        if name in self._held_window_ids:
             sink.redo(window)
-            self._replaced.append(name)
+            self._replaced_sinks.append(name)
         else:
             try:
                 sink.hold(window)
             except CommitUnknown:
-                self._unconfirmed[name] = window
+                self._unconfirmed_windows[name] = window
                 raise
-        self._written[name] = sink.held_counts()
-        self._window_ids.setdefault(name, window.id)
-        self._job.account.add(name, self._written[name], str(self._job.words))
+        counts = sink.held_counts()
+        self._written_counts[name] = counts
+        self._held_window_ids.setdefault(name, window.id)
+        self._job.account.add(name, counts, str(self._job.words))
         self._listener.held(window, name)

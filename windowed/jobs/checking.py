@@ -1,4 +1,4 @@
-"""`check`: what `write_once` or `exactly_once` would stumble on with a frame and its sinks."""
+"""`check`: finds what would make `write_once` or `exactly_once` fail, without writing anything."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from windowed.checking import collecting, in_driver, naming_line, try_sink
 from windowed.jobs.job import Job
 from windowed.jobs.refusals import STREAM
-from windowed.jobs.runs import BATCH_JOB, ListedRun, batch_log_id
+from windowed.jobs.runs import BATCH_JOB, JOB_ENTRY_KEY, ListedRun, batch_log_id
 from windowed.jobs.words import job_words
 from windowed.spark.frames import frames_of, is_frame, type_name
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
@@ -34,7 +34,7 @@ def check(
     sinks: Mapping[str, Sink],
     transform: Callable[..., Any] | None = None,
 ) -> Findings:
-    """Try what `write_once` or `exactly_once` would stumble on, and return all findings.
+    """Look for what would make `write_once` or `exactly_once` fail, and return all findings.
 
     It changes nothing, and a running job may go on meanwhile. See docs/check.md.
 
@@ -53,52 +53,78 @@ def check(
         >>> check(pyarrow.table({"id": [1, 2]}), "orders", sinks={"out": ListSink()}).ok
         True
     """
-    job, findings = Job(name, sinks, transform, (), None), Findings(name)
+    job = Job(name, sinks, transform, listeners=(), retry=None)
+    findings = Findings(name)
     if not is_frame(frame):
         allowed = "Pass a Spark DataFrame or a pyarrow.Table. For a Pipeline, call its check()"
         raise BadArgument(argument="frame", value=type_name(frame), allowed=allowed)
-    log_id, outputs = batch_log_id(name), dict[str, "Output"]()
-    window = Window(1, datetime.now(UTC), {BATCH_JOB: Plan((), None)}, {}, {}, "", log_id, "", "")
+    is_stream = getattr(frame, "isStreaming", False) is True
+    window = _trial_window(name, is_stream=is_stream)
     findings.subject = "frame"
-    if is_stream := getattr(frame, "isStreaming", False) is True:
+    if is_stream:
         findings.add("unchecked", "A stream's rows and its checkpoint are known only as it runs.")
         frame = frame.sparkSession.createDataFrame([], frame.schema)
-        # An input without parts tells the sinks that no rows are to be expected.
-        inputs = {STREAM: InputIdentity(STREAM, name)}
-        window = replace(window, plans={STREAM: Plan((), None)}, inputs=inputs)
-    words = job_words(0 if is_stream else "", has_transform=transform is not None)
+    words = job_words(batch_or_run=0 if is_stream else "", has_transform=transform is not None)
     with calling(words=words), collecting(findings, job.retry):
+        # If the transform fails, that is a finding, and the sinks are tried without rows.
+        rows_by_sink: dict[str, Output] = {}
         with findings.trying(), naming_line(transform):
-            made = job.outputs(frame, window)
+            outputs = job.make_outputs(frame, window)
             if len(sinks) > 1:
-                warn_if_not_deterministic(name, plans_of(frames_of(made)), [])
-            outputs = in_driver(findings, made)
-        with job.reserved():
+                warn_if_not_deterministic(name, plans_of(frames_of(outputs)), [])
+            rows_by_sink = in_driver(findings, outputs)
+        with job.lock_sinks():
             try:
-                for key, context in job.contexts(log_id, frame).items():
-                    findings.subject = f"sink {key}"
+                for sink_name, context in job.new_sink_contexts(window.log_id, frame).items():
+                    findings.subject = f"sink {sink_name}"
                     with findings.trying():
-                        window_id = _open(findings, job, context, is_stream=is_stream)
-                        own = replace(window, id=window_id)
-                        try_sink(findings, job.sinks[key], own, outputs.get(key))
+                        window_id = _check_ledger(findings, job, context, is_stream=is_stream)
+                        sink_window = replace(window, id=window_id)
+                        rows = rows_by_sink.get(sink_name)
+                        try_sink(findings, job.sinks[sink_name], sink_window, rows)
             finally:
                 job.close()
     return findings
 
 
-def _open(findings: Findings, job: Job, context: SinkContext, *, is_stream: bool) -> int:
+def _trial_window(name: str, *, is_stream: bool) -> Window:
+    """Make up a first window of the job `name`, with which to try its transform and sinks."""
+    if is_stream:
+        # An input whose plan has no parts tells the sinks that no rows are to be expected.
+        plans = {STREAM: Plan((), None)}
+        inputs = {STREAM: InputIdentity(STREAM, name)}
+    else:
+        plans = {BATCH_JOB: Plan((), None)}
+        inputs = {}
+    return Window(
+        id=1,
+        planned_at=datetime.now(UTC),
+        plans=plans,
+        inputs=inputs,
+        sinks={},
+        run_id="",
+        log_id=batch_log_id(name),
+        previous="",
+        digest="",
+    )
+
+
+def _check_ledger(findings: Findings, job: Job, context: SinkContext, *, is_stream: bool) -> int:
     """Open a sink, report a ledger that does not fit, and return the id of its next window."""
     sink = job.sinks[context.sink]
-    batch_run = "" if sink.keeps_runs and not is_stream else None
+    batch_run = JOB_ENTRY_KEY if sink.keeps_runs and not is_stream else None
     job.open_sink(replace(context, observes=True, batch_run=batch_run))
     held = sink.held()
     if not is_stream:
         with findings.trying():
-            ListedRun(sink, context, "").check(job.sinks, None)
+            ListedRun(sink, context, run="").check_job_entry(job.sinks, adopt=None)
     elif held is not None and STREAM not in held.positions:
         text = "A Pipeline or a batch job of this name has written to it. Choose another name."
         findings.add("error", text)
     elif held is not None and (held.identity != sink.identity() or not sink.target().exists):
-        text = f"Its ledger is for {held.identity.target} ({held.identity.mode}), which is missing"
-        findings.add("warning", f"{text} or has changed. Undo that, or the query may need adopt=.")
+        text = (
+            f"Its ledger is for {held.identity.target} ({held.identity.mode}), which is missing"
+            " or has changed. Undo that, or the query may need adopt=."
+        )
+        findings.add("warning", text)
     return 1 if held is None else held.window_id + 1

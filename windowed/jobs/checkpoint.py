@@ -31,10 +31,10 @@ from windowlog.spark.versions import error_condition, is_classic
 IN_A_TEST = "To test a function with static frames, use windowed.testing.run_batches"
 
 _METADATA = "metadata"
-_LOCAL = "file:"
+_LOCAL_SCHEME = "file:"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Spark numbers the stateful operators from 0, and few queries have more than these.
-_OPERATORS = [f"state/{number}/_metadata/metadata" for number in range(4)]
+_OPERATOR_FILES = [f"state/{number}/_metadata/metadata" for number in range(4)]
 _AGGREGATION = re.compile(rb'"operatorName":"(stateStoreSave|sessionWindowStateStoreSaveExec)"')
 
 
@@ -43,12 +43,15 @@ class Batch:
     """A micro-batch as the checkpoint described it when it began.
 
     Attributes:
-        digest: Of the whole offsets file. A replay has the same, a batch planned anew another.
-        follows: The id and digest of each batch at which a ledger may stand for this one to be
-            next: the previous one, and earlier ones if only the state was repartitioned since.
+        checkpoint: The checkpoint's path, for messages.
+        digest: The digest of the batch's offsets file. It stays the same in a replay, and changes
+            if Spark plans the batch anew.
+        predecessors: The digests by id of the batches that this one may follow in a ledger. These
+            are the previous batch, and earlier ones if only the state was repartitioned since.
         is_lasting: Whether the query's next start will find this checkpoint.
-        attempted: After early returns, the id and digest of the last batch before them.
-        is_first_attempt: Whether the stream keeps such notes, and has none of an earlier batch.
+        last_attempt: If the user's function did not call the writer for some batches, the id and
+            digest of the last batch before them. See attempts.py.
+        is_first_attempt: Whether the stream notes its attempts, and has none of an earlier batch.
     """
 
     checkpoint: str
@@ -56,15 +59,15 @@ class Batch:
     id: int
     digest: str
     planned_at: datetime
-    follows: Mapping[int, str]
+    predecessors: Mapping[int, str]
     is_lasting: bool = field(default=True, compare=False)
-    attempted: tuple[int, str] | None = field(default=None, compare=False)
+    last_attempt: tuple[int, str] | None = field(default=None, compare=False)
     is_first_attempt: bool = field(default=False, compare=False)
 
     @property
-    def previous(self) -> str:
+    def previous_digest(self) -> str:
         """The digest of the previous batch."""
-        return self.follows[self.id - 1]
+        return self.predecessors[self.id - 1]
 
 
 class Checkpoint:
@@ -72,32 +75,39 @@ class Checkpoint:
 
     def __init__(self, name: str, path: str, frame: Any, query_id: str | None) -> None:
         self._name = name
-        self._query_ids = [query_id] if query_id else _active_queries(frame)
-        self.files = _open(path, frame)
-        self._shown = str(shown_place(self.files.root))
+        self._query_ids = [query_id] if query_id else _active_query_ids(frame)
+        self.files = _open_folder(path, frame)
+        self._shown_path = str(shown_place(self.files.root))
 
-    def batch(self, batch_id: int) -> Batch:
+    def read_batch(self, batch_id: int) -> Batch:
         """Describe the running batch, or raise WrongCheckpoint if it is not running here."""
-        nearby = range(max(batch_id - 2, 0), batch_id + 2)
-        files = self.files.read([_METADATA, f"commits/{batch_id}", *map(_offsets, nearby)])
-        for name in (_METADATA, _offsets(batch_id), _offsets(max(batch_id - 1, 0))):
-            if name not in files:
-                raise self._wrong(batch_id, f"it has no file {name}")
+        commit_file = f"commits/{batch_id}"
+        nearby_ids = range(max(batch_id - 2, 0), batch_id + 2)
+        offsets_files = [_offsets_file(nearby_id) for nearby_id in nearby_ids]
+        contents = self.files.read([_METADATA, commit_file, *offsets_files])
+        for name in (_METADATA, _offsets_file(batch_id), _offsets_file(max(batch_id - 1, 0))):
+            if name not in contents:
+                raise self._wrong_checkpoint_error(batch_id, f"it has no file {name}")
         try:
-            batch = self._parse(batch_id, files)
+            batch = self._parse_batch(batch_id, contents)
         except (ValueError, LookupError, TypeError, AttributeError, OverflowError) as error:
-            raise self._wrong(batch_id, "its files are not in Spark's format") from error
+            reason = "its files are not in Spark's format"
+            raise self._wrong_checkpoint_error(batch_id, reason) from error
         if self._query_ids and batch.query_id not in self._query_ids:
-            running = " or ".join(self._query_ids)
-            raise self._wrong(batch_id, f"it belongs to query {batch.query_id}, not to {running}")
-        for name in (f"commits/{batch_id}", _offsets(batch_id + 1)):
-            if name in files:
-                raise self._wrong(batch_id, f"its file {name} shows that this batch has ended")
+            running_ids = " or ".join(self._query_ids)
+            reason = f"it belongs to query {batch.query_id}, not to {running_ids}"
+            raise self._wrong_checkpoint_error(batch_id, reason)
+        for name in (commit_file, _offsets_file(batch_id + 1)):
+            if name in contents:
+                reason = f"its file {name} shows that this batch has ended"
+                raise self._wrong_checkpoint_error(batch_id, reason)
         return batch
 
     def agrees_with(self, batch_id: int, digest: str) -> bool:
-        """Return False if this batch was planned anew. Spark deletes the files of old batches."""
-        return all(_digest(one) == digest for one in self.files.read([_offsets(batch_id)]).values())
+        """Tell whether a batch still has this digest, or is so old that Spark has deleted it."""
+        name = _offsets_file(batch_id)
+        content = self.files.read([name]).get(name)
+        return content is None or _digest(content) == digest
 
     def has_committed(self, batch_id: int) -> bool:
         """Tell whether Spark has committed this recent batch."""
@@ -108,40 +118,63 @@ class Checkpoint:
 
         In the output mode append, such a batch has no rows. The mode itself is not stored.
         """
-        with suppress(Exception):  # It only serves a warning.
-            files = self.files.read([_offsets(batch_id), *_OPERATORS])
-            settings = json.loads(files.pop(_offsets(batch_id)).splitlines()[1])
-            return not settings["batchWatermarkMs"] and any(
-                map(_AGGREGATION.search, files.values())
-            )
+        with suppress(Exception):  # The answer is only needed for a warning.
+            contents = self.files.read([_offsets_file(batch_id), *_OPERATOR_FILES])
+            offsets = contents.pop(_offsets_file(batch_id))
+            settings = json.loads(offsets.splitlines()[1])
+            if settings["batchWatermarkMs"]:
+                return False
+            return any(_AGGREGATION.search(operator) for operator in contents.values())
         return False
 
-    def _parse(self, batch_id: int, files: dict[str, bytes]) -> Batch:
-        query_id = str(UUID(json.loads(files[_METADATA])["id"]))
-        entry = files[_offsets(batch_id)]
-        follows = self._follows(batch_id, files) if batch_id else {-1: _digest(query_id.encode())}
-        return Batch(self._shown, query_id, batch_id, _digest(entry), _plan(entry)[0], follows)
+    def _parse_batch(self, batch_id: int, contents: dict[str, bytes]) -> Batch:
+        """Build the batch from the contents of the checkpoint's files, given by name."""
+        metadata = json.loads(contents[_METADATA])
+        query_id = str(UUID(metadata["id"]))
+        offsets = contents[_offsets_file(batch_id)]
+        if batch_id == 0:
+            predecessors = {-1: _digest(query_id.encode())}
+        else:
+            predecessors = self._find_predecessors(batch_id, contents)
+        planned_at, _ = _parse_offsets(offsets)
+        return Batch(
+            checkpoint=self._shown_path,
+            query_id=query_id,
+            id=batch_id,
+            digest=_digest(offsets),
+            planned_at=planned_at,
+            predecessors=predecessors,
+        )
 
-    def _follows(self, batch_id: int, files: dict[str, bytes]) -> dict[int, str]:
-        """Repartitioning uses up a batch id, with an entry that repeats the time and offsets."""
-        previous = files[_offsets(batch_id - 1)]
-        follows = {batch_id - 1: _digest(previous)}
-        for earlier in range(batch_id - 2, -1, -1):
-            name = _offsets(earlier)
-            entry = (files if earlier == batch_id - 2 else self.files.read([name])).get(name)
-            if entry is None or _plan(entry) != _plan(previous):
+    def _find_predecessors(self, batch_id: int, contents: dict[str, bytes]) -> dict[int, str]:
+        """Return the digests by id of the previous batch, and of earlier ones with the same plan.
+
+        Repartitioning the state uses up a batch id, with a file that repeats the time and offsets.
+        """
+        previous_offsets = contents[_offsets_file(batch_id - 1)]
+        predecessors = {batch_id - 1: _digest(previous_offsets)}
+        for earlier_id in range(batch_id - 2, -1, -1):
+            name = _offsets_file(earlier_id)
+            is_already_read = earlier_id == batch_id - 2
+            offsets = contents.get(name) if is_already_read else self.files.read([name]).get(name)
+            if offsets is None or _parse_offsets(offsets) != _parse_offsets(previous_offsets):
                 break
-            follows[earlier] = _digest(entry)
-        return follows
+            predecessors[earlier_id] = _digest(offsets)
+        return predecessors
 
-    def _wrong(self, batch_id: int, reason: str) -> WrongCheckpoint:
+    def _wrong_checkpoint_error(self, batch_id: int, reason: str) -> WrongCheckpoint:
+        """Build the error. Outside a running query, it also says how to test a function."""
         choices = [] if classic.running_query_id() else [(IN_A_TEST, "")]
         return WrongCheckpoint(
-            choices=choices, name=self._name, where=self._shown, batch_id=batch_id, reason=reason
+            choices=choices,
+            name=self._name,
+            where=self._shown_path,
+            batch_id=batch_id,
+            reason=reason,
         )
 
 
-def _offsets(batch_id: int) -> str:
+def _offsets_file(batch_id: int) -> str:
     return f"offsets/{batch_id}"
 
 
@@ -149,13 +182,14 @@ def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
 
 
-def _plan(entry: bytes) -> tuple[datetime, list[bytes]]:
+def _parse_offsets(content: bytes) -> tuple[datetime, list[bytes]]:
     """Return the time and the sources' offsets of an offsets file."""
-    _, settings, *offsets = entry.splitlines()
-    return _EPOCH + timedelta(milliseconds=json.loads(settings)["batchTimestampMs"]), offsets
+    _version, settings, *source_offsets = content.splitlines()
+    timestamp_ms = json.loads(settings)["batchTimestampMs"]
+    return _EPOCH + timedelta(milliseconds=timestamp_ms), source_offsets
 
 
-def _active_queries(frame: Any) -> list[str]:
+def _active_query_ids(frame: Any) -> list[str]:
     """Return the ids of the session's queries. A session that was cloned for a query has none."""
     with suppress(Exception):
         return [query.id for query in frame.sparkSession.streams.active]
@@ -166,38 +200,42 @@ def _active_queries(frame: Any) -> list[str]:
 # File systems
 
 
-def _open(path: str, frame: Any) -> _LocalFolder | classic.HadoopFolder | _SparkFolder:
-    """Return the quickest way to the folder's files.
+def _open_folder(path: str, frame: Any) -> _LocalFolder | classic.HadoopFolder | _SparkFolder:
+    """Return the fastest available access to a checkpoint: local files, Hadoop or Spark jobs.
 
-    Spark resolves the path, because one without a scheme is on its default file system.
+    Spark resolves the path, because a path without a scheme is on Spark's default file system.
     """
     if isinstance(frame, pyarrow.Table):
         return _LocalFolder(path)
     if is_classic(frame):
         with suppress(Exception):  # Some platforms restrict calls to the JVM.
             folder = classic.HadoopFolder(frame, path)
-            return _LocalFolder(folder.root) if folder.root.startswith(_LOCAL) else folder
+            return _LocalFolder(folder.root) if folder.root.startswith(_LOCAL_SCHEME) else folder
     spark = frame.sparkSession
-    for file, content in _load(spark, path, []).items():
+    for file, content in _read_with_spark(spark, path, []).items():
         local = _LocalFolder(file.removesuffix(f"/{_METADATA}"))
         # Under Spark Connect, this process usually runs beside the server.
-        if file.startswith(_LOCAL) and local.read([_METADATA]) == {_METADATA: content}:
+        if file.startswith(_LOCAL_SCHEME) and local.read([_METADATA]) == {_METADATA: content}:
             return local
     return _SparkFolder(spark, path)
 
 
 class _LocalFolder:
+    """A checkpoint on this process's own file system."""
+
     def __init__(self, path: str) -> None:
-        self.root = str(Path(path.removeprefix(_LOCAL)).absolute())
+        self.root = str(Path(path.removeprefix(_LOCAL_SCHEME)).absolute())
 
     def read(self, names: Sequence[str]) -> dict[str, bytes]:
-        found = {}
+        """Return the contents of these files by name, leaving out the missing ones."""
+        contents = {}
         for name in names:
             with suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError):
-                found[name] = Path(self.root, name).read_bytes()
-        return found
+                contents[name] = Path(self.root, name).read_bytes()
+        return contents
 
     def write(self, name: str, text: str) -> None:
+        """Create or overwrite a file and sync it. For a new file, also sync its folders."""
         path = Path(self.root, name)
         changed_folders = () if path.exists() else Path(name).parents
         path.parent.mkdir(parents=True, exist_ok=True)
@@ -215,30 +253,41 @@ class _LocalFolder:
 
 
 class _SparkFolder:
-    """Each call is a job. What Spark writes under a name is a folder with one file."""
+    """A checkpoint that is read and written by Spark jobs, one for each call.
+
+    Spark writes a folder with one part file in place of a file, and `read` accepts both.
+    """
 
     def __init__(self, spark: Any, path: str) -> None:
         self._spark = spark
         self.root = path
 
     def read(self, names: Sequence[str]) -> dict[str, bytes]:
-        loaded = _load(self._spark, self.root, names)
-        files = {re.sub("/part-[^/]*$", "", file): content for file, content in loaded.items()}
-        return {name: files[file] for name in names for file in files if file.endswith(f"/{name}")}
+        """Return the contents of these files by name, leaving out the missing ones."""
+        contents = {}
+        for path, content in _read_with_spark(self._spark, self.root, names).items():
+            path_without_part = re.sub("/part-[^/]*$", "", path)
+            for name in names:
+                if path_without_part.endswith(f"/{name}"):
+                    contents[name] = content
+        return contents
 
     def write(self, name: str, text: str) -> None:
+        """Store one line of text under this name, replacing what was there."""
         from pyspark.sql.functions import lit
 
         line = self._spark.range(1, numPartitions=1).select(lit(text))
         line.write.mode("overwrite").text(f"{self.root.rstrip('/')}/{name}", compression="none")
 
 
-def _load(spark: Any, path: str, names: Sequence[str]) -> dict[str, bytes]:
-    """Read these files and the metadata in one job. A pattern lets some of them be missing."""
+def _read_with_spark(spark: Any, path: str, names: Sequence[str]) -> dict[str, bytes]:
+    """Read these files and the metadata in one job, and return the contents by full path."""
     from pyspark.errors import AnalysisException
 
-    literal = re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", path.rstrip("/"))
-    pattern = f"{literal}/{{{','.join(sorted({_METADATA, *names}))}}}"
+    # Unlike a list of paths, a pattern such as folder/{a,b} allows some files to be missing.
+    escaped_folder = re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", path.rstrip("/"))
+    alternatives = ",".join(sorted({_METADATA, *names}))
+    pattern = f"{escaped_folder}/{{{alternatives}}}"
     try:
         rows = spark.read.format("binaryFile").load(pattern).select("path", "content").collect()
     except AnalysisException as error:

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 
-class _Use:
+class _SinkUse:
     """The lock of one sink object, and the id of the run that opened it last.
 
     A stream keeps its sinks open between batches, and users give one object to several jobs.
@@ -44,21 +44,21 @@ class _Use:
         self.run_id: str | None = None
 
 
-# By the sink's id(). A job keeps both its sinks and their entries alive.
-_uses: WeakValueDictionary[int, _Use] = WeakValueDictionary()
-_uses_lock = threading.Lock()
+# The key is the sink object's id(). A job keeps both its sinks and their entries alive.
+_sink_uses: WeakValueDictionary[int, _SinkUse] = WeakValueDictionary()
+_sink_uses_lock = threading.Lock()
 
 
 class Job:
     """The checked arguments of a job. It pickles as these arguments.
 
     Attributes:
-        sinks: The sinks in the order in which they commit. Use them inside `working`.
-        run_id: New at each `open`.
+        sinks: The sinks in the order in which they commit. Use them inside `work_on`.
+        run_id: A random id that changes each time the sinks are opened.
         stager: Prepares and stages the open sinks.
         account: Counts the rows of commits, and reports dead letters.
-        words: The terms of messages, for the batch or run of the latest `working`.
-        place: Where outputs are recorded, or None if the job is deterministic.
+        words: The terms of messages, for the batch or run of the latest `work_on`.
+        recording_place: Where outputs are recorded, or None if the job is deterministic.
     """
 
     def __init__(
@@ -83,40 +83,58 @@ class Job:
         self.stager = Stager(name)
         self.account = Account(name)
         self.words = job_words("", has_transform=False)
-        self._call = None if transform is None else validation.check_job_transform(transform)
+        self._transform_call = (
+            None if transform is None else validation.check_job_transform(transform)
+        )
         self.listeners = validation.check_listeners(listeners)
-        self.place = RecordingPlace.checked(name, deterministic, record_in)
-        recording = deterministic, record_in
-        self._arguments = name, dict(sinks), transform, self.listeners, retry, *recording
-        with _uses_lock:
-            self._uses = {key: _uses.setdefault(id(sinks[key]), _Use()) for key in self.sinks}
+        self.recording_place = RecordingPlace.from_arguments(name, deterministic, record_in)
+        self._arguments = (
+            name,
+            dict(sinks),
+            transform,
+            self.listeners,
+            retry,
+            deterministic,
+            record_in,
+        )
+        with _sink_uses_lock:
+            self._sink_uses = {
+                key: _sink_uses.setdefault(id(sinks[key]), _SinkUse()) for key in self.sinks
+            }
 
     def __reduce__(self) -> tuple[object, ...]:
         return Job, self._arguments
 
-    def outputs(self, frame: Frame, window: Window) -> dict[str, Output]:
+    def make_outputs(self, frame: Frame, window: Window) -> dict[str, Output]:
         """Apply the transform, if there is one, and return each sink's output."""
 
-        def transformed(result: Frame) -> dict[str, Output]:
-            if self._call is not None and self.transform is not None:
-                result = self._call.apply(self.transform, {"frame": result, "window": window})
+        def apply_transform(source: Frame) -> dict[str, Output]:
+            if self._transform_call is None or self.transform is None:
+                return outputs_by_sink(source, self.sinks, self.name)
+            result = self._transform_call.apply(self.transform, {"frame": source, "window": window})
             return outputs_by_sink(result, self.sinks, self.name)
 
-        return job_outputs(self.name, frame, transformed, is_recorded=self.place is not None)
+        is_recorded = self.recording_place is not None
+        return job_outputs(self.name, frame, apply_transform, is_recorded=is_recorded)
 
     @contextmanager
-    def reserved(self) -> Iterator[None]:
+    def lock_sinks(self) -> Iterator[None]:
         """Wait until no other thread uses the sink objects, and keep them for this one."""
         with ExitStack() as stack:
-            for use in sorted(self._uses.values(), key=id):
+            # All jobs take the locks in the same order, so they cannot deadlock.
+            for use in sorted(self._sink_uses.values(), key=id):
                 stack.enter_context(use.lock)
             yield
 
     @contextmanager
-    def working(self, batch_or_run: int | str) -> Iterator[Listener]:
-        """Reserve the sinks and yield the listener. An error closes the sinks and is reported."""
+    def work_on(self, batch_or_run: int | str) -> Iterator[Listener]:
+        """Lock the sinks for work on this batch or run, and yield the listener.
+
+        Inside the block, the job's retry policy applies, and messages name the batch or run. An
+        error closes the sinks, is logged and reported to the listener, and is raised again.
+        """
         listener = Listeners(self.listeners).for_pipeline(self.name)
-        with self.reserved(), self.retry.applied(), calling(warned=listener.warnings.append):
+        with self.lock_sinks(), self.retry.applied(), calling(warned=listener.warnings.append):
             self.words = job_words(batch_or_run, has_transform=self.transform is not None)
             try:
                 with calling(words=self.words), explaining_worker_errors():
@@ -124,7 +142,7 @@ class Job:
                 listener.report_warnings()
             except BaseException as error:
                 self.close()
-                self.words.name_in(error, self.name)
+                self.words.add_note_to(error, self.name)
                 logger.warning("%s: the write ended with %s", self.name, error_name(error))
                 listener.failed(error)
                 raise
@@ -132,48 +150,55 @@ class Job:
     @property
     def is_open(self) -> bool:
         """Whether this job has opened its sinks, and no other job has done so since."""
-        return all(use.run_id == self.run_id for use in self._uses.values())
+        return all(use.run_id == self.run_id for use in self._sink_uses.values())
 
     def open(self, log_id: str, frame: Frame) -> dict[str, SinkContext]:
         """Open or reopen the sinks under a new run id, for this frame. Return their contexts."""
-        contexts = self.contexts(log_id, frame)
+        contexts = self.new_sink_contexts(log_id, frame)
         for context in contexts.values():
             self.open_sink(context)
         return contexts
 
-    def contexts(self, log_id: str, frame: Frame) -> dict[str, SinkContext]:
+    def new_sink_contexts(self, log_id: str, frame: Frame) -> dict[str, SinkContext]:
         """Take a new run id, and return what each sink is to be opened with."""
-        self.run_id, self.stager = str(uuid4()), Stager(self.name)
-        spark, is_sole = session_of(frame), len(self.sinks) == 1
-        about: dict[str, Any] = {
-            "time_zone": session_zone(spark),
-            "is_sole": is_sole,
-            "spark": spark,
-        }
+        self.run_id = str(uuid4())
+        self.stager = Stager(self.name)
+        spark = session_of(frame)
+        time_zone = session_zone(spark)
         return {
-            name: SinkContext(self.name, name, log_id, self.run_id, **about) for name in self.sinks
+            name: SinkContext(
+                pipeline=self.name,
+                sink=name,
+                log_id=log_id,
+                run_id=self.run_id,
+                time_zone=time_zone,
+                is_sole=len(self.sinks) == 1,
+                spark=spark,
+            )
+            for name in self.sinks
         }
 
     def open_sink(self, context: SinkContext) -> None:
-        """Open or reopen one sink."""
+        """Open one sink. If this job or another has it open, close it first."""
         name = context.sink
-        if self._uses[name].run_id is not None:
-            self._close(name)
-        self._uses[name].run_id = self.run_id
+        if self._sink_uses[name].run_id is not None:
+            self._close_sink(name)
+        self._sink_uses[name].run_id = self.run_id
         self.sinks[name].open(context)
 
     def close(self) -> None:
         """Close the sinks that this job has open. Never raises."""
         self.account.report()
-        for name, use in self._uses.items():
+        for name, use in self._sink_uses.items():
             if use.run_id == self.run_id:
-                self._close(name)
-        if self.place is not None:
-            with suppress(Exception):  # As for sinks, it must not hide the outcome of the write.
-                self.place.close()
+                self._close_sink(name)
+        if self.recording_place is not None:
+            with suppress(Exception):  # An error must not hide the outcome of the write.
+                self.recording_place.close()
 
-    def _close(self, name: str) -> None:
-        self._uses[name].run_id = None
+    def _close_sink(self, name: str) -> None:
+        """Mark a sink as unused and close it. An error is only logged."""
+        self._sink_uses[name].run_id = None
         try:
             self.sinks[name].close()
         except Exception as error:  # noqa: BLE001 (it must not hide the outcome of the write)

@@ -14,8 +14,8 @@ from windowed.jobs.refusals import (
     SHOWN_DIGITS,
     STREAM,
     Standing,
-    confirmation,
-    position,
+    batch_position,
+    confirmation_code,
     refusal_error,
 )
 from windowlog.errors import BadArgument, Fenced, tell
@@ -28,127 +28,189 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+# It matches "501", "after 501", and a confirmation code such as "501:0a1b2c3d".
 _ADOPT = re.compile(rf"(after )?[0-9]+|[0-9]+:[0-9a-f]{{{SHOWN_DIGITS}}}")
 
 
-def checked_adopt(adopt: object) -> str | None:
-    """Return the argument `adopt` as text."""
-    if adopt is not None and not (_ADOPT.fullmatch(str(adopt)) or DISCARD.fullmatch(str(adopt))):
+def parse_adopt(adopt: object) -> str | None:
+    """Return the argument `adopt` as text, or raise BadArgument if it has no valid form."""
+    if adopt is None:
+        return None
+    text = str(adopt)
+    if not (_ADOPT.fullmatch(text) or DISCARD.fullmatch(text)):
         allowed = "Start the query without it. If it is needed, the error gives its value"
         raise BadArgument(argument="adopt", value=adopt, allowed=allowed)
-    return None if adopt is None else str(adopt)
+    return text
 
 
 @dataclass
 class Alignment:
-    """The batch's window id in each sink, the sinks that lack it, and those that hold it empty."""
+    """Where the sinks stand in relation to the running batch.
+
+    Attributes:
+        window_ids: The batch's window id in each sink.
+        sinks_behind: The sinks that have yet to commit the batch.
+        sinks_holding_empty: The sinks that hold the batch as empty, and may still take its rows.
+    """
 
     window_ids: dict[str, int] = field(default_factory=dict)
-    behind: set[str] = field(default_factory=set)
-    empty: set[str] = field(default_factory=set)
+    sinks_behind: set[str] = field(default_factory=set)
+    sinks_holding_empty: set[str] = field(default_factory=set)
 
 
-def align(
+def align_ledgers(
     job: Job,
     batch: Batch,
     adopt: str | None,
-    writing: Collection[str],
+    sinks_to_write: Collection[str],
     may_begin: Callable[[Sink], bool],
 ) -> Alignment:
     """Read the ledgers, and bring each to the batch or to the one before.
 
     Args:
-        job: Its sinks are open.
+        job: The job, with its sinks open.
         batch: The running batch.
         adopt: The user's argument.
-        writing: The sinks that get rows now. One that holds the batch as empty takes them.
+        sinks_to_write: The sinks that get rows now. If such a sink holds the batch as empty, its
+            ledger moves back, so that it takes the rows.
         may_begin: Tells whether a sink without a ledger entry may begin here without `adopt`.
 
     Raises:
-        BatchRefused: No ledger was changed.
+        BatchRefused: A ledger does not fit the checkpoint. No ledger was changed.
     """
-    standings = [_standing(job, batch, name) for name in job.sinks]
-    refused = [one for one in standings if one.refusal()]
-    after = f"after {batch.id}"
-    is_takeover = adopt in (str(batch.id), after) and not any(one.held for one in refused)
-    if refused and not is_takeover and adopt != confirmation(refused):
-        if any(one.written for one in standings) or not _begins_late(job, refused, may_begin):
-            raise refusal_error(job.name, refused)
-        refused = []
-    found = Alignment()
-    for one in standings:
-        holds = one.holds and not (one.holds_as_empty and one.sink in writing)
-        skips = holds or (one in refused and adopt == after)
-        window_id = _place(job, one, batch.id if skips else batch.id - 1)
-        found.window_ids[one.sink] = window_id if skips else window_id + 1
-        if not skips:
-            found.behind.add(one.sink)
-        elif one.holds_as_empty:
-            found.empty.add(one.sink)
-        if one in refused:
-            logger.warning("%s: applied adopt=%r where sink %s", job.name, adopt, one)
-    return found
+    standings = [_read_standing(job, batch, name) for name in job.sinks]
+    refused = [standing for standing in standings if standing.refusal()]
+    if not refused or _overrides_refusals(adopt, refused):
+        adopted_sinks = {standing.sink for standing in refused}
+    elif _may_begin_late(job, standings, refused, may_begin):
+        _report_late_beginning(job, batch)
+        adopted_sinks = set()
+    else:
+        raise refusal_error(job.name, refused)
+
+    alignment = Alignment()
+    for standing in standings:
+        name = standing.sink
+        gets_rows_after_all = standing.holds_as_empty and name in sinks_to_write
+        keeps_batch = standing.holds_batch and not gets_rows_after_all
+        is_adopted_after_batch = name in adopted_sinks and adopt == f"after {batch.id}"
+        if keeps_batch or is_adopted_after_batch:
+            alignment.window_ids[name] = _move_ledger(job, standing, batch.id)
+            if standing.holds_as_empty:
+                alignment.sinks_holding_empty.add(name)
+        else:
+            alignment.window_ids[name] = _move_ledger(job, standing, batch.id - 1) + 1
+            alignment.sinks_behind.add(name)
+        if name in adopted_sinks:
+            logger.warning("%s: applied adopt=%r where sink %s", job.name, adopt, standing)
+    return alignment
 
 
-def _begins_late(job: Job, refused: list[Standing], may_begin: Callable[[Sink], bool]) -> bool:
-    """Accept a stream whose function may have returned early from all batches so far."""
-    batch = refused[0].batch
-    are_new = (one.is_unused and may_begin(job.sinks[one.sink]) for one in refused)
-    if begins := batch.is_first_attempt and all(are_new):
-        text = (
-            f"{job.name}: beginning at batch {batch.id}, because neither the sinks nor the"
-            " checkpoint show an earlier write. If this stream has written before, its sinks were"
-            " restored or replaced, and may lack those rows"
-        )
-        tell(text, logger, logging.WARNING)
-    return begins
+def _overrides_refusals(adopt: str | None, refused: list[Standing]) -> bool:
+    """Tell whether the user's `adopt=` overrides the refusals of these sinks.
+
+    The batch's id is enough only for sinks without a ledger entry. Others need the exact code.
+    """
+    batch_id = refused[0].batch.id
+    if adopt in (str(batch_id), f"after {batch_id}"):
+        return all(standing.held is None for standing in refused)
+    return adopt == confirmation_code(refused)
+
+
+def _may_begin_late(
+    job: Job, standings: list[Standing], refused: list[Standing], may_begin: Callable[[Sink], bool]
+) -> bool:
+    """Tell whether the refused sinks may begin at this batch, since nothing was written before.
+
+    That is the case if the user's function has returned early from all batches so far.
+    """
+    if any(standing.has_written for standing in standings):
+        return False
+    if not refused[0].batch.is_first_attempt:
+        return False
+    return all(standing.is_unused and may_begin(job.sinks[standing.sink]) for standing in refused)
+
+
+def _report_late_beginning(job: Job, batch: Batch) -> None:
+    text = (
+        f"{job.name}: beginning at batch {batch.id}, because neither the sinks nor the"
+        " checkpoint show an earlier write. If this stream has written before, its sinks were"
+        " restored or replaced, and may lack those rows"
+    )
+    tell(text, logger, logging.WARNING)
 
 
 def hold_as_empty(job: Job, batch: Batch, name: str) -> int:
-    """Move a sink's ledger to the batch, and return its window id.
+    """Move a sink's ledger to the batch without writing rows, and return the window id.
 
-    A frame without rows would not do: its columns are unknown, and it could overwrite a table.
+    An empty frame cannot be written instead: its columns are unknown, and it could overwrite a
+    table. Raises Fenced unless the ledger is just before the batch.
     """
-    standing = _standing(job, batch, name)
-    if standing.refusal() or not standing.is_next:
+    standing = _read_standing(job, batch, name)
+    if standing.refusal() or not standing.is_just_before_batch:
         raise Fenced(pipeline=job.name, evidence=f"sink {standing}")
     job.stager.forget(name)
-    return _place(job, standing, batch.id, as_empty=True)
+    return _move_ledger(job, standing, batch.id, as_empty=True)
 
 
-def _standing(job: Job, batch: Batch, name: str) -> Standing:
+def _read_standing(job: Job, batch: Batch, name: str) -> Standing:
+    """Read a sink's ledger entry and, if it has one, whether its target exists."""
     sink = job.sinks[name]
     held = sink.held()
-    return Standing(batch, name, sink.identity(), held, held is None or sink.target().exists)
+    return Standing(
+        batch=batch,
+        sink=name,
+        identity=sink.identity(),
+        held=held,
+        target_exists=held is None or sink.target().exists,
+    )
 
 
-def mark_of(held: Held | None) -> list[str]:
-    """Return the random mark that a recording stream gives a new entry, until its first batch."""
-    stored: Any = held.positions.get(STREAM) if held else None
-    return [stored["mark"]] if isinstance(stored, dict) and "mark" in stored else []
+def ledger_mark(held: Held | None) -> list[str]:
+    """Return a list with the entry's random mark, or an empty list if it has none.
+
+    A stream that records its outputs marks each new entry, to tell it from the entry of another
+    database. The first committed batch removes the mark.
+    """
+    position: Any = held.positions.get(STREAM) if held else None
+    if isinstance(position, dict) and "mark" in position:
+        return [position["mark"]]
+    return []
 
 
-def _place(job: Job, standing: Standing, batch_id: int, *, as_empty: bool = False) -> int:
+def _move_ledger(job: Job, standing: Standing, batch_id: int, *, as_empty: bool = False) -> int:
     """Move a ledger to the running or previous batch unless it is there. Return its window id."""
-    batch, held, sink = standing.batch, standing.held, job.sinks[standing.sink]
-    fits = (standing.holds or standing.is_next) and not standing.refusal()
-    if held and fits and (standing.batch_id, held.identity) == (batch_id, standing.identity):
+    batch = standing.batch
+    held = standing.held
+    sink = job.sinks[standing.sink]
+    is_refused = standing.refusal() is not None
+    fits_checkpoint = (standing.holds_batch or standing.is_just_before_batch) and not is_refused
+    is_at_batch = fits_checkpoint and standing.batch_id == batch_id
+    if held is not None and is_at_batch and held.identity == standing.identity:
         return held.window_id
+
     # Batch n is window n+1, but a sink's window ids never go back when a query starts over. They
     # name published files, and `replace_window` deletes the rows of an id that is used again.
     window_id = max(batch_id + 1, held.window_id if held else 0)
-    if standing.refusal():
+    if is_refused:
         window_id = max(window_id, sink.free_from() - 1)
-    digest = batch.digest if batch_id == batch.id else batch.previous
-    stored: Any = position(batch_id, written=fits and standing.written)
+
+    position: Any = batch_position(batch_id, written=fits_checkpoint and standing.has_written)
     if as_empty or (standing.holds_as_empty and batch_id == batch.id):
-        stored["empty"] = True
-    elif job.place is not None:
-        is_new = held is None or held.log_id != batch.query_id
-        for mark in [uuid4().hex] if is_new else mark_of(held):
-            stored["mark"] = mark
-    positions = {STREAM: stored}
-    sink.adopt(
-        held, Held(batch.query_id, window_id, digest, job.run_id, standing.identity, positions)
+        position["empty"] = True
+    elif job.recording_place is not None:
+        is_new_entry = held is None or held.log_id != batch.query_id
+        mark = [uuid4().hex] if is_new_entry else ledger_mark(held)
+        if mark:
+            position["mark"] = mark[0]
+
+    new_entry = Held(
+        log_id=batch.query_id,
+        window_id=window_id,
+        digest=batch.digest if batch_id == batch.id else batch.previous_digest,
+        run_id=job.run_id,
+        identity=standing.identity,
+        positions={STREAM: position},
     )
+    sink.adopt(held, new_entry)
     return window_id

@@ -1,10 +1,15 @@
-"""Writes one micro-batch of a stream: to all sinks at once, or to one after another."""
+"""Writes one micro-batch of a stream: to all sinks at once, or to one after another.
+
+To a sink, a batch is a window. The sink first stages the rows invisibly. It then holds the window,
+which means that it commits the rows together with its ledger entry. Window ids can differ between
+sinks, so `window` is the batch as listeners see it, and `sink_windows` has a copy for each sink.
+"""
 
 from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
@@ -18,10 +23,10 @@ from windowed.jobs import recording
 from windowed.jobs.attempts import Attempts
 from windowed.jobs.checkpoint import Batch, Checkpoint
 from windowed.jobs.job import Job
-from windowed.jobs.ledgers import Alignment, align, hold_as_empty, mark_of
-from windowed.jobs.refusals import STREAM, position
+from windowed.jobs.ledgers import Alignment, align_ledgers, hold_as_empty, ledger_mark
+from windowed.jobs.refusals import STREAM, batch_position
 from windowed.jobs.retries import Retries
-from windowed.jobs.totals import adding_sinks, warn_of_totals
+from windowed.jobs.totals import sinks_with_sums, warn_of_totals
 from windowed.progress import Listener, WindowMetrics
 from windowed.spark import classic
 from windowed.spark.frames import (
@@ -41,7 +46,8 @@ from windowlog.wiring import RowCounts
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, Output, Sink
 
-    Make = Callable[[Window], dict[str, Output]]
+    # A function that returns each sink's rows for the batch.
+    MakeOutputs = Callable[[Window], dict[str, Output]]
 
 logger = logging.getLogger("windowed.jobs.stream")  # Users configure one logger for streams.
 
@@ -51,18 +57,25 @@ _STOP_POLL_S = 0.2
 
 @dataclass
 class Query:
-    """The running query, its last complete batch, and that batch's window id in each sink."""
+    """What a writer keeps about the running query from one batch to the next.
+
+    Attributes:
+        run: The access to Spark's running query, or None where there is none, as on Spark Connect.
+        is_lasting: Whether the query's next start will find its checkpoint.
+        last_batch: The last batch that all sinks have completed.
+        window_ids: The window id of that batch in each sink.
+        checked_sinks: The sinks whose plans were checked for functions that are not deterministic.
+        are_totals_checked: Whether it is known yet if a sink adds up Spark's running totals.
+    """
 
     id: str | None
     run: classic.QueryRun | None
     checkpoint: Checkpoint
     attempts: Attempts
     is_lasting: bool
-    last: Batch | None = None
+    last_batch: Batch | None = None
     window_ids: dict[str, int] = field(default_factory=dict)
-    # The sinks whose plans were checked for functions that are not deterministic.
-    checked: set[str] = field(default_factory=set)
-    # Whether it is settled if a sink adds up Spark's running totals.
+    checked_sinks: set[str] = field(default_factory=set)
     are_totals_checked: bool = False
 
     def is_active(self) -> bool:
@@ -71,11 +84,16 @@ class Query:
 
     def continues_with(self, batch: Batch) -> bool:
         """Tell whether this batch directly follows the last complete one."""
-        last, before = self.last, (batch.query_id, batch.id - 1, batch.previous)
-        return last is not None and (last.query_id, last.id, last.digest) == before
+        last_batch = self.last_batch
+        return (
+            last_batch is not None
+            and last_batch.query_id == batch.query_id
+            and last_batch.id == batch.id - 1
+            and last_batch.digest == batch.previous_digest
+        )
 
-    def pause(self, seconds: float) -> bool:
-        """Sleep. Return False, and early, if the query is stopped."""
+    def sleep_while_active(self, seconds: float) -> bool:
+        """Sleep for this long and return True, or return False as soon as the query has ended."""
         end_s = time.monotonic() + seconds
         while self.is_active():
             left_s = end_s - time.monotonic()
@@ -87,11 +105,12 @@ class Query:
 
 @dataclass
 class BatchWrite:
-    """The attempts to write one batch. Call its methods inside `job.working`.
+    """The attempts to write one batch. Call its methods inside `job.work_on`.
 
     Attributes:
-        may_begin: See `align`.
-        given: The sinks for which `write` has returned.
+        frame: The frame that Spark passed to the function of `foreachBatch`.
+        may_begin: Tells whether a sink without a ledger entry may begin here without `adopt`.
+        finished_sinks: The sinks for which `write` has returned.
     """
 
     job: Job
@@ -102,38 +121,50 @@ class BatchWrite:
     may_begin: Callable[[Sink], bool]
     listener: Listener
     timing: Timing
-    given: set[str] = field(default_factory=set)
-    _sinks: Alignment = field(default_factory=Alignment)
-    _written: dict[str, RowCounts | None] = field(default_factory=dict)
+    finished_sinks: set[str] = field(default_factory=set)
+    _alignment: Alignment = field(default_factory=Alignment)
+    _counts_by_sink: dict[str, RowCounts | None] = field(default_factory=dict)
+    # Whether some sink held the batch already. It is None until the sinks have been aligned.
     _is_replay: bool | None = None
     _has_read_ledgers: bool = False
+    # Whether Spark has computed all rows of the batch.
     _is_consumed: bool = False
 
     def begin(self) -> None:
-        """Raise any refusal now, before the user's function has had an effect."""
-        self._retrying(lambda: self._decide(()))
+        """Align the sinks, so that a refusal comes before the user's function has had an effect."""
+        self._run_with_retries(lambda: self._align_sinks(sinks_to_write=()))
         for sink in self.job.sinks.values():
             sink.idle()
 
-    def write(self, names: Collection[str], make: Make) -> None:
-        """Commit and publish the outputs of those of these sinks that lack the batch."""
-        self._retrying(lambda: self._attempt(names, make))
-        self.given.update(names)
+    def write(self, names: Collection[str], make_outputs: MakeOutputs) -> None:
+        """Commit and publish the batch in the named sinks. A sink that holds it skips it."""
+        self._run_with_retries(lambda: self._attempt_write(names, make_outputs))
+        self.finished_sinks.update(names)
 
     def finish(self) -> None:
-        """Hold the batch as empty in all other sinks. Spark may commit it afterwards."""
-        if rest := [name for name in self.job.sinks if name not in self.given]:
-            self._retrying(lambda: self._attempt_empty(rest))
-        self._consume()
-        self.query.window_ids = self._sinks.window_ids
-        self.listener.committed(self._window())
-        self.query.last = self.batch
-        self._report()
-        self._infer_output_mode()
+        """Hold the batch as empty in the sinks that got no rows, and report it as committed.
 
-    def _retrying(self, attempt: Callable[[], object]) -> None:
-        retries, was_fenced = Retries(self.job, self.listener), False
-        self._check_output_mode()
+        Spark may commit the batch afterwards.
+        """
+        remaining_sinks = [name for name in self.job.sinks if name not in self.finished_sinks]
+        if remaining_sinks:
+            self._run_with_retries(lambda: self._attempt_hold_as_empty(remaining_sinks))
+        # This comes after the commits, because the source may no longer have a replay's rows.
+        self._consume_batch()
+        self.query.window_ids = self._alignment.window_ids
+        self.listener.committed(self._batch_window())
+        self.query.last_batch = self.batch
+        self._report_metrics()
+        self._warn_of_totals_after_write()
+
+    def _run_with_retries(self, attempt: Callable[[], object]) -> None:
+        """Call `attempt` until it succeeds, and close the sinks after each failure.
+
+        Fenced is retried once. Other errors follow the retry policy while the query is active.
+        """
+        retries = Retries(self.job, self.listener)
+        was_fenced = False
+        self._warn_of_totals_before_write()
         while True:
             try:
                 attempt()
@@ -146,217 +177,294 @@ class BatchWrite:
                 was_fenced = True
             except KitError as error:
                 self.job.close()
-                pause_s = retries.pause_s(error)
-                if pause_s is None or not self.query.pause(pause_s):
+                pause_s = retries.plan_retry(error)
+                if pause_s is None or not self.query.sleep_while_active(pause_s):
                     raise
 
-    def _report(self) -> None:
-        if self._written:
-            self._log(logging.INFO, "committed in %.2f s", self.timing.elapsed_s())
-            metrics = WindowMetrics(
-                self.job.name,
-                self.batch.id,
-                written=given(self._written),
-                seconds=self.timing.seconds,
-                replay=bool(self._is_replay),
-                counts=known(self._written),
-            )
-            self.listener.measured(metrics)
+    def _report_metrics(self) -> None:
+        """Log the commit and give the listener its measurements, unless every sink skipped it."""
+        if not self._counts_by_sink:
+            return
+        self._log(logging.INFO, "committed in %.2f s", self.timing.elapsed_s())
+        metrics = WindowMetrics(
+            self.job.name,
+            self.batch.id,
+            written=given(self._counts_by_sink),
+            seconds=self.timing.seconds,
+            replay=bool(self._is_replay),
+            counts=known(self._counts_by_sink),
+        )
+        self.listener.measured(metrics)
 
-    def _check_output_mode(self) -> None:
+    def _warn_of_totals_before_write(self) -> None:
         """Warn before a query's first batch is written if a sink would count rows twice."""
         query = self.query
         if query.are_totals_checked:
             return
-        sinks = adding_sinks(self.job.sinks)
-        mode = "" if not sinks else query.run.mode_with_totals() if query.run else None
+        sinks = sinks_with_sums(self.job.sinks)
+        if not sinks:
+            query.are_totals_checked = True
+            return
+        # The mode is "" if the query delivers no running totals, and None if Spark does not tell.
+        mode = query.run.mode_with_totals() if query.run else None
         query.are_totals_checked = mode is not None
         if mode:
             warn_of_totals(self.job.name, sinks, mode)
 
-    def _infer_output_mode(self) -> None:
-        """Where Spark does not tell the mode, as on Connect, judge by the first batch with rows."""
+    def _warn_of_totals_after_write(self) -> None:
+        """Warn if a sink counts rows twice, where Spark does not tell the output mode.
+
+        That is so on Spark Connect. The mode is inferred from the first batch that has rows.
+        """
         query = self.query
         if query.are_totals_checked:
             return
-        sinks, rows = adding_sinks(self.job.sinks), given(self._written)
-        if any(rows.get(sink) for sink in sinks):
+        sinks = sinks_with_sums(self.job.sinks)
+        row_counts = given(self._counts_by_sink)
+        if any(row_counts.get(sink) for sink in sinks):
             query.are_totals_checked = True
             if query.checkpoint.aggregates_without_watermark(self.batch.id):
                 warn_of_totals(self.job.name, sinks, "update or complete")
 
-    def _attempt(self, names: Collection[str], make: Make) -> None:
-        window, windows = self._decide(names)
-        if windows and (phases := self._phases(window)):
-            self._write_in_phases(window, windows, phases, make)
-        elif windows:
-            self._write_directly(window, windows, make)
-        self._publish(window, names)
+    def _attempt_write(self, names: Collection[str], make_outputs: MakeOutputs) -> None:
+        """Try once to commit the batch in the named sinks that lack it, and then publish it."""
+        window = self._align_sinks(sinks_to_write=names)
+        sink_windows = self._windows_of_sinks_behind(window, names)
+        if sink_windows:
+            phases = self._open_recording(window)
+            if phases is None:
+                self._write_directly(window, sink_windows, make_outputs)
+            else:
+                self._write_recorded(window, sink_windows, phases, make_outputs)
+        self._publish_batch(window, names)
 
-    def _attempt_empty(self, names: Collection[str]) -> None:
-        window, _ = self._decide(())
-        windows = self._windows(window, names)
-        if windows and (phases := self._phases(window)) and phases.decided:
-            # The function did write before a crash, and some sinks may have those rows.
-            self._write_in_phases(window, windows, phases, lambda _: {})
+    def _attempt_hold_as_empty(self, names: Collection[str]) -> None:
+        """Try once to move the named sinks to the batch without rows, or with its recorded rows."""
+        window = self._align_sinks(sinks_to_write=())
+        sink_windows = self._windows_of_sinks_behind(window, names)
+        phases = self._open_recording(window) if sink_windows else None
+        if phases is not None and phases.decided is not None:
+            # The user's function did write before a crash, and some sinks may have those rows.
+            self._write_recorded(window, sink_windows, phases, make_outputs=lambda _: {})
         else:
             with self.timing.step("hold"):
-                for name in windows:
-                    self._sinks.window_ids[name] = hold_as_empty(self.job, self.batch, name)
-                    self._held(window, name, RowCounts(0))
-        self._publish(window, names)
+                for name in sink_windows:
+                    self._alignment.window_ids[name] = hold_as_empty(self.job, self.batch, name)
+                    self._note_commit(window, name, RowCounts(0))
+        self._publish_batch(window, names)
 
-    def _phases(self, window: Window) -> TwoPhases | None:
-        if self.job.place is None:
+    def _open_recording(self, window: Window) -> TwoPhases | None:
+        """Look up the batch's recording, and discard it if `adopt` says so.
+
+        Return the two-phase commit that uses or makes the recording, or None if the job is
+        deterministic and records nothing.
+        """
+        if self.job.recording_place is None:
             return None
-        recordings = self.job.place.recordings(self.batch.query_id)
+        recordings = self.job.recording_place.recordings(self.batch.query_id)
         phases = TwoPhases(recordings, window.id, window.digest, self.job.run_id)
         recording.discard_if_asked(phases, self.adopt)
         return phases
 
-    def _publish(self, window: Window, names: Collection[str]) -> None:
+    def _publish_batch(self, window: Window, names: Collection[str]) -> None:
+        """Tell the named sinks that the batch is committed, and have all sinks release their locks.
+
+        Then delete the recordings up to this batch, which no replay needs any more.
+        """
         job = self.job
         with self.timing.step("committed"):
             for name, sink in job.sinks.items():
                 if name in names:
-                    sink.committed(self._sinks.window_ids[name])
+                    sink.committed(self._alignment.window_ids[name])
                 sink.idle()
-            if job.place is not None:
-                job.place.recordings(self.batch.query_id).purge(lambda done: done <= window.id)
+            if job.recording_place is not None:
+                recordings = job.recording_place.recordings(self.batch.query_id)
+                recordings.purge(lambda window_id: window_id <= window.id)
 
-    def _consume(self) -> None:
-        """Read the batch if no write has. This comes last, since its source may have lost it."""
-        with self._staging({}):
+    def _consume_batch(self) -> None:
+        """Have Spark compute the whole batch unless a write has, so that Spark saves its state."""
+        with self._staging_step(outputs={}):
             pass
 
     @contextmanager
-    def _staging(self, outputs: Mapping[str, Output]) -> Iterator[None]:
+    def _staging_step(self, outputs: Mapping[str, Output]) -> Iterator[None]:
+        """Time a block that stages these outputs, and ensure that the whole batch is computed."""
         # Several outputs need the cache in a retry too, so that they agree.
-        is_needless = self._is_consumed and len(frames_of(outputs)) < 2
-        reading = nullcontext() if is_needless else _consuming(self.frame, outputs)
-        with self.timing.step("stage"), reading:
+        must_compute = not self._is_consumed or len(frames_of(outputs)) > 1
+        computation = _compute_whole_batch(self.frame, outputs) if must_compute else nullcontext()
+        with self.timing.step("stage"), computation:
             yield
         self._is_consumed = True
 
-    def _write_directly(self, window: Window, windows: Mapping[str, Window], make: Make) -> None:
-        with self.timing.step("transform"):
-            made = make(window)
-        outputs = {name: made[name] for name in windows}
-        if len(self.job.sinks) > 1 and outputs.keys() - self.query.checked:
-            self.query.checked.update(outputs)
-            upstream = self.query.run.plans() if self.query.run else []
-            plans = [*plans_of(frames_of(outputs)), *upstream]
-            warn_if_not_deterministic(self.job.name, plans, [])
-        with self._staging(outputs), computed_once(outputs):
-            self._stage(windows, outputs)
-        self._hold(window, windows)
-
-    def _write_in_phases(
-        self, window: Window, windows: Mapping[str, Window], phases: TwoPhases, make: Make
+    def _write_directly(
+        self, window: Window, sink_windows: Mapping[str, Window], make_outputs: MakeOutputs
     ) -> None:
-        job, step = self.job, self.timing.step
-        was_decided = phases.decided is not None
-        # Only an entry that no batch has replaced has a mark.
-        read = self._has_read_ledgers
-        marks = {name: mark_of(sink.held()) if read else [] for name, sink in job.sinks.items()}
-        if not was_decided:
-            with step("transform"):
-                outputs = make(window)
-            with self._staging(outputs):
+        """Make the outputs, stage them in all these sinks and commit them, without a recording."""
+        with self.timing.step("transform"):
+            all_outputs = make_outputs(window)
+        outputs = {name: all_outputs[name] for name in sink_windows}
+        unchecked_sinks = outputs.keys() - self.query.checked_sinks
+        if len(self.job.sinks) > 1 and unchecked_sinks:
+            self.query.checked_sinks.update(unchecked_sinks)
+            query_plans = self.query.run.plans() if self.query.run else []
+            plans = [*plans_of(frames_of(outputs)), *query_plans]
+            warn_if_not_deterministic(self.job.name, plans, [])
+        with self._staging_step(outputs), computed_once(outputs):
+            self._stage_outputs(sink_windows, outputs)
+        self._commit_sinks(window, sink_windows)
+
+    def _write_recorded(
+        self,
+        window: Window,
+        sink_windows: Mapping[str, Window],
+        phases: TwoPhases,
+        make_outputs: MakeOutputs,
+    ) -> None:
+        """Write the batch's recorded rows to these sinks.
+
+        If there is no recording yet, compute the rows. They are recorded after all sinks have
+        staged them, and before any sink commits.
+        """
+        job = self.job
+        was_recorded = phases.decided is not None
+        # A mark tells a ledger from that of another database, until its first batch removes it. If
+        # the ledgers did not have to be read, they hold the previous batch and so have no marks.
+        marks = {
+            name: ledger_mark(sink.held()) if self._has_read_ledgers else []
+            for name, sink in job.sinks.items()
+        }
+        if not was_recorded:
+            with self.timing.step("transform"):
+                outputs = make_outputs(window)
+            with self._staging_step(outputs):
                 phases.compute(Made(outputs))
 
-        def holders() -> set[str]:
-            return job.sinks.keys() - windows.keys() | self._written.keys()
+        def get_holding_sinks() -> set[str]:
+            skipping_sinks = job.sinks.keys() - sink_windows.keys()
+            return skipping_sinks | self._counts_by_sink.keys()
 
-        what = f"Batch {self.batch.id}"
-        with recording.explaining(phases, what, holders, is_lasting=self.batch.is_lasting):
-            with step("stage"):
-                behind = {name: job.sinks[name] for name in windows}
-                phases.match(behind, lambda: make(window), marks)
-                self._stage(windows, phases.made(session_of(self.frame), behind).outputs)
-                if not was_decided:
+        with recording.explain_refused_rows(
+            phases, f"Batch {self.batch.id}", get_holding_sinks, is_lasting=self.batch.is_lasting
+        ):
+            with self.timing.step("stage"):
+                sinks = {name: job.sinks[name] for name in sink_windows}
+                phases.match(sinks, lambda: make_outputs(window), marks)
+                fixed_outputs = phases.made(session_of(self.frame), sinks).outputs
+                self._stage_outputs(sink_windows, fixed_outputs)
+                if not was_recorded:
                     phases.decide({name: mark or [NO_MARK] for name, mark in marks.items()})
-            self._hold(window, windows)
+            self._commit_sinks(window, sink_windows)
 
-    def _stage(self, windows: Mapping[str, Window], outputs: Mapping[str, Output]) -> None:
-        for name, window in windows.items():
+    def _stage_outputs(
+        self, sink_windows: Mapping[str, Window], outputs: Mapping[str, Output]
+    ) -> None:
+        for name, window in sink_windows.items():
             self.job.stager.stage(name, self.job.sinks[name], window, outputs[name])
 
-    def _hold(self, window: Window, windows: Mapping[str, Window]) -> None:
+    def _commit_sinks(self, window: Window, sink_windows: Mapping[str, Window]) -> None:
+        """Commit the staged rows in one sink after another."""
         with self.timing.step("hold"):
-            for name in windows:
-                self.job.sinks[name].hold(windows[name])
-                self._held(window, name, self.job.sinks[name].held_counts())
+            for name, sink_window in sink_windows.items():
+                sink = self.job.sinks[name]
+                sink.hold(sink_window)
+                self._note_commit(window, name, sink.held_counts())
 
-    def _held(self, window: Window, name: str, counts: RowCounts | None) -> None:
-        self._sinks.behind.remove(name)
-        self._written[name] = counts
+    def _note_commit(self, window: Window, name: str, counts: RowCounts | None) -> None:
+        """Remember that a sink now holds the batch, count its rows, and tell the listener."""
+        self._alignment.sinks_behind.remove(name)
+        self._counts_by_sink[name] = counts
         self.job.account.add(name, counts, str(self.job.words))
         self.listener.held(window, name)
 
-    def _decide(self, writing: Collection[str]) -> tuple[Window, dict[str, Window]]:
-        """Return the batch's window, and that of each of these sinks that lacks it."""
-        job, query, is_first = self.job, self.query, self._is_replay is None
+    def _align_sinks(self, sinks_to_write: Collection[str]) -> Window:
+        """Find out which sinks lack the batch, and return the batch's window.
+
+        Where necessary, this opens the sinks, and reads and moves their ledgers. The first call
+        tells the listener that the batch is planned.
+        """
+        job = self.job
+        is_first_call = self._is_replay is None
+        must_move_back = not self._alignment.sinks_holding_empty.isdisjoint(sinks_to_write)
         with self.timing.step("decide"):
-            if is_first and job.is_open and query.continues_with(self.batch):
+            if is_first_call and job.is_open and self.query.continues_with(self.batch):
                 # No ledger is read, because each commit compares it with the previous batch.
-                following = {name: last + 1 for name, last in query.window_ids.items()}
-                self._sinks = Alignment(following, set(job.sinks))
-            elif is_first or not job.is_open or self._sinks.empty.intersection(writing):
+                next_ids = {name: last_id + 1 for name, last_id in self.query.window_ids.items()}
+                self._alignment = Alignment(window_ids=next_ids, sinks_behind=set(job.sinks))
+            elif is_first_call or not job.is_open or must_move_back:
                 job.open(self.batch.query_id, self.frame)
                 self._has_read_ledgers = True
-                self._sinks = align(job, self.batch, self.adopt, writing, self.may_begin)
-        for name in sorted(set(writing) - self._sinks.behind):
+                self._alignment = align_ledgers(
+                    job,
+                    self.batch,
+                    adopt=self.adopt,
+                    sinks_to_write=sinks_to_write,
+                    may_begin=self.may_begin,
+                )
+        for name in sorted(set(sinks_to_write) - self._alignment.sinks_behind):
             self._log(logging.INFO, "is skipped by sink %s, which already holds it", name)
-        job.words.window_ids = self._sinks.window_ids
-        window = self._window()
-        if is_first:
-            self._is_replay = len(self._sinks.behind) < len(job.sinks)
+        job.words.window_ids = self._alignment.window_ids
+        window = self._batch_window()
+        if is_first_call:
+            self._is_replay = len(self._alignment.sinks_behind) < len(job.sinks)
             self.listener.planned(window, replay=self._is_replay)
-        return window, self._windows(window, writing)
+        return window
 
-    def _windows(self, window: Window, names: Collection[str]) -> dict[str, Window]:
-        ids, behind = self._sinks.window_ids, self._sinks.behind
-        return {name: replace(window, id=ids[name]) for name in names if name in behind}
+    def _windows_of_sinks_behind(self, window: Window, names: Collection[str]) -> dict[str, Window]:
+        """Return the window under the sink's own id, for each named sink that lacks the batch."""
+        return {
+            name: replace(window, id=self._alignment.window_ids[name])
+            for name in names
+            if name in self._alignment.sinks_behind
+        }
 
-    def _window(self) -> Window:
+    def _batch_window(self) -> Window:
+        """Describe the batch as a window. Batch n is window n+1, and the query is its log."""
         batch = self.batch
         return Window(
             id=batch.id + 1,
             planned_at=batch.planned_at,
-            plans={STREAM: Plan((), position(batch.id, written=True))},
+            plans={STREAM: Plan((), batch_position(batch.id, written=True))},
             inputs={},
             sinks={name: sink.identity() for name, sink in self.job.sinks.items()},
             run_id=self.job.run_id,
             log_id=batch.query_id,
-            previous=batch.previous,
+            previous=batch.previous_digest,
             digest=batch.digest,
         )
 
     def _log(self, level: int, message: str, *values: object) -> None:
-        names = self.job.name, self.batch.id
-        logger.log(level, f"%s: batch %d {message}", *names, *values, stacklevel=2)
+        """Log a message with the stream's name and the batch id in front."""
+        template = f"%s: batch %d {message}"
+        logger.log(level, template, self.job.name, self.batch.id, *values, stacklevel=2)
 
 
 @contextmanager
-def _consuming(batch: Frame, outputs: Mapping[str, Output]) -> Iterator[None]:
+def _compute_whole_batch(batch: Frame, outputs: Mapping[str, Output]) -> Iterator[None]:
     """Make sure that the batch is computed in full, and once, if the block stages `outputs`.
 
-    Spark saves a partition's state only after its last row was read. It notices a missing one only
-    after it has committed the batch, and the checkpoint is then unusable.
+    Spark saves a partition's state only after its last row was read. It notices a missing state
+    only after it has committed the batch, and the checkpoint is then unusable.
     """
     frames = frames_of(outputs)
-    is_staged = any(frame is batch for frame in frames)
-    if isinstance(batch, pyarrow.Table) or (
-        len(set(map(id, frames))) == 1
-        and (is_staged or classic.reads_all(frames[0], batch, will_be_cached=len(frames) > 1))
-    ):
+    if isinstance(batch, pyarrow.Table) or _is_read_fully_by_sole_frame(batch, frames):
         yield
         return
-    is_reused = not all(isinstance(frame, pyarrow.Table) for frame in frames)
-    with cached([batch] if is_reused else []):
-        if not is_staged and refuses_caches(batch):
-            batch.count()  # Such a platform allows only a few formats.
-        elif not is_staged:
-            batch.write.format("noop").mode("overwrite").save()
+    is_batch_an_output = any(frame is batch for frame in frames)
+    has_spark_output = not all(isinstance(frame, pyarrow.Table) for frame in frames)
+    with cached([batch] if has_spark_output else []):
+        if not is_batch_an_output:
+            if refuses_caches(batch):
+                batch.count()  # A platform without caches allows only a few formats.
+            else:
+                batch.write.format("noop").mode("overwrite").save()
         yield
+
+
+def _is_read_fully_by_sole_frame(batch: Frame, frames: Sequence[Frame]) -> bool:
+    """Tell whether all these frames are the same one, and computing it reads the whole batch."""
+    if len({id(frame) for frame in frames}) != 1:
+        return False
+    sole_frame = frames[0]
+    if sole_frame is batch:
+        return True
+    return classic.reads_all(sole_frame, batch, will_be_cached=len(frames) > 1)

@@ -1,4 +1,7 @@
-"""Where a stream or batch job with `deterministic=False` records its outputs."""
+"""Where a stream or batch job with `deterministic=False` records its outputs.
+
+A decision is the record that fixes the rows of one batch or run. See windowed/engine/decisions.py.
+"""
 
 from __future__ import annotations
 
@@ -12,7 +15,7 @@ from windowed import validation
 from windowed.engine.decisions import TwoPhases
 from windowlog.access.urls import naming_argument, shown_place
 from windowlog.contracts import Storage
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, Choice
 from windowlog.recordings import Recordings
 from windowlog.storage import open_storage
 
@@ -26,15 +29,16 @@ DISCARD = re.compile(r"discard [0-9a-f]{8}")
 
 def safe_name(text: str) -> str:
     """Return a readable name for any text, which suits every file system and collation."""
-    return f"{re.sub('[^A-Za-z0-9-]', '_', text)[:64]}.{_hash(text)[:16]}"
+    readable_part = re.sub("[^A-Za-z0-9-]", "_", text)[:64]
+    return f"{readable_part}.{_sha256_hex(text)[:16]}"
 
 
 def run_number(run: str) -> int:
     """Return the number under which a run of a batch job is recorded. It has at most 17 digits."""
-    return int(_hash(run)[:14], 16)
+    return int(_sha256_hex(run)[:14], 16)
 
 
-def _hash(text: str) -> str:
+def _sha256_hex(text: str) -> str:
     return hashlib.sha256(text.encode()).hexdigest()
 
 
@@ -49,10 +53,10 @@ class RecordingPlace:
         self._folder = self._root.within(safe_name(job))
 
     @classmethod
-    def checked(
+    def from_arguments(
         cls, job: str, deterministic: object, record_in: Place | None
     ) -> RecordingPlace | None:
-        """Return the place, or None for a deterministic job. Does no I/O."""
+        """Check the arguments. Return the place, or None for a deterministic job. Does no I/O."""
         validation.check_deterministic(deterministic)
         if deterministic and record_in is not None:
             allowed = "Nothing is recorded without deterministic=False. Add that, or remove this"
@@ -80,15 +84,31 @@ def discard_if_asked(phases: TwoPhases, adopt: str | None) -> None:
         phases.discard()
 
 
-def explaining(
-    phases: TwoPhases, what: str, holders: Callable[[], Collection[str]], *, is_lasting: bool = True
+def explain_refused_rows(
+    phases: TwoPhases,
+    batch_or_run: str,
+    get_holding_sinks: Callable[[], Collection[str]],
+    *,
+    is_lasting: bool = True,
 ) -> AbstractContextManager[None]:
-    """Turn a sink's refusal of decided rows into an error that gives the value for `adopt=`."""
-    words = 'pass adopt="{}", so that they are computed again'
-    if not is_lasting:
-        words = "start the query with a checkpointLocation"
-    return phases.explaining(what, holders, lambda one: (words.format(_discard_value(one)), ""))
+    """Return a context in which a sink's refusal of recorded rows says how to discard them.
+
+    Args:
+        phases: The commit of the recorded rows.
+        batch_or_run: The name for the message, such as "Batch 4".
+        get_holding_sinks: Returns the sinks that have committed the rows so far.
+        is_lasting: False for a query with a temporary checkpoint, where `adopt=` cannot help.
+    """
+
+    def choice_to_discard(decided: Decided) -> Choice:
+        """Return the advice on how to discard the rows, and no command."""
+        if not is_lasting:
+            return "start the query with a checkpointLocation", ""
+        return f'pass adopt="{_discard_value(decided)}", so that they are computed again', ""
+
+    return phases.explaining(batch_or_run, get_holding_sinks, choice_to_discard)
 
 
 def _discard_value(decided: Decided) -> str:
+    """Return the value of `adopt=` that discards this decision."""
     return f"discard {decided.token}"

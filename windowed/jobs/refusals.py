@@ -25,14 +25,20 @@ STREAM = "spark-stream"
 SHOWN_DIGITS = 8
 
 
-def position(batch_id: int, *, written: bool) -> Json:
+def batch_position(batch_id: int, *, written: bool) -> Json:
     """Return what a ledger stores about a batch. `written` says that the target must exist."""
     return {"batch": batch_id, "written": written}
 
 
 @dataclass(frozen=True)
 class Standing:
-    """One sink's ledger entry beside the running batch."""
+    """Where one sink's ledger stands in relation to the running batch.
+
+    Attributes:
+        sink: The sink's name.
+        identity: The target and mode that the sink is configured with now.
+        held: The sink's ledger entry, or None if it has none.
+    """
 
     batch: Batch
     sink: str
@@ -40,51 +46,62 @@ class Standing:
     held: Held | None
     target_exists: bool
 
-    def _stored(self, key: str) -> Json:
-        stored = self.held.positions.get(STREAM) if self.held else None
-        return stored.get(key) if isinstance(stored, dict) else None
+    def _position_field(self, key: str) -> Json:
+        """Return a field of the stream's position in the ledger entry, or None if it is absent."""
+        position = self.held.positions.get(STREAM) if self.held else None
+        return position.get(key) if isinstance(position, dict) else None
 
     @property
     def batch_id(self) -> int | None:
         """The ledger's batch: -1 before the first, and None if no stream made the entry."""
-        found = self._stored("batch")
-        return found if isinstance(found, int) else None
+        batch_id = self._position_field("batch")
+        return batch_id if isinstance(batch_id, int) else None
 
     @property
-    def written(self) -> bool:
+    def has_written(self) -> bool:
         """Whether the sink itself wrote the ledger's batch, or the last one that it was given."""
-        return bool(self._stored("written"))
+        return bool(self._position_field("written"))
 
     @property
     def holds_as_empty(self) -> bool:
         """Whether the user's function has ended the running batch without writing to the sink."""
-        return self.holds and bool(self._stored("empty"))
+        return self.holds_batch and bool(self._position_field("empty"))
 
     @property
     def is_unused(self) -> bool:
         """Whether there is no entry, or only that of a query whose first batch never committed."""
-        return self.held is None or (self.batch_id, self.held.window_id) == (-1, 0)
+        return self.held is None or (self.batch_id == -1 and self.held.window_id == 0)
 
     @property
-    def holds(self) -> bool:
+    def holds_batch(self) -> bool:
         """Whether the sink holds the running batch."""
         return self._is_at(self.batch.id, self.batch.digest)
 
     @property
-    def is_next(self) -> bool:
-        """Whether the running batch is the first that the stream was given after the sink's."""
-        earlier = [*self.batch.follows.items(), self.batch.attempted]
-        return any(self._is_at(*one) for one in earlier if one)
+    def is_just_before_batch(self) -> bool:
+        """Whether the ledger is at the last batch that the writer got before the running one."""
+        predecessors = list(self.batch.predecessors.items())
+        if self.batch.last_attempt is not None:
+            predecessors.append(self.batch.last_attempt)
+        return any(self._is_at(batch_id, digest) for batch_id, digest in predecessors)
 
     def _is_at(self, batch_id: int, digest: str) -> bool:
-        held, wanted = self.held, (self.batch.query_id, batch_id, digest)
-        return held is not None and (held.log_id, self.batch_id, held.digest) == wanted
+        """Tell whether the ledger is at this batch of the running query, with this digest."""
+        return (
+            self.held is not None
+            and self.held.log_id == self.batch.query_id
+            and self.batch_id == batch_id
+            and self.held.digest == digest
+        )
 
     def refusal(self) -> type[BatchRefused] | None:
-        """Return the first refusal that applies."""
+        """Return the first refusal that applies, or None if the sink can take or skip the batch."""
         if self.is_unused and self.batch.id == 0:
             return None
-        return next((kind for kind in _ORDER if kind.condition(self)), None)
+        for refusal in _REFUSALS_IN_ORDER:
+            if refusal.condition(self):
+                return refusal
+        return None
 
     def __str__(self) -> str:
         held = self.held
@@ -99,37 +116,43 @@ class Standing:
         return f"{sink} is at batch {self.batch_id} of query {held.log_id}, digest {digest}"
 
 
-def confirmation(refused: Sequence[Standing]) -> str:
-    """Return the `adopt=` that overrides exactly these refusals, and so no later one."""
+def confirmation_code(refused: Sequence[Standing]) -> str:
+    """Return the value of `adopt=` that overrides exactly these refusals, and no later ones."""
     batch = refused[0].batch
     facts = [batch.query_id, batch.digest]
-    for one in refused:
-        run_id = one.held.run_id if one.held else ""
-        facts += [str(one), run_id, one.identity.target, one.identity.mode]
-    return f"{batch.id}:{hashlib.sha256(repr(facts).encode()).hexdigest()[:SHOWN_DIGITS]}"
+    for standing in refused:
+        run_id = standing.held.run_id if standing.held else ""
+        facts += [str(standing), run_id, standing.identity.target, standing.identity.mode]
+    digest = hashlib.sha256(repr(facts).encode()).hexdigest()
+    return f"{batch.id}:{digest[:SHOWN_DIGITS]}"
 
 
 def refusal_error(name: str, refused: Sequence[Standing]) -> BatchRefused:
-    """Build one error for all refused sinks. A conflict goes before a missing entry."""
-    first = min(refused, key=lambda one: one.held is None)
-    batch, kind = first.batch, first.refusal()
-    assert kind is not None
+    """Build one error that lists all refused sinks of the stream `name`.
+
+    The first sink that has a ledger entry, or else the first sink, sets its class and choices.
+    """
+    leading = next((standing for standing in refused if standing.held is not None), refused[0])
+    batch = leading.batch
+    error_class = leading.refusal()
+    assert error_class is not None
     digests = f"digest {batch.digest[:SHOWN_DIGITS]}"
-    if batch.id:
-        digests += f" (batch {batch.id - 1}: {batch.previous[:SHOWN_DIGITS]})"
-    running = f"batch {batch.id} of query {batch.query_id}"
-    positions = [
-        f"The checkpoint {batch.checkpoint} is at {running}, {digests}.",
-        *(f"Sink {one}." for one in refused),
-    ]
-    remedies = kind.remedies(first, f'adopt="{confirmation(refused)}"')
-    return kind(
-        choices=[(text, "") for text in (remedies if batch.is_lasting else [_SET_CHECKPOINT])],
+    if batch.id > 0:
+        digests += f" (batch {batch.id - 1}: {batch.previous_digest[:SHOWN_DIGITS]})"
+    running_batch = f"batch {batch.id} of query {batch.query_id}"
+    positions = [f"The checkpoint {batch.checkpoint} is at {running_batch}, {digests}."]
+    positions += [f"Sink {standing}." for standing in refused]
+    if batch.is_lasting:
+        remedies = list(error_class.remedies(leading, f'adopt="{confirmation_code(refused)}"'))
+    else:
+        remedies = [_SET_CHECKPOINT]
+    return error_class(
+        choices=[(remedy, "") for remedy in remedies],
         name=name,
-        sink=first.sink,
+        sink=leading.sink,
         batch_id=batch.id,
         positions=" ".join(positions),
-        configured=f"{first.identity.target} ({first.identity.mode})",
+        configured=f"{leading.identity.target} ({leading.identity.mode})",
     )
 
 
@@ -163,13 +186,14 @@ class NotAdopted(BatchRefused):
     @staticmethod
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Take the query over before or after this batch."""
-        number, time = standing.batch.id, f"{standing.batch.planned_at:%Y-%m-%d %H:%M:%S} UTC"
+        batch_id = standing.batch.id
+        planned_at = f"{standing.batch.planned_at:%Y-%m-%d %H:%M:%S} UTC"
         yield (
-            f"To write from batch {number} on, pass adopt={number} to exactly_once. Spark planned"
-            f" this batch at {time}. If the old code was still running then, it may have written"
-            " part of it: delete those rows first, unless the mode is upsert"
+            f"To write from batch {batch_id} on, pass adopt={batch_id} to exactly_once. Spark"
+            f" planned this batch at {planned_at}. If the old code was still running then, it may"
+            " have written part of it: delete those rows first, unless the mode is upsert"
         )
-        yield f'If the old code wrote all of batch {number}, pass adopt="after {number}"'
+        yield f'If the old code wrote all of batch {batch_id}, pass adopt="after {batch_id}"'
         yield "If the stream's name, the sink's name or its location changed by mistake, undo that"
 
 
@@ -193,7 +217,7 @@ class OtherQuery(BatchRefused):
             "If these are two jobs, give each its own name, and each FileSink its own folder. Names"
             " count for a whole Kafka cluster, unless each KafkaSink has its own ledger_prefix="
         )
-        yield f"If this query replaces the old one, pass {adopt} to exactly_once. {_AGAIN}"
+        yield f"If this query replaces the old one, pass {adopt} to exactly_once. {_DUPLICATES}"
 
 
 class CheckpointBehind(BatchRefused):
@@ -212,7 +236,7 @@ class CheckpointBehind(BatchRefused):
         """Bring both to the same batch, or accept duplicates."""
         yield f"Restore the checkpoint as it was after batch {standing.batch_id}"
         yield f"Or restore the sink and its ledger as they were before batch {standing.batch.id}"
-        yield f"To continue from this checkpoint, pass {adopt} to exactly_once. {_AGAIN}"
+        yield f"To continue from this checkpoint, pass {adopt} to exactly_once. {_DUPLICATES}"
 
 
 class BatchesMissing(BatchRefused):
@@ -224,14 +248,16 @@ class BatchesMissing(BatchRefused):
     @staticmethod
     def condition(standing: Standing) -> bool:
         """The ledger is before the previous batch, and early returns do not explain that."""
-        at = standing.batch_id
-        return at is not None and at < min(standing.batch.follows) and not standing.is_next
+        if standing.batch_id is None or standing.is_just_before_batch:
+            return False
+        return standing.batch_id < min(standing.batch.predecessors)
 
     @staticmethod
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Bring both to the same batch, or accept the gap."""
         assert standing.batch_id is not None
-        first, last = standing.batch_id + 1, standing.batch.id - 1
+        first = standing.batch_id + 1
+        last = standing.batch.id - 1
         gap = f"batch {first}" if first == last else f"batches {first} to {last}"
         yield f"Restore the sink and its ledger as they were after batch {last}"
         yield f"Or restore the checkpoint as it was before batch {first}"
@@ -251,15 +277,15 @@ class BatchDiffers(BatchRefused):
     @staticmethod
     def condition(standing: Standing) -> bool:
         """The ledger's batch id fits, but its digest does not."""
-        return not (standing.holds or standing.is_next)
+        return not (standing.holds_batch or standing.is_just_before_batch)
 
     @staticmethod
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Find the right checkpoint, or accept the difference."""
         yield f"Restore the checkpoint from which the sink got batch {standing.batch_id}"
         yield (
-            f"To continue from this checkpoint, pass {adopt} to exactly_once. {_AGAIN}, and rows"
-            f" before batch {standing.batch.id} that it lacks stay missing"
+            f"To continue from this checkpoint, pass {adopt} to exactly_once. {_DUPLICATES}, and"
+            f" rows before batch {standing.batch.id} that it lacks stay missing"
         )
 
 
@@ -290,7 +316,7 @@ class TargetMissing(BatchRefused):
     @staticmethod
     def condition(standing: Standing) -> bool:
         """The sink wrote to a target that is gone."""
-        return standing.written and not standing.target_exists
+        return standing.has_written and not standing.target_exists
 
     @staticmethod
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
@@ -304,8 +330,8 @@ _SET_CHECKPOINT = (
     "This query has no lasting checkpoint, so each start counts as another query. Set its option"
     " checkpointLocation and start it again. That start lists the ways to continue"
 )
-_AGAIN = "Rows that the sink already has are written again if the query reads them again"
-_ORDER = (
+_DUPLICATES = "Rows that the sink already has are written again if the query reads them again"
+_REFUSALS_IN_ORDER = (
     NotAdopted,
     OtherQuery,
     CheckpointBehind,

@@ -21,25 +21,36 @@ class Retries:
     def __init__(self, job: Job, listener: Listener) -> None:
         self._job = job
         self._listener = listener
-        self._what = str(job.words)
-        self._failures = self._not_held = 0
+        self._batch_or_run = str(job.words)
+        self._failures = 0
+        self._failed_commits = 0
 
-    def pause_s(self, error: KitError) -> float | None:
-        """Announce the next attempt and return the pause before it, or None to give up."""
-        policy, name = self._job.retry, self._job.name
+    def plan_retry(self, error: KitError) -> float | None:
+        """Count a failure. Announce a retry and return the seconds to wait, or None to give up."""
+        policy = self._job.retry
         self._failures += 1
         if isinstance(error, NotHeld):
-            self._not_held += 1
-            is_spent = self._not_held >= policy.window_attempts
+            self._failed_commits += 1
+            is_last_attempt = self._failed_commits >= policy.window_attempts
         else:
-            is_spent = policy.run_attempts is not None and self._failures >= policy.run_attempts
-        if is_spent or not error.passing:
+            is_last_attempt = (
+                policy.run_attempts is not None and self._failures >= policy.run_attempts
+            )
+        if is_last_attempt or not error.passing:
             return None
         pause_s = policy.pause_s(self._failures)
+        self._announce_retry(error, pause_s)
+        return pause_s
+
+    def _announce_retry(self, error: KitError, pause_s: float) -> None:
+        """Tell the user, the log and the listener about the failure and the coming retry."""
+        name = self._job.name
         reason = str(error).partition("\n")[0]
-        text = f"{name}: trying {self._what} again in {pause_s:g} s: {reason}"
-        logged = f"{name}: {self._what} failed with {error_name(error)}; retrying in {pause_s:g} s"
-        tell(text, logger, logging.WARNING, logged=logged)
+        user_text = f"{name}: trying {self._batch_or_run} again in {pause_s:g} s: {reason}"
+        log_text = (
+            f"{name}: {self._batch_or_run} failed with {error_name(error)};"
+            f" retrying in {pause_s:g} s"
+        )
+        tell(user_text, logger, logging.WARNING, logged=log_text)
         self._listener.failed(error)
         self._listener.retrying(error, pause_s)
-        return pause_s

@@ -7,6 +7,15 @@ race only for the counter, before anything is computed. A crash can leave an id 
 Any other sink has one entry, whose positions list all runs. Each run is the next window, and must
 stage its rows again if another run commits first. A redo is the next window too, but the list
 keeps the run's first id.
+
+An entry's notes are what its positions store under the key "write_once":
+
+    first        in the job's entry, the first window id since its runs were last forgotten
+    salt         in the job's entry, a random value that changes when its runs are forgotten
+    runs         in a job's entry that lists its runs, the first window id of each
+    later_runs   in the same entry, how many runs first came after the one that was just written
+    run          in a run's own entry, the run as text
+    written      in a run's own entry, whether its rows are committed
 """
 
 from __future__ import annotations
@@ -35,9 +44,13 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# The key of a batch job in a ledger entry's positions. It is stored.
+# The key of a batch job in a ledger entry's positions. Ledgers store it, so never change it.
 BATCH_JOB = "write_once"
-KEEP_RUNS, FORGET_RUNS = "keep_runs", "forget_runs"
+# A sink that is opened with this `batch_run` works on the job's entry, and not on that of a run.
+JOB_ENTRY_KEY = ""
+# The values of `adopt=` that accept a missing or changed target.
+KEEP_RUNS = "keep_runs"
+FORGET_RUNS = "forget_runs"
 
 
 class JobNameTaken(KitError):
@@ -60,7 +73,7 @@ class RedoUnsupported(KitError):
     code = "WD35"
 
 
-_CHOICES = (
+_CHANGED_SINK_CHOICES = (
     ("If that is a mistake, undo it. A different job needs a different name", ""),
     (f'If the earlier runs should still count as written, pass adopt="{KEEP_RUNS}" once', ""),
     (f'If their rows are gone and they may be written again, pass adopt="{FORGET_RUNS}" once', ""),
@@ -74,117 +87,167 @@ def batch_log_id(job: str) -> str:
 
 def open_run(job: Job, run: str, frame: Frame) -> dict[str, ListedRun]:
     """Open or reopen the job's sinks, and return the run's bookkeeping in each."""
-    contexts, found = job.open(batch_log_id(job.name), frame), {}
+    contexts = job.open(batch_log_id(job.name), frame)
+    runs_by_sink = {}
     for name, sink in job.sinks.items():
-        kind = SeparateRun if sink.keeps_runs else ListedRun
-        found[name] = kind(sink, contexts[name], run)
-    return found
+        run_class = SeparateRun if sink.keeps_runs else ListedRun
+        runs_by_sink[name] = run_class(sink, contexts[name], run)
+    return runs_by_sink
 
 
 class ListedRun:
-    """A run in a sink with one ledger entry. An attempt calls `check`, `find`, then `begin`."""
+    """A run in a sink that lists all runs in the job's one ledger entry.
+
+    An attempt calls `check_job_entry`, `store_job_entry`, `find_window_id`, then `begin_window`.
+    """
 
     def __init__(self, sink: Sink, context: SinkContext, run: str) -> None:
         self.sink = sink
         self._context = context
         self._run = run
-        # Says that a target is gone whose rows a new run would have replaced anyway.
-        self._missing: str | None = None
-        self._names: dict[str, Any] = {"job": context.pipeline, "sink": context.sink}
+        # It is set if the target is gone, but a new run would have replaced all its rows anyway.
+        self._missing_target_text: str | None = None
+        self._error_values: dict[str, Any] = {"job": context.pipeline, "sink": context.sink}
 
-    def check(self, sinks: Collection[str], adopt: str | None) -> None:
-        """Read the job's entry, and refuse one that does not fit. Writes nothing."""
-        self._stored = job = self.sink.held()
-        if job is None:
-            self._refuse_renamed(sinks)
-            self._job = self._without_runs(0)
+    def check_job_entry(self, sinks: Collection[str], adopt: str | None) -> None:
+        """Read the job's ledger entry, refuse it if it does not fit, and decide what it should be.
+
+        Writes nothing. `sinks` has the names of all of the job's sinks.
+        """
+        stored = self.sink.held()
+        self._stored_job_entry = stored
+        if stored is None:
+            self._refuse_renamed_sink(sinks)
+            self._job_entry = self._job_entry_without_runs(window_id=0)
             return
-        self._refuse_foreign(job)
-        self._job, identity = job, self.sink.identity()
-        # The target is created before the first id is taken.
-        finding = self._change(job) if job.window_id >= _notes(job)["first"] else None
-        if finding and adopt is None:
+        self._refuse_foreign_entry(stored)
+        self._job_entry = stored
+        identity = self.sink.identity()
+        # The target is created before the first id is taken, so it need not exist until then.
+        has_runs = stored.window_id >= _notes_of(stored)["first"]
+        change = self._describe_target_change(stored) if has_runs else None
+        if change and adopt is None:
             replaces_all = not self.sink.tables and self.sink.mode_of_table(None).replaces_all
-            if job.identity != identity or not replaces_all:
-                raise JobSinkChanged(**self._names, finding=finding, choices=_CHOICES)
-            self._missing = finding
-        if finding and adopt == FORGET_RUNS:
-            self._job = self._without_runs(job.window_id)
-        elif job.identity != identity:
-            self._job = replace(job, identity=identity, digest=_new_digest())
+            if stored.identity != identity or not replaces_all:
+                raise JobSinkChanged(
+                    **self._error_values, finding=change, choices=_CHANGED_SINK_CHOICES
+                )
+            self._missing_target_text = change
+        if change and adopt == FORGET_RUNS:
+            self._job_entry = self._job_entry_without_runs(stored.window_id)
+        elif stored.identity != identity:
+            self._job_entry = replace(stored, identity=identity, digest=_new_digest())
 
-    def _refuse_foreign(self, job: Held) -> None:
-        if job.log_id != self._context.log_id:
+    def _refuse_foreign_entry(self, entry: Held) -> None:
+        """Raise JobNameTaken if no batch job made the entry, or if it keeps runs the other way."""
+        if entry.log_id != self._context.log_id:
             reason = "a Pipeline or a streaming query of the same name has written to it"
-            raise JobNameTaken(**self._names, reason=reason, remedy="Give the job another name.")
-        if ("runs" in _notes(job)) == self.sink.keeps_runs:
+            remedy = "Give the job another name."
+            raise JobNameTaken(**self._error_values, reason=reason, remedy=remedy)
+        entry_lists_runs = "runs" in _notes_of(entry)
+        sink_lists_runs = not self.sink.keeps_runs
+        if entry_lists_runs != sink_lists_runs:
             reason = f"its runs were recorded by a sink with keeps_runs={not self.sink.keeps_runs}"
             remedy = "Use that sink, or give the job another name."
-            raise JobNameTaken(**self._names, reason=reason, remedy=remedy)
+            raise JobNameTaken(**self._error_values, reason=reason, remedy=remedy)
 
-    def _refuse_renamed(self, sinks: Collection[str]) -> None:
-        for other in self.sink.target().other_sinks:
-            if other not in sinks:
-                reason = f"its runs in {self._target()} are recorded under the sink name {other!r}"
-                remedy = f"Use {other!r} as the key in sinks=, so that no run is written twice."
-                raise JobNameTaken(**self._names, reason=reason, remedy=remedy)
+    def _refuse_renamed_sink(self, sinks: Collection[str]) -> None:
+        """Raise JobNameTaken if the job wrote this target under a name that is not in `sinks`."""
+        for name in self.sink.target().other_sinks:
+            if name not in sinks:
+                target = self._target_name()
+                reason = f"its runs in {target} are recorded under the sink name {name!r}"
+                remedy = f"Use {name!r} as the key in sinks=, so that no run is written twice."
+                raise JobNameTaken(**self._error_values, reason=reason, remedy=remedy)
 
-    def _change(self, job: Held) -> str | None:
-        old, new = job.identity, self.sink.identity()
-        if old != new:
-            return f"it has changed from {old.target} ({old.mode}) to {new.target} ({new.mode})"
-        return None if self.sink.target().exists else f"{self._target()} no longer exists"
+    def _describe_target_change(self, entry: Held) -> str | None:
+        """Say how the target or mode differs from the entry, or that the target is gone, if so."""
+        stored = entry.identity
+        current = self.sink.identity()
+        if stored != current:
+            return (
+                f"it has changed from {stored.target} ({stored.mode})"
+                f" to {current.target} ({current.mode})"
+            )
+        if not self.sink.target().exists:
+            return f"{self._target_name()} no longer exists"
+        return None
 
-    def _target(self) -> str:
-        return (self.sink.place() or self.sink.identity()).target
+    def _target_name(self) -> str:
+        """Return the sink's target as messages show it."""
+        place = self.sink.place()
+        return place.target if place else self.sink.identity().target
 
-    def _without_runs(self, window_id: int) -> Held:
-        runs: dict[str, Json] = {} if self.sink.keeps_runs else {"runs": {}}
-        notes = {"first": window_id + 1, "salt": uuid.uuid4().hex, **runs}
+    def _job_entry_without_runs(self, window_id: int) -> Held:
+        """Build an entry for the job at this window, for which no earlier run counts as written."""
+        notes: dict[str, Json] = {"first": window_id + 1, "salt": uuid.uuid4().hex}
+        if not self.sink.keeps_runs:
+            notes["runs"] = {}
         return self._new_entry(window_id, notes)
 
-    def mark(self, *, reread: bool = False) -> list[str]:
+    def ledger_mark(self, *, reread: bool = False) -> list[str]:
         """Return random values that tell this ledger from that of another database."""
-        notes = _notes(self._job)
+        notes = _notes_of(self._job_entry)
         # Older entries have no salt.
         return [notes["salt"]] if "salt" in notes else []
 
     def _new_entry(self, window_id: int, notes: Json) -> Held:
-        context, identity = self._context, self.sink.identity()
+        """Build a ledger entry with a new digest, without storing it."""
         return Held(
-            context.log_id, window_id, _new_digest(), context.run_id, identity, {BATCH_JOB: notes}
+            log_id=self._context.log_id,
+            window_id=window_id,
+            digest=_new_digest(),
+            run_id=self._context.run_id,
+            identity=self.sink.identity(),
+            positions={BATCH_JOB: notes},
         )
 
-    def find(self) -> int | None:
-        """Store what `check` has decided. Return the run's window id if the sink holds it."""
-        if self._job != self._stored:
-            self.sink.adopt(self._stored, self._job)
-        window_id = self._find()
-        if self._missing and window_id is not None:
-            raise JobSinkChanged(**self._names, finding=self._missing, choices=_CHOICES)
-        if self._missing:
-            tell(f"{self._context.pipeline}: {self._missing}, so this run creates it again", logger)
+    def store_job_entry(self) -> None:
+        """Store the entry that `check_job_entry` has decided on, unless the ledger has it."""
+        if self._job_entry != self._stored_job_entry:
+            self.sink.adopt(self._stored_job_entry, self._job_entry)
+
+    def find_window_id(self) -> int | None:
+        """Return the run's window id if the run is written, or else None.
+
+        Raises JobSinkChanged if the run is written, but its target is gone.
+        """
+        window_id = self._look_up_run()
+        finding = self._missing_target_text
+        if finding:
+            if window_id is not None:
+                raise JobSinkChanged(
+                    **self._error_values, finding=finding, choices=_CHANGED_SINK_CHOICES
+                )
+            tell(f"{self._context.pipeline}: {finding}, so this run creates it again", logger)
         return window_id
 
-    def _find(self) -> int | None:
-        window_id: int | None = _notes(self._job)["runs"].get(self._run)
+    def _look_up_run(self) -> int | None:
+        """Return the window id under which the job's entry lists the run, or None."""
+        window_id: int | None = _notes_of(self._job_entry)["runs"].get(self._run)
         return window_id
 
-    def begin(self, schema: Schema) -> Window:
+    def begin_window(self, schema: Schema) -> Window:
         """Prepare the target, and return the window to stage and commit."""
         self.sink.prepare(schema)
-        notes, window_id = _notes(self._job), self._job.window_id + 1
-        first_id = self._find() or window_id
-        later = sum(other > first_id for other in notes["runs"].values())
-        runs = {**notes["runs"], self._run: first_id}
-        return self._window(window_id, self._job, {**notes, "runs": runs, "later_runs": later})
+        notes = _notes_of(self._job_entry)
+        window_id = self._job_entry.window_id + 1
+        first_id = self._look_up_run() or window_id
+        later_ids = [other_id for other_id in notes["runs"].values() if other_id > first_id]
+        new_notes = {
+            **notes,
+            "runs": {**notes["runs"], self._run: first_id},
+            "later_runs": len(later_ids),
+        }
+        return self._new_window(window_id, self._job_entry, new_notes)
 
     def is_overtaken(self, window: Window) -> bool:
         """Return whether another call has committed in place of this window."""
         entry = self.sink.held()
         return entry is not None and entry.digest not in (window.previous, window.digest)
 
-    def _window(self, window_id: int, before: Held, notes: Json) -> Window:
+    def _new_window(self, window_id: int, before: Held, notes: Json) -> Window:
+        """Build the window whose commit replaces the entry `before` by one with these notes."""
         return Window(
             id=window_id,
             planned_at=datetime.now(UTC),
@@ -203,64 +266,97 @@ class SeparateRun(ListedRun):
 
     def __init__(self, sink: Sink, context: SinkContext, run: str) -> None:
         super().__init__(sink, context, run)
-        self._open("")
+        self._reopen_sink(JOB_ENTRY_KEY)
 
-    def _open(self, key: str) -> None:
+    def _reopen_sink(self, key: str) -> None:
+        """Reopen the sink, so that it reads and moves the ledger entry with this key."""
         self.sink.close()
         self.sink.open(replace(self._context, batch_run=key))
 
     @property
-    def _key(self) -> str:
-        """A name that suits any file system and collation. A new salt forgets all runs."""
-        digest = hashlib.sha256(f"{_notes(self._job)['salt']} {self._run}".encode()).hexdigest()
-        return f"{re.sub('[^A-Za-z0-9-]', '_', self._run)[:64]}.{digest[:32]}"
+    def _run_key(self) -> str:
+        """The key of the run's own entry, which suits any file system and collation.
 
-    def _find(self) -> int | None:
-        self._open(self._key)
-        self._entry = entry = self.sink.held()
-        return entry.window_id if entry is not None and _notes(entry)["written"] else None
+        It depends on the job's salt, so no earlier run is found once the salt has changed.
+        """
+        salt = _notes_of(self._job_entry)["salt"]
+        digest = hashlib.sha256(f"{salt} {self._run}".encode()).hexdigest()
+        readable_part = re.sub("[^A-Za-z0-9-]", "_", self._run)[:64]
+        return f"{readable_part}.{digest[:32]}"
 
-    def mark(self, *, reread: bool = False) -> list[str]:
-        """Until the run is written, add who began it: a copy of a database has the same salt."""
-        entry = self.sink.held() if reread else self._entry
+    def _look_up_run(self) -> int | None:
+        """Switch to the run's own entry and read it. Return its window id if the run is written."""
+        self._reopen_sink(self._run_key)
+        self._run_entry = self.sink.held()
+        if self._run_entry is None or not _notes_of(self._run_entry)["written"]:
+            return None
+        return self._run_entry.window_id
+
+    def ledger_mark(self, *, reread: bool = False) -> list[str]:
+        """Return the job's salt and, until the run is written, the id of the call that began it.
+
+        The salt is not enough, because a copy of the database has the same. With `reread`, the
+        run's entry is read again.
+        """
+        entry = self.sink.held() if reread else self._run_entry
+        mark = super().ledger_mark()
         if entry is None:
-            return [*super().mark(), NO_MARK]
-        return [*super().mark(), *([] if _notes(entry)["written"] else [entry.run_id])]
+            mark.append(NO_MARK)
+        elif not _notes_of(entry)["written"]:
+            mark.append(entry.run_id)
+        return mark
 
-    def begin(self, schema: Schema) -> Window:
-        """Also take a window id, unless an earlier call has done so."""
-        entry, identity = self._entry or self._register(schema), self.sink.identity()
-        written = _notes(entry)["written"]
-        if written and entry.identity.mode != identity.mode:
+    def begin_window(self, schema: Schema) -> Window:
+        """Register the run if it is new, prepare the target, and return the window to commit.
+
+        A redo gets the run's window id again. It is refused if the sink's mode has changed.
+        """
+        entry = self._run_entry
+        if entry is None:
+            entry = self._register_run(schema)
+        identity = self.sink.identity()
+        is_redo = _notes_of(entry)["written"]
+        if is_redo and entry.identity.mode != identity.mode:
             reason = f"they were written in the mode {entry.identity.mode!r}"
-            raise RedoUnsupported(**self._names, run=self._run, reason=reason)
+            raise RedoUnsupported(**self._error_values, run=self._run, reason=reason)
         if entry.identity != identity:
-            before, entry = entry, replace(entry, identity=identity, digest=_new_digest())
-            self.sink.adopt(before, entry)
-        self._entry = entry
+            updated_entry = replace(entry, identity=identity, digest=_new_digest())
+            self.sink.adopt(entry, updated_entry)
+            entry = updated_entry
+        self._run_entry = entry
         self.sink.prepare(schema)
-        window_id = entry.window_id if written else entry.window_id + 1
-        return self._window(window_id, entry, {"run": self._run, "written": True})
+        window_id = entry.window_id if is_redo else entry.window_id + 1
+        return self._new_window(window_id, entry, {"run": self._run, "written": True})
 
-    def _register(self, schema: Schema) -> Held:
-        self._open("")
+    def _register_run(self, schema: Schema) -> Held:
+        """Take the next window id from the job's entry, then create and return the run's entry.
+
+        Raises Fenced if another call has changed more than the counter, or takes the id first.
+        """
+        self._reopen_sink(JOB_ENTRY_KEY)
         self.sink.prepare(schema)
-        job = self.sink.held()
-        if job is None or (job.identity, _notes(job)) != (self._job.identity, _notes(self._job)):
+        counter = self.sink.held()
+        if (
+            counter is None
+            or counter.identity != self._job_entry.identity
+            or _notes_of(counter) != _notes_of(self._job_entry)
+        ):
             evidence = f"it has changed sink {self._context.sink}"
             raise Fenced(pipeline=self._context.pipeline, evidence=evidence)
-        self.sink.adopt(job, self._new_entry(job.window_id + 1, _notes(job)))
-        self.sink.committed(job.window_id + 1)
-        self._open(self._key)
-        entry = self._new_entry(job.window_id, {"run": self._run, "written": False})
-        self.sink.adopt(None, entry)
-        return entry
+        window_id = counter.window_id + 1
+        self.sink.adopt(counter, self._new_entry(window_id, _notes_of(counter)))
+        self.sink.committed(window_id)
+
+        self._reopen_sink(self._run_key)
+        run_entry = self._new_entry(window_id - 1, {"run": self._run, "written": False})
+        self.sink.adopt(None, run_entry)
+        return run_entry
 
 
-def _notes(entry: Held) -> Any:
+def _notes_of(entry: Held) -> Any:
     return entry.positions[BATCH_JOB]
 
 
 def _new_digest() -> str:
-    """There is no plan to digest. A random value makes each move of an entry unique."""
+    """Return a random digest. A run has no plan to digest, but each entry must be unique."""
     return secrets.token_hex(32)

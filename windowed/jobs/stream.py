@@ -19,7 +19,7 @@ from windowed.engine.timing import Timing
 from windowed.jobs.attempts import Attempts
 from windowed.jobs.checkpoint import IN_A_TEST, Batch, Checkpoint
 from windowed.jobs.job import Job
-from windowed.jobs.ledgers import checked_adopt
+from windowed.jobs.ledgers import parse_adopt
 from windowed.jobs.micro_batch import BatchWrite, Query
 from windowed.progress import Listener
 from windowed.spark import callback, classic
@@ -35,24 +35,25 @@ from windowlog.errors import BadArgument, KitWarning, tell, warn
 from windowlog.spark.sessions import is_connect
 
 if TYPE_CHECKING:
-    from windowed.jobs.micro_batch import Make
+    from windowed.jobs.micro_batch import MakeOutputs
     from windowlog.contracts import Frame, Output, Sink
     from windowlog.retry import RetryPolicy
     from windowlog.storage import Place
+    from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
 
 _Arguments = ParamSpec("_Arguments")
 _Result = TypeVar("_Result")
 
-# Well below the time of a batch, so that the query is stopped before Spark commits another.
+# This is well below the time of a batch, so that the query stops before Spark commits another.
 _COMMIT_POLL_S = 0.02
-_OWN_SINK = (
+_USE_SECOND_SINK = (
     "Give the second write a sink of its own, under another name. It may have the same table. A"
     " union of both frames would be skipped in this batch"
 )
 
-# By query id, stream name and sink name. A writer stays alive until its query ends.
+# The writer of each sink, by query id, stream name and sink name. It lives until its query ends.
 _writers: WeakValueDictionary[tuple[str, str, str], StreamWriter] = WeakValueDictionary()
 # The last batch written on Spark Connect, by the same keys. Each start of a query gets a process of
 # its own there. A writer made inside the user's function is gone before the next one comes.
@@ -117,21 +118,31 @@ def exactly_once(
     if path is not None and not (isinstance(path, str) and path.strip()):
         allowed = "Pass the same path as in the query's option checkpointLocation"
         raise BadArgument(argument="checkpoint", value=checkpoint, allowed=allowed)
-    job = Job(name, sinks, transform, listeners, retry, deterministic, record_in)
-    return StreamWriter(job, path, checked_adopt(adopt))
+    job = Job(
+        name=name,
+        sinks=sinks,
+        transform=transform,
+        listeners=listeners,
+        retry=retry,
+        deterministic=deterministic,
+        record_in=record_in,
+    )
+    return StreamWriter(job, path, parse_adopt(adopt))
 
 
 @dataclass
-class _Call:
-    """A running call of a function inside `around`.
+class _AroundCall:
+    """A running call of the user's function inside `around`.
 
     Attributes:
-        failures: The error of the last write to these sinks, unless a later one has succeeded.
+        batch_write: Writes the batch that the function was called with.
+        cleanup: Releases cached frames and ends the call.
+        errors_by_sinks: The error of the last write to these sinks, until a later write succeeds.
     """
 
-    write: BatchWrite
-    caches: ExitStack
-    failures: dict[tuple[str, ...], BaseException] = field(default_factory=dict)
+    batch_write: BatchWrite
+    cleanup: ExitStack
+    errors_by_sinks: dict[tuple[str, ...], BaseException] = field(default_factory=dict)
 
 
 class StreamWriter:
@@ -145,26 +156,30 @@ class StreamWriter:
 
     def __init__(self, job: Job, checkpoint: str | None, adopt: str | None) -> None:
         self._job = job
-        self._checkpoint = checkpoint
+        self._checkpoint_path = checkpoint
         self._adopt = adopt
         self._query: Query | None = None
-        self._call: _Call | None = None
-        # The thread that last ran `around`, and the refusal of another that wrote too late.
-        self._thread: threading.Thread | None = None
-        self._late: BadArgument | None = None
-        # By batch id, the error that the caller got, until a later call has written the batch.
-        self._failures: dict[int | None, BaseException] = {}
+        self._around_call: _AroundCall | None = None
+        # The thread that last ran a function inside `around`.
+        self._around_thread: threading.Thread | None = None
+        # The error of another thread that called `to` after that function had returned.
+        self._late_write_error: BadArgument | None = None
+        # An error that the caller got stays here until a later call has written its batch.
+        self._errors_by_batch: dict[int | None, BaseException] = {}
 
     def __reduce__(self) -> tuple[object, ...]:
-        return StreamWriter, (self._job, self._checkpoint, self._adopt)
+        return StreamWriter, (self._job, self._checkpoint_path, self._adopt)
 
     def __repr__(self) -> str:
         return f"exactly_once({self._job.name!r}, sinks={list(self._job.sinks)})"
 
     def __call__(self, frame: Frame, batch_id: int) -> None:
         """Transform one micro-batch and write it to each sink that does not hold it yet."""
-        gets_all = callback.is_sparks(sys._getframe(1))
-        self._acting()._write(frame, batch_id, partial(self._job.outputs, frame), gets_all=gets_all)
+        # If Spark itself is the caller, no function of the user can leave out a batch.
+        gets_every_batch = callback.is_sparks(sys._getframe(1))
+        make_outputs = partial(self._job.make_outputs, frame)
+        writer = self._acting_writer()
+        writer._write_all_sinks(frame, batch_id, make_outputs, gets_every_batch=gets_every_batch)
 
     def around(self, function: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
         """Wrap your function for `foreachBatch`, so that it can call `to`. Also a decorator.
@@ -191,18 +206,21 @@ class StreamWriter:
             >>> shop.rows
             [{'id': 7}]
         """
-        given: object = function
-        if not callable(given):
+        unchecked_function: object = function
+        if not callable(unchecked_function):
             allowed = "Pass the function that you would pass to foreachBatch"
             raise BadArgument(argument="function", value=type_name(function), allowed=allowed)
 
         @wraps(function, updated=())
-        def wrapped(*positional: _Arguments.args, **named: _Arguments.kwargs) -> _Result:
-            gets_all = callback.is_sparks(sys._getframe(1))
-            call = partial(function, *positional, **named)
-            return self._acting()._run(call, [*positional, *named.values()], gets_all=gets_all)
+        def run_batch(*positional: _Arguments.args, **named: _Arguments.kwargs) -> _Result:
+            gets_every_batch = callback.is_sparks(sys._getframe(1))
+            return self._acting_writer()._run_around(
+                function=partial(function, *positional, **named),
+                arguments=[*positional, *named.values()],
+                gets_every_batch=gets_every_batch,
+            )
 
-        return wrapped
+        return run_batch
 
     def to(self, sink: str, rows: Output) -> None:
         """Write the batch's rows for one sink, and return when they are committed.
@@ -218,7 +236,7 @@ class StreamWriter:
             BadArgument: The call is outside `around`, or the sink is unknown or was just written.
             WrongOutputs: `rows` is not what the sink takes.
         """
-        self._acting()._write_to(sink, rows)
+        self._acting_writer()._write_one_sink(sink, rows)
 
     def hold(self, frame: Frame, batch_id: int, outputs: Output | Mapping[str, Output]) -> None:
         """Write what your own function made of a batch to all sinks. Call it at most once for each.
@@ -235,86 +253,123 @@ class StreamWriter:
             WrongCheckpoint: `checkpoint=` is not this query's checkpoint.
             WrongOutputs: There is not exactly one frame for each sink.
         """
-        job = self._job
-        by_sink = partial(outputs_by_sink, outputs, job.sinks, job.name, own_loop=True)
-        self._acting()._write(frame, batch_id, lambda _: by_sink(), is_hold=True)
+
+        def make_outputs(_window: Window) -> dict[str, Output]:
+            return outputs_by_sink(outputs, self._job.sinks, self._job.name, own_loop=True)
+
+        self._acting_writer()._write_all_sinks(frame, batch_id, make_outputs, is_hold=True)
 
     def close(self) -> None:
         """Disconnect the sinks now instead of when the query ends. A later batch reconnects."""
-        with self._job.reserved():
+        with self._job.lock_sinks():
             self._job.close()
 
-    def _acting(self) -> StreamWriter:
+    def _acting_writer(self) -> StreamWriter:
+        """Return the writer that does this writer's work, which is usually this writer itself.
+
+        In `run_batches`, it is the stand-in. On Spark Connect, it is the unpickled copy whose
+        `around` is running.
+        """
         if StreamWriter.stand_in is not None and classic.running_query_id() is None:
             return StreamWriter.stand_in(self)
-        copy = _around_on_connect.get(self._job.name, self)
-        return copy if copy._job.sinks.keys() == self._job.sinks.keys() else self
+        copy = _around_on_connect.get(self._job.name)
+        if copy is not None and copy._job.sinks.keys() == self._job.sinks.keys():
+            return copy
+        return self
 
     # ------------------------------------------------------------------------
     # The ways to write a batch
 
-    def _write(
+    def _write_all_sinks(
         self,
         frame: Frame,
         batch_id: int,
-        make: Make,
+        make_outputs: MakeOutputs,
         *,
-        gets_all: bool = False,
+        gets_every_batch: bool = False,
         is_hold: bool = False,
     ) -> None:
-        names = tuple(self._job.sinks)
-        if call := self._running_call():
-            with self._step(call, names):
-                self._refuse_transform("hold" if is_hold else None)
-                call.write.write(names, make)
-            return
-        with self._guarded(frame, batch_id), self._job.working(batch_id) as listener:
-            self._refuse_transform("hold" if is_hold else None)
-            write = self._begin(frame, batch_id, listener, gets_all=gets_all, is_hold=is_hold)
-            write.write(names, make)
-            self._finish(write)
+        """Write a batch to all sinks. Outside `around`, also begin and finish the batch.
 
-    def _run(
-        self, function: Callable[[], _Result], arguments: Sequence[Any], *, gets_all: bool
+        `is_hold` says that the user has called `hold`, and not the writer itself.
+        """
+        names = tuple(self._job.sinks)
+        call = self._current_around_call()
+        if call is not None:
+            with self._step_inside_around(call, names):
+                if is_hold:
+                    self._refuse_transform("hold")
+                call.batch_write.write(names, make_outputs)
+            return
+        with self._fail_batch_on_error(frame, batch_id), self._job.work_on(batch_id) as listener:
+            if is_hold:
+                self._refuse_transform("hold")
+            batch_write = self._begin_batch(
+                frame, batch_id, listener, gets_every_batch=gets_every_batch, is_hold=is_hold
+            )
+            batch_write.write(names, make_outputs)
+            self._finish_batch(batch_write)
+
+    def _run_around(
+        self, function: Callable[[], _Result], arguments: Sequence[Any], *, gets_every_batch: bool
     ) -> _Result:
-        if self._running_call():
-            return function()
-        frame, batch_id = _batch_among(arguments)
-        with self._guarded(frame, batch_id), ExitStack() as stack:
-            with self._job.working(batch_id) as listener:
-                write = self._begin(frame, batch_id, listener, gets_all=gets_all)
-                late, self._late, self._thread = self._late, None, threading.current_thread()
-                if late is not None:
-                    raise late
-                write.begin()
-                self._call = call = _Call(write, stack)
-                stack.callback(self._end_call)
+        """Begin the batch, call the user's function, finish the batch, and return the result.
+
+        If the function has caught the error of a write, raise it again. The sinks are not locked
+        while the function runs, so that its threads can write.
+        """
+        if self._current_around_call() is not None:
+            return function()  # An outer `around` begins and finishes the batch.
+        frame, batch_id = _find_batch_arguments(arguments)
+        with self._fail_batch_on_error(frame, batch_id), ExitStack() as cleanup:
+            with self._job.work_on(batch_id) as listener:
+                batch_write = self._begin_batch(
+                    frame, batch_id, listener, gets_every_batch=gets_every_batch
+                )
+                self._around_thread = threading.current_thread()
+                self._raise_late_write_error()
+                batch_write.begin()
+                call = _AroundCall(batch_write, cleanup)
+                self._around_call = call
+                cleanup.callback(self._end_around_call)
             if is_connect(frame):
                 _around_on_connect[self._job.name] = self
             try:
                 result = function()
-                for error in call.failures.values():
-                    raise self._caught(error, batch_id)
+                caught_error = next(iter(call.errors_by_sinks.values()), None)
+                if caught_error is not None:
+                    raise self._note_caught_error(caught_error, batch_id)
             except BaseException:
                 self.close()  # Another attempt must read which sinks have committed.
                 raise
-            with self._step(call, ()):
-                self._finish(write)
-                stack.close()  # Under the lock, so that a thread that is late is refused.
+            with self._step_inside_around(call, names=()):
+                self._finish_batch(batch_write)
+                # The call ends while the sinks are locked, so that a late thread is refused.
+                cleanup.close()
             return result
 
-    def _write_to(self, given: object, rows: Output) -> None:
-        sink = given if isinstance(given, str) else f"a {type_name(given)}"
-        job, call = self._job, self._running_call()
+    def _raise_late_write_error(self) -> None:
+        """If a thread called `to` after an earlier batch had ended, raise its error once."""
+        error = self._late_write_error
+        if error is not None:
+            self._late_write_error = None
+            raise error
+
+    def _write_one_sink(self, sink_argument: object, rows: Output) -> None:
+        """Check a call of `to`, and commit the rows in its sink."""
+        # If the user has passed something other than a name, the error shows only its type.
+        sink = sink_argument if isinstance(sink_argument, str) else f"a {type_name(sink_argument)}"
+        job = self._job
+        call = self._current_around_call()
         if call is None:
-            with self._guarded(None, None):
-                raise self._outside_around(sink)
-        with self._step(call, (sink,)):
+            with self._fail_batch_on_error(frame=None, batch_id=None):
+                raise self._outside_around_error(sink)
+        with self._step_inside_around(call, (sink,)):
             self._refuse_transform("to")
             if sink not in job.sinks:
                 allowed = f"Pass one of the names {list(job.sinks)}, and then the rows"
                 raise BadArgument(argument="sink", value=sink, allowed=allowed)
-            if job.place is not None and len(job.sinks) > 1:
+            if job.recording_place is not None and len(job.sinks) > 1:
                 allowed = (
                     "It records the rows of all sinks before the first commits, but to() commits at"
                     " once. Replace those calls with one of hold(frame, batch_id, {sink: rows, …})"
@@ -323,32 +378,42 @@ class StreamWriter:
             outputs = outputs_by_sink(
                 {sink: rows}, {sink: job.sinks[sink]}, job.name, own_loop=True, method="to"
             )
-            if len(job.sinks) > 1 and not call.write.given:
+            if len(job.sinks) > 1 and not call.batch_write.finished_sinks:
                 # Later sinks get the same rows, and the source is read once.
-                call.caches.enter_context(cached([call.write.frame]))
-            call.write.write([sink], lambda _: outputs)
+                call.cleanup.enter_context(cached([call.batch_write.frame]))
+            call.batch_write.write([sink], lambda _: outputs)
 
     @contextmanager
-    def _step(self, call: _Call, names: tuple[str, ...]) -> Iterator[None]:
-        """Take the sinks for one write inside `around`. Other threads may use them in between."""
+    def _step_inside_around(self, call: _AroundCall, names: tuple[str, ...]) -> Iterator[None]:
+        """Lock the sinks for one write to the named sinks, and remember its error in `call`.
+
+        Refuse the write if the call has ended, or if one of these sinks was already written in it.
+        """
+        batch_write = call.batch_write
         try:
-            with self._job.working(call.write.batch.id) as call.write.listener:
-                if call is not self._call:
-                    raise self._outside_around(", ".join(names))
-                for name in sorted(call.write.given.intersection(names)):
+            with self._job.work_on(batch_write.batch.id) as listener:
+                batch_write.listener = listener
+                if call is not self._around_call:
+                    raise self._outside_around_error(", ".join(names))
+                repeated_sinks = sorted(batch_write.finished_sinks.intersection(names))
+                if repeated_sinks:
                     allowed = (
-                        f"It has committed batch {call.write.batch.id}, and takes one write per"
-                        f" batch. {_OWN_SINK}"
+                        f"It has committed batch {batch_write.batch.id}, and takes one write per"
+                        f" batch. {_USE_SECOND_SINK}"
                     )
-                    raise BadArgument(argument="sink", value=name, allowed=allowed)
+                    raise BadArgument(argument="sink", value=repeated_sinks[0], allowed=allowed)
                 yield
-                call.failures.pop(names, None)
+                call.errors_by_sinks.pop(names, None)
         except BaseException as error:
-            call.failures[names] = error
+            call.errors_by_sinks[names] = error
             raise
 
-    def _outside_around(self, sink: str) -> BadArgument:
-        if self._thread in (None, threading.current_thread()):
+    def _outside_around_error(self, sink: str) -> BadArgument:
+        """Build the error for a call of `to` while no function is running inside `around`.
+
+        If the caller is a thread that has outlived the function, also report and keep the error.
+        """
+        if self._around_thread in (None, threading.current_thread()):
             allowed = (
                 "to() works only while a function that around() wraps is running, as with"
                 f" foreachBatch(write.around(process)). {IN_A_TEST}"
@@ -358,95 +423,143 @@ class StreamWriter:
             "A thread called to() after your function had returned, so Spark may have committed"
             " that batch without those rows. Wait for your threads before you return"
         )
+        error = BadArgument(argument="sink", value=sink, allowed=allowed)
         # Nobody waits for this thread's error, so the next batch raises it too.
-        self._late = late = BadArgument(argument="sink", value=sink, allowed=allowed)
-        tell(f"{self._job.name}: {late}", logger, logging.ERROR)
-        return late
+        self._late_write_error = error
+        tell(f"{self._job.name}: {error}", logger, logging.ERROR)
+        return error
 
-    def _running_call(self) -> _Call | None:
-        call = self._call
-        is_ours = call and classic.running_query_id() in (None, call.write.batch.query_id)
-        return call if is_ours else None
+    def _current_around_call(self) -> _AroundCall | None:
+        """Return the running call inside `around`, unless this thread belongs to another query."""
+        call = self._around_call
+        if call is None:
+            return None
+        is_other_query = classic.running_query_id() not in (None, call.batch_write.batch.query_id)
+        return None if is_other_query else call
 
-    def _end_call(self) -> None:
-        self._call = None
+    def _end_around_call(self) -> None:
+        self._around_call = None
         _around_on_connect.pop(self._job.name, None)
 
-    def _refuse_transform(self, method: str | None) -> None:
-        if method and self._job.transform is not None:
+    def _refuse_transform(self, method: str) -> None:
+        """Raise BadArgument if the job has a transform, which this method would not apply."""
+        if self._job.transform is not None:
             allowed = f"{method}() takes finished rows. Remove it, or call write(frame, batch_id)"
             raise BadArgument(argument="transform", value=self._job.transform, allowed=allowed)
 
-    def _begin(
+    def _begin_batch(
         self,
         frame: Frame,
         batch_id: int,
         listener: Listener,
         *,
-        gets_all: bool,
+        gets_every_batch: bool,
         is_hold: bool = False,
     ) -> BatchWrite:
+        """Read the batch from the checkpoint, note the attempt there, and return its `BatchWrite`.
+
+        Refuse a batch that was just written, and a writer that another query is using.
+        """
         timing = Timing()
-        _check_batch(frame, batch_id)
-        if self._call is not None:
+        _check_batch_arguments(frame, batch_id)
+        if self._around_call is not None:
             allowed = (
                 "Another query is using this writer. Call exactly_once for each, with its own name"
             )
             raise BadArgument(argument="name", value=self._job.name, allowed=allowed)
         with timing.step("decide"):
-            query = self._query_of(frame)
-            batch = replace(query.checkpoint.batch(batch_id), is_lasting=query.is_lasting)
-            # Spark repeats a batch only after a restart, which on Connect is a new process.
-            if batch == query.last and (query.run is not None or is_connect(frame)):
-                allowed = (
-                    "This batch was just written, so the rows of a second call would be lost. Wrap"
-                    " the whole foreachBatch function in around(), and call to() for each write."
-                    f" {_OWN_SINK}"
-                )
-                raise BadArgument(argument="batch_id", value=batch_id, allowed=allowed)
-            for sink in self._job.sinks if is_connect(frame) else ():
-                if _written_on_connect.get((batch.query_id, self._job.name, sink)) == batch:
-                    raise self._second_writer(sink)
-            batch = query.attempts.note(batch, gets_all=gets_all)
+            query = self._attach_to_query(frame)
+            batch = replace(query.checkpoint.read_batch(batch_id), is_lasting=query.is_lasting)
+            self._refuse_second_write(query, batch, frame)
+            batch = query.attempts.note_batch(batch, gets_every_batch=gets_every_batch)
 
         def may_begin(sink: Sink) -> bool:
-            """Allow for early returns from the first batches, if no row can be written twice."""
-            if not gets_all and query.run is not None and query.run.is_past_replay():
+            """Tell whether a sink without a ledger entry may begin here, after batch 0.
+
+            The user's function may have left out the first batches. No row is written twice if
+            this batch is not a replay, or if the target is empty.
+            """
+            if not gets_every_batch and query.run is not None and query.run.is_past_replay():
                 return True
-            return is_hold and (not (target := sink.target()).may_have_rows or target.rows == 0)
+            if not is_hold:
+                return False
+            target = sink.target()
+            return not target.may_have_rows or target.rows == 0
 
-        return BatchWrite(self._job, query, batch, frame, self._adopt, may_begin, listener, timing)
+        return BatchWrite(
+            job=self._job,
+            query=query,
+            batch=batch,
+            frame=frame,
+            adopt=self._adopt,
+            may_begin=may_begin,
+            listener=listener,
+            timing=timing,
+        )
 
-    def _finish(self, write: BatchWrite) -> None:
-        write.finish()
-        for sink in self._job.sinks if is_connect(write.frame) and not write.query.run else ():
-            _written_on_connect[write.batch.query_id, self._job.name, sink] = write.batch
+    def _refuse_second_write(self, query: Query, batch: Batch, frame: Frame) -> None:
+        """Raise BadArgument if this start of the query has already written the batch.
+
+        The sinks would take the second write for a replay, and skip its rows.
+        """
+        # Spark repeats a batch only after a restart, which on Connect is a new process.
+        if batch == query.last_batch and (query.run is not None or is_connect(frame)):
+            allowed = (
+                "This batch was just written, so the rows of a second call would be lost. Wrap"
+                " the whole foreachBatch function in around(), and call to() for each write."
+                f" {_USE_SECOND_SINK}"
+            )
+            raise BadArgument(argument="batch_id", value=batch.id, allowed=allowed)
+        if is_connect(frame):
+            for sink in self._job.sinks:
+                if _written_on_connect.get((batch.query_id, self._job.name, sink)) == batch:
+                    raise self._second_writer_error(sink)
+
+    def _finish_batch(self, batch_write: BatchWrite) -> None:
+        """Complete the batch. On Spark Connect, remember it so that a second writer is refused."""
+        batch_write.finish()
+        if is_connect(batch_write.frame) and batch_write.query.run is None:
+            batch = batch_write.batch
+            for sink in self._job.sinks:
+                _written_on_connect[batch.query_id, self._job.name, sink] = batch
 
     # ------------------------------------------------------------------------
     # Errors that the caller catches
 
     @contextmanager
-    def _guarded(self, frame: Frame | None, batch_id: object) -> Iterator[None]:
-        """Keep Spark from going on after an error in the block, unless a retry succeeds."""
-        key = batch_id if isinstance(batch_id, int) else None
+    def _fail_batch_on_error(self, frame: Frame | None, batch_id: object) -> Iterator[None]:
+        """Make an error in the block fail the batch, even if the user's function catches it.
 
-        def check() -> None:
-            if key in self._failures:
-                raise self._caught(self._failures.pop(key), key)
+        Where that is impossible, stop the query once Spark commits the batch. Neither happens if
+        a later block for the same batch succeeds.
+        """
+        known_id = batch_id if isinstance(batch_id, int) else None
+
+        def raise_caught_error() -> None:
+            if known_id in self._errors_by_batch:
+                raise self._note_caught_error(self._errors_by_batch.pop(known_id), known_id)
 
         try:
             yield
         except Exception as error:
-            self._failures[key] = error
-            if not self._before_commit(check) and not self._stop_after_commit(frame, key):
-                self._failures.pop(key, None)
+            self._errors_by_batch[known_id] = error
+            is_guarded = self._check_before_commit(raise_caught_error)
+            if not is_guarded:
+                is_guarded = self._stop_query_if_committed(frame, known_id)
+            if not is_guarded:
+                self._errors_by_batch.pop(known_id, None)
             raise
-        self._failures.pop(key, None)
+        self._errors_by_batch.pop(known_id, None)
 
-    def _before_commit(self, check: Callable[[], None]) -> bool:
+    def _check_before_commit(self, check: Callable[[], None]) -> bool:
+        """Have `check` called when the user's function returns to Spark, or else return False.
+
+        The stand-in of `run_batches` overrides this, as well as `_query_id` and `_find_run`.
+        """
         return callback.before_commit(check)
 
-    def _caught(self, error: BaseException, batch_id: int | None) -> BaseException:
+    def _note_caught_error(self, error: BaseException, batch_id: int | None) -> BaseException:
+        """Add a note that explains why a caught error fails the batch, and return the error."""
         batch = "the batch" if batch_id is None else f"batch {batch_id}"
         error.add_note(
             f"Your function caught this error. Stream {self._job.name!r} fails {batch} all the"
@@ -454,36 +567,44 @@ class StreamWriter:
         )
         return error
 
-    def _stop_after_commit(self, frame: Frame | None, batch_id: int | None) -> bool:
-        """Where the batch cannot be failed, watch Spark. Return False if that is impossible too."""
-        query, run = self._query, None
+    def _stop_query_if_committed(self, frame: Frame | None, batch_id: int | None) -> bool:
+        """Start a thread that stops the query if Spark commits this failed batch.
+
+        Return False if the query cannot be found, so that no thread was started.
+        """
+        query = self._query
         if query is None or batch_id is None:
             return False
-        with suppress(Exception):  # It must not hide the error of the write.
-            run = query.run or classic.QueryRun.find(
-                frame, query.checkpoint.batch(batch_id).query_id
-            )
+        run = query.run
+        if run is None:
+            with suppress(Exception):  # An error here must not hide the error of the write.
+                query_id = query.checkpoint.read_batch(batch_id).query_id
+                run = classic.QueryRun.find(frame, query_id)
         if run is None:
             return False
-
-        def watch() -> None:
-            while batch_id in self._failures:
-                is_active = run.is_active()
-                if query.checkpoint.has_committed(batch_id) and batch_id in self._failures:
-                    self._failures.pop(batch_id, None)
-                    text = (
-                        f"{self._job.name}: stopping the query, because your function caught the"
-                        f" error of batch {batch_id}. Spark has committed that batch, and perhaps"
-                        " the next, without its rows. Wrap the function in around() and restart"
-                    )
-                    tell(text, logger, logging.ERROR)
-                    run.stop()
-                if not is_active:
-                    return
-                time.sleep(_COMMIT_POLL_S)
-
+        watch = partial(self._watch_failed_batch, run, query.checkpoint, batch_id)
         threading.Thread(target=watch, name="windowed-caught-error", daemon=True).start()
         return True
+
+    def _watch_failed_batch(
+        self, run: classic.QueryRun, checkpoint: Checkpoint, batch_id: int
+    ) -> None:
+        """Poll until a retry succeeds or the query ends. Stop it if Spark commits the batch."""
+        while batch_id in self._errors_by_batch:
+            # This is read first, so that a commit just before the query's end is still reported.
+            was_active = run.is_active()
+            if checkpoint.has_committed(batch_id) and batch_id in self._errors_by_batch:
+                self._errors_by_batch.pop(batch_id, None)
+                text = (
+                    f"{self._job.name}: stopping the query, because your function caught the"
+                    f" error of batch {batch_id}. Spark has committed that batch, and perhaps"
+                    " the next, without its rows. Wrap the function in around() and restart"
+                )
+                tell(text, logger, logging.ERROR)
+                run.stop()
+            if not was_active:
+                return
+            time.sleep(_COMMIT_POLL_S)
 
     # ------------------------------------------------------------------------
     # The query
@@ -494,13 +615,27 @@ class StreamWriter:
     def _find_run(self, frame: Frame, query_id: str) -> classic.QueryRun | None:
         return classic.QueryRun.find(frame, query_id)
 
-    def _query_of(self, frame: Frame) -> Query:
-        name, query_id, last = self._job.name, self._query_id(frame), self._query
-        if last and last.id == query_id and self._job.is_open and last.is_active():
-            return last
+    def _attach_to_query(self, frame: Frame) -> Query:
+        """Return the query that made this frame, and keep it for its next batches.
+
+        If the query is new or the sinks were closed, claim the sinks and open the checkpoint. A
+        new query is warned about if its checkpoint is temporary, and its end closes the sinks.
+        """
+        name = self._job.name
+        query_id = self._query_id(frame)
+        known_query = self._query
+        if (
+            known_query is not None
+            and known_query.id == query_id
+            and self._job.is_open
+            and known_query.is_active()
+        ):
+            return known_query
         refuse_streaming(frame, f"The frame for {self!r}")
         run = self._find_run(frame, query_id) if query_id else None
-        path = self._checkpoint or (run.root if run else None)
+        path = self._checkpoint_path
+        if path is None and run is not None:
+            path = run.root
         if path is None:
             allowed = (
                 f"No running query was found. {IN_A_TEST}. On Spark Connect, pass the query's"
@@ -508,10 +643,10 @@ class StreamWriter:
             )
             raise BadArgument(argument="checkpoint", value=None, allowed=allowed)
         if query_id and run:
-            self._claim(query_id)
-        is_watched = self._is_serving(query_id)
+            self._claim_sinks(query_id)
+        was_attached = self._is_attached_to(query_id)
         is_lasting = run is None or run.has_lasting_checkpoint()
-        if not is_lasting and not is_watched:
+        if not is_lasting and not was_attached:
             text = (
                 f"The query of stream {name!r} has no lasting checkpoint. Its next start will not"
                 " know what was read, and the sinks will refuse it as another query. Set the option"
@@ -520,28 +655,37 @@ class StreamWriter:
             warn(TemporaryCheckpoint(text))
         checkpoint = Checkpoint(name, path, frame, query_id)
         # Closed sinks must not make a second call for the same batch look like a replay.
-        written = last.last if last and is_watched else None
+        last_batch = known_query.last_batch if known_query and was_attached else None
         self._query = Query(
-            query_id, run, checkpoint, Attempts(name, checkpoint), is_lasting, written
+            id=query_id,
+            run=run,
+            checkpoint=checkpoint,
+            attempts=Attempts(name, checkpoint),
+            is_lasting=is_lasting,
+            last_batch=last_batch,
         )
-        if run is not None and not is_watched:
+        if run is not None and not was_attached:
             run.when_ended(self._close_if_ended)
         return self._query
 
-    def _is_serving(self, query_id: str | None) -> bool:
+    def _is_attached_to(self, query_id: str | None) -> bool:
+        """Tell whether this writer works for the query with this id, and the query is active."""
         query = self._query
         return query is not None and query.id == query_id and query.is_active()
 
-    def _claim(self, query_id: str) -> None:
-        """Refuse a second writer, which would mistake the first one's commit for a replay."""
+    def _claim_sinks(self, query_id: str) -> None:
+        """Register as the writer of these sinks in this query, or raise if there is another.
+
+        A second writer would mistake the first one's commit for a replay.
+        """
         for sink in self._job.sinks:
-            key = query_id, self._job.name, sink
-            other = _writers.get(key, self)
-            if other is not self and other._is_serving(query_id):
-                raise self._second_writer(sink)
+            key = (query_id, self._job.name, sink)
+            owner = _writers.get(key, self)
+            if owner is not self and owner._is_attached_to(query_id):
+                raise self._second_writer_error(sink)
             _writers[key] = self
 
-    def _second_writer(self, sink: str) -> BadArgument:
+    def _second_writer_error(self, sink: str) -> BadArgument:
         allowed = (
             f"This query already writes to sink {sink} under that name, so rows could be skipped."
             " Call exactly_once outside your foreachBatch function, and only once for each name"
@@ -549,13 +693,14 @@ class StreamWriter:
         return BadArgument(argument="name", value=self._job.name, allowed=allowed)
 
     def _close_if_ended(self) -> None:
-        with self._job.reserved():
+        """Close the sinks and forget the query, unless this writer's current query is active."""
+        with self._job.lock_sinks():
             if self._query is not None and not self._query.is_active():
                 self._job.close()
                 self._query = None
 
 
-def _check_batch(frame: Any, batch_id: Any) -> None:
+def _check_batch_arguments(frame: Any, batch_id: Any) -> None:
     allowed = "Pass on the frame and the batch id that foreachBatch gives, in this order"
     if not is_frame(frame):
         raise BadArgument(argument="the type of frame", value=type_name(frame), allowed=allowed)
@@ -563,10 +708,14 @@ def _check_batch(frame: Any, batch_id: Any) -> None:
         raise BadArgument(argument="batch_id", value=batch_id, allowed=allowed)
 
 
-def _batch_among(arguments: Sequence[Any]) -> tuple[Any, Any]:
-    """Find Spark's frame and batch id among a function's arguments. None stands for a lack."""
+def _find_batch_arguments(arguments: Sequence[Any]) -> tuple[Any, Any]:
+    """Return Spark's frame and batch id from a function's arguments, with None for a missing one.
+
+    A frame that is directly followed by an integer wins. Otherwise the first of each kind is taken.
+    """
     for frame, batch_id in pairwise(arguments):
         if type(batch_id) is int and is_frame(frame):
             return frame, batch_id
-    numbers = (one for one in arguments if type(one) is int)
-    return next(filter(is_frame, arguments), None), next(numbers, None)
+    first_frame = next((argument for argument in arguments if is_frame(argument)), None)
+    first_integer = next((argument for argument in arguments if type(argument) is int), None)
+    return first_frame, first_integer

@@ -13,8 +13,11 @@ if TYPE_CHECKING:
     from windowlog.contracts import Sink
 
 
-def adding_sinks(sinks: Mapping[str, Sink]) -> list[str]:
-    """Return the sinks that add a batch's values to stored sums. Extremes may be repeated."""
+def sinks_with_sums(sinks: Mapping[str, Sink]) -> list[str]:
+    """Return the sinks that add a batch's values to stored sums.
+
+    A sink that only keeps minimums or maximums is left out, because a repeated value is harmless.
+    """
     return [name for name, sink in sinks.items() if any(mode.sums() for mode in modes_of(sink))]
 
 

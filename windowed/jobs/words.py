@@ -5,14 +5,16 @@ from __future__ import annotations
 from windowlog.errors import BadArgument
 from windowlog.words import Words
 
-_DELETE = "delete the {}'s files in decisions/ below record_in, so that it is computed again"
+_DELETE_RECORDING = (
+    "delete the {}'s files in decisions/ below record_in, so that it is computed again"
+)
 
 
 class JobWords(Words):
     """The terms for one batch or run. `str` gives its name, such as "batch 4".
 
     Attributes:
-        window_ids: Its window id in each sink, as far as it is known.
+        window_ids: The window id of the batch or run in each sink, as far as it is known.
     """
 
     has_commands = False
@@ -20,32 +22,42 @@ class JobWords(Words):
 
     def __init__(self, batch_or_run: int | str, *, has_transform: bool) -> None:
         self.window_ids: dict[str, int] = {}
-        self._id = batch_or_run
+        self._batch_or_run = batch_or_run
         if not has_transform:
             self.in_transform = "before the write"
 
     def __str__(self) -> str:
-        return f"{self.window} {self._id}"
+        return f"{self.window} {self._batch_or_run}"
 
     def numbered(self, window_id: object, sink: object = None) -> str:
-        """Name the batch or run, or the window if it is not known which one that was."""
-        ids = {held for name, held in self.window_ids.items() if name == sink}
-        ids = ids or set(self.window_ids.values())
-        if window_id in ids:
+        """Translate a sink's window id into a name such as "batch 4" or "run monday".
+
+        If it is not known which batch or run had this id, name the window itself.
+        """
+        current_ids = {current_id for name, current_id in self.window_ids.items() if name == sink}
+        if not current_ids:
+            current_ids = set(self.window_ids.values())
+        if window_id in current_ids:
             return str(self)
-        if isinstance(self._id, int) and isinstance(window_id, int) and len(ids) == 1:
-            # A sink's ids are ahead by more than one if an earlier query has written to it.
-            batch = self._id + window_id - ids.pop()
-            if batch >= 0:
-                return f"batch {batch}"
+        if (
+            isinstance(self._batch_or_run, int)
+            and isinstance(window_id, int)
+            and len(current_ids) == 1
+        ):
+            # Count from the current batch, because a sink's window ids are ahead of the batch ids
+            # by more than one if an earlier query has written to it.
+            distance = window_id - current_ids.pop()
+            batch_id = self._batch_or_run + distance
+            if batch_id >= 0:
+                return f"batch {batch_id}"
         return super().numbered(window_id)
 
-    def name_in(self, error: BaseException, job: str) -> None:
+    def add_note_to(self, error: BaseException, job: str) -> None:
         """Add a note with the batch or run to an error that does not name it."""
         note = f"{self.pipeline.capitalize()} {job!r} failed in {self}."
         is_named = str(self).lower() in str(error).lower()
-        is_due = isinstance(error, Exception) and not isinstance(error, BadArgument)
-        if is_due and not is_named and note not in getattr(error, "__notes__", ()):
+        is_failed_write = isinstance(error, Exception) and not isinstance(error, BadArgument)
+        if is_failed_write and not is_named and note not in getattr(error, "__notes__", ()):
             error.add_note(note)
 
 
@@ -64,7 +76,7 @@ class StreamWords(JobWords):
     without_ledger = (
         "move the staging folder away and restart the query: its error gives the adopt= to pass"
     )
-    without_recording = _DELETE.format(window)
+    without_recording = _DELETE_RECORDING.format(window)
 
 
 class RunWords(JobWords):
@@ -80,10 +92,10 @@ class RunWords(JobWords):
     confirm_mode = 'pass adopt="keep_runs" once to confirm the changed mode'
     rewrite_lost = "Run the job again, and also the runs that were lost"
     without_ledger = "write the runs to a new folder"
-    without_recording = _DELETE.format(window)
+    without_recording = _DELETE_RECORDING.format(window)
 
 
 def job_words(batch_or_run: int | str, *, has_transform: bool) -> JobWords:
     """Return the terms for a stream's batch, whose id is a number, or a run, which is text."""
-    kind = RunWords if isinstance(batch_or_run, str) else StreamWords
-    return kind(batch_or_run, has_transform=has_transform)
+    words_class = RunWords if isinstance(batch_or_run, str) else StreamWords
+    return words_class(batch_or_run, has_transform=has_transform)

@@ -178,7 +178,7 @@ class _Query(QueryRun):
         if writer not in self._writers:
             job = writer._job
             sinks = {name: self._targets.sink_for(name, sink) for name, sink in job.sinks.items()}
-            place = self._folder / "recordings" if job.place else None
+            place = self._folder / "recordings" if job.recording_place else None
             listeners = [*job.listeners, self.crash]
             job = Job(job.name, sinks, job.transform, listeners, _NO_RETRIES, not place, place)
             self._writers[writer] = _Writer(job, self)
@@ -213,7 +213,7 @@ class _Writer(StreamWriter):
     def _find_run(self, frame: Frame, query_id: str) -> QueryRun:
         return self._imitated
 
-    def _before_commit(self, check: Callable[[], None]) -> bool:
+    def _check_before_commit(self, check: Callable[[], None]) -> bool:
         self._imitated.checks.append(check)
         return True
 

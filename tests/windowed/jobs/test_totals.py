@@ -10,7 +10,7 @@ from lake_sink import DeltaSink, IcebergSink
 from tests.machine import on_spark_4
 from tests.windowed.jobs.queries import SparkQuery
 from windowed.errors import CountsTwice
-from windowed.jobs.totals import adding_sinks
+from windowed.jobs.totals import sinks_with_sums
 from windowed.spark import classic
 
 SUMS = accumulate(["n"], add=["count"])
@@ -28,7 +28,7 @@ def test_every_sink_that_adds_is_recognised(tmp_path):
         "greatest": JdbcSink(url, table="t", mode=accumulate(["k"], max=["sum"])),
         "upsert": JdbcSink(url, table="t", mode=upsert(["k"])),
     }
-    assert adding_sinks(adding | others) == list(adding)
+    assert sinks_with_sums(adding | others) == list(adding)
 
 
 def counted(stream):
