@@ -3,7 +3,7 @@
 import logging
 
 # This comes first. Its error explains an unusable pyarrow, or names a user's own `windowlog`.
-from windowlog import KitError as _KitError  # noqa: F401
+from windowlog import _numpy_check  # noqa: F401
 
 # isort: split
 from file_sink.sink import FileSink

@@ -7,7 +7,7 @@ offers the names from `windowlog` that an input or sink of your own needs.
 import logging
 
 # This comes first, because it decides which `windowlog` is imported.
-from windowed import own_packages as own_packages
+import windowed.own_packages  # noqa: F401
 
 # isort: split
 from windowed.engine.run import Run, drained, every, forever, windows
