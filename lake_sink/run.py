@@ -38,7 +38,7 @@ from lake_sink.rows.widening import as_widened, widened, with_allowed_types
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, write_in_tasks
 from windowlog.caller import words
-from windowlog.contracts import RollUp, SinkContext
+from windowlog.contracts import ProposedChange, SinkContext
 from windowlog.errors import (
     CommitUnknown,
     Fenced,
@@ -627,7 +627,7 @@ class Run:
         assert held is not None, "a claim is part of a ledger entry"
         self.commit(lambda found: found == held, held, Change(), claiming=lambda *_: claim)
 
-    def clearing(self, identity: SinkIdentity, *, keeps_rows: bool) -> RollUp:
+    def clearing(self, identity: SinkIdentity, *, keeps_rows: bool) -> ProposedChange:
         """Implement `Sink.clearing`."""
         self.load()
         if self.patiently(lambda: self._drops(keeps_rows)):

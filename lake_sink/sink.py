@@ -26,8 +26,8 @@ from windowlog.contracts import (
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
+    ProposedChange,
     RedoesRuns,
-    RollUp,
     Sink,
     SinkContext,
     StartsOver,
@@ -202,7 +202,7 @@ class LakeSink(
         """Yield the table's newest rows."""
         return self._opened().rows(schema.names)
 
-    def clearing(self, *, keeps_rows: bool) -> RollUp:
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange:
         """Propose a commit that deletes all rows. A copy's table that never had any is dropped."""
         run = self._opened()
         return run.either_way(lambda: run.clearing(self.identity(), keeps_rows=keeps_rows))

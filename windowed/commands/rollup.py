@@ -24,7 +24,7 @@ from windowed.recovery.refusals import command_line, names_text
 from windowlog.errors import KitError
 
 if TYPE_CHECKING:
-    from windowlog.contracts import RollUp
+    from windowlog.contracts import ProposedChange
 
 
 def rollup(
@@ -69,7 +69,7 @@ def _proposal(opened: Opened, sink: str, words: list[str]) -> Proposal:
     return Proposal(lines, apply if merges else None, slow=True)
 
 
-def _offer(opened: Opened, name: str, words: list[str]) -> RollUp | None:
+def _offer(opened: Opened, name: str, words: list[str]) -> ProposedChange | None:
     """Ask a sink what it would merge. A sink that cannot merge files never blocks the others."""
     try:
         offer = opened.parts.sinks[name].roll_up()

@@ -26,7 +26,7 @@ from windowlog.values import Plan
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowlog.contracts import RollUp
+    from windowlog.contracts import ProposedChange
     from windowlog.ownership.targets import Target
     from windowlog.values import Json
     from windowlog.window import Window
@@ -203,7 +203,7 @@ def _owns_slots(
     )
 
 
-def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> RollUp:
+def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> ProposedChange:
     """Open the input without its history, which may be damaged, and ask what it keeps."""
     source, fresh = parts.inputs[name], as_first_run(parts).log
     ids: dict[str, Any] = {"pipeline": parts.pipeline, "log_id": parts.log.header.log_id}

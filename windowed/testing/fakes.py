@@ -37,7 +37,14 @@ from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import Frame, InputContext, RollUp, SinkContext, StateContext, Storage
+    from windowlog.contracts import (
+        Frame,
+        InputContext,
+        ProposedChange,
+        SinkContext,
+        StateContext,
+        Storage,
+    )
     from windowlog.window import Window
 
 
@@ -325,7 +332,7 @@ class ListSink(Sink, StartsOver):
             raise self._fenced(f"the sink's ledger says {self.held()}, not {before}")
         self.store.memory[self._key()] = after
 
-    def clearing(self, *, keeps_rows: bool) -> RollUp:
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange:
         """Offer to empty the list."""
         if keeps_rows or not self.store.windows:
             return [], None

@@ -20,7 +20,15 @@ from windowlog.contracts.abilities import (
     StagesBatches,
     StartsOver,
 )
-from windowlog.contracts.base import Batches, Frame, Output, RollUp, Schema, required
+from windowlog.contracts.base import (
+    Batches,
+    Frame,
+    Output,
+    ProposedChange,
+    RollUp,
+    Schema,
+    required,
+)
 from windowlog.contracts.input import REJECTS, Input, InputContext, Memory, Original, Recorder
 from windowlog.contracts.sink import (
     Sink,
@@ -71,6 +79,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Original",
     "Output",
     "Plan",
+    "ProposedChange",
     "REJECTS",
     "ReadsBatches",
     "Recorder",

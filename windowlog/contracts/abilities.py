@@ -10,7 +10,7 @@ from abc import ABC
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from windowlog.contracts.base import Batches, RollUp, required, required_methods
+from windowlog.contracts.base import Batches, ProposedChange, required, required_methods
 from windowlog.contracts.defaults import InputDefaults, SinkDefaults
 from windowlog.location import Location
 from windowlog.ownership.claims import Claim
@@ -141,7 +141,7 @@ class RollsUp(Ability):
     """A sink that can join its small files, for `windowed rollup`."""
 
     @required
-    def roll_up(self) -> RollUp | None:
+    def roll_up(self) -> ProposedChange | None:
         """Propose joining published files, for the command `rollup`. None if the sink cannot."""
 
 
@@ -157,7 +157,7 @@ class StartsOver(Ability):
     """A sink whose target can be cleared, so that a pipeline begins again."""
 
     @required
-    def clearing(self, *, keeps_rows: bool) -> RollUp | None:
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
         """Say what starting over would delete, with the function that does it. Changes nothing.
 
         The function empties the target, or removes one that this sink has created. With

@@ -14,6 +14,7 @@ __all__ = [
     "Frame",
     "Interface",
     "Output",
+    "ProposedChange",
     "RollUp",
     "Schema",
     "bypasses",
@@ -48,8 +49,11 @@ Output: TypeAlias = "Frame | Mapping[str, Frame]"
 Schema: TypeAlias = "pyarrow.Schema | Mapping[str, pyarrow.Schema]"
 # Rows that are fetched while they are used, and their schema.
 Batches: TypeAlias = "tuple[pyarrow.Schema, Generator[pyarrow.RecordBatch, None, None]]"
-# Lines that describe a roll-up or another change, and the function that makes it (None: no change).
-RollUp: TypeAlias = "tuple[Sequence[str], Callable[[], None] | None]"
+# Lines that describe a change, such as joining files, clearing a table or dropping a slot, and the
+# function that makes the change. The function is None if there is nothing to do.
+ProposedChange: TypeAlias = "tuple[Sequence[str], Callable[[], None] | None]"
+# Released programs import it under this name.
+RollUp: TypeAlias = ProposedChange
 
 
 def required_methods(cls: type) -> list[str]:

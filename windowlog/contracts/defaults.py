@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from windowlog.contracts.base import Batches, RollUp
+from windowlog.contracts.base import Batches, ProposedChange
 from windowlog.location import Location
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.targets import Target
@@ -64,7 +64,7 @@ class SinkDefaults:
         """Ask for the whole window. See `StagesBatches`."""
         return False
 
-    def roll_up(self) -> RollUp | None:
+    def roll_up(self) -> ProposedChange | None:
         """Offer no files to join. See `RollsUp`."""
         return None
 
@@ -72,7 +72,7 @@ class SinkDefaults:
         """Know nothing of the target. See `KnowsColumns`."""
         return TargetColumns()
 
-    def clearing(self, *, keeps_rows: bool) -> RollUp | None:
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
         """Refuse to clear the target. See `StartsOver`."""
         return None
 

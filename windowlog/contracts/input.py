@@ -11,7 +11,7 @@ from windowlog.arguments import known_arguments
 from windowlog.contracts.base import (
     Frame,
     Interface,
-    RollUp,
+    ProposedChange,
     keep_overrides,
     required,
 )
@@ -351,7 +351,7 @@ class Input(InputDefaults, Interface):
         """
         return None
 
-    def removal(self, position: Json) -> RollUp:
+    def removal(self, position: Json) -> ProposedChange:
         """Describe what the input keeps at its source, with the function that removes it."""
         return ["this input keeps nothing at its source"], None
 
