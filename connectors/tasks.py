@@ -65,7 +65,7 @@ def in_chunks(table: pyarrow.Table) -> pyarrow.Table:
 
 
 class Handover:
-    """Keeps the rows from which an input made its last DataFrame, for `Input.take_rows`."""
+    """Keeps the rows from which an input made its last DataFrame, for `HandsOverRows`."""
 
     def __init__(self) -> None:
         self._made: tuple[Frame, pyarrow.Table] | None = None

@@ -41,7 +41,7 @@ from windowlog.contracts import (
     SinkContext,
     StartsOver,
 )
-from windowlog.contracts.abilities import KnowsOwners
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     SinkUsedAlone,

@@ -64,7 +64,7 @@ from windowlog.contracts import (
     StagesBatches,
     StartsOver,
 )
-from windowlog.contracts.abilities import KnowsOwners
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     KitError,

@@ -214,7 +214,7 @@ class Run:
     # Columns
 
     def preview_rows(self, window: Window, preview: Preview) -> bool:
-        """Implement `Sink.preview_rows`."""
+        """Implement `PreviewsRows.preview_rows`."""
         self._previewed = window, preview
         if self._followed is None:
             return True
@@ -312,7 +312,7 @@ class Run:
             tell(f"{self._where} keeps the earlier values of {name} in {kept}.", logger)
 
     def target_columns(self) -> TargetColumns:
-        """Implement `Sink.target_columns`."""
+        """Implement `KnowsColumns.target_columns`."""
         columns = self.loaded().columns
         fields = () if columns is None or self.patiently(self._is_unbound) else columns
         types = {field.name: normalized(field.type) for field in fields}
@@ -622,13 +622,13 @@ class Run:
         return replace(target, count_rows=partial(self.patiently, target.count_rows))
 
     def store_claim(self, claim: Claim) -> None:
-        """Implement `Sink.store_claim`."""
+        """Implement `KnowsOwners.store_claim`."""
         held = self.loaded().held
         assert held is not None, "a claim is part of a ledger entry"
         self.commit(lambda found: found == held, held, Change(), claiming=lambda *_: claim)
 
     def clearing(self, identity: SinkIdentity, *, keeps_rows: bool) -> ProposedChange:
-        """Implement `Sink.clearing`."""
+        """Implement `StartsOver.clearing`."""
         self.load()
         if self.patiently(lambda: self._drops(keeps_rows)):
             return [f"drop the empty {self._where}"], partial(self._clear, identity, keeps_rows)

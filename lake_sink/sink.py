@@ -26,13 +26,15 @@ from windowlog.contracts import (
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
+    PreviewsRows,
     ProposedChange,
     RedoesRuns,
     Sink,
     SinkContext,
     StartsOver,
 )
-from windowlog.contracts.abilities import KnowsOwners
+from windowlog.contracts.asking import written_folders
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     PreviousFailure,
@@ -68,7 +70,14 @@ DRIVER_RECORDS_MAX = 50_000
 
 
 class LakeSink(
-    Sink, RedoesRuns, MirrorsChanges, FollowsSource, KnowsColumns, StartsOver, KnowsOwners
+    Sink,
+    RedoesRuns,
+    MirrorsChanges,
+    FollowsSource,
+    KnowsColumns,
+    StartsOver,
+    KnowsOwners,
+    PreviewsRows,
 ):
     """A sink for one table. Subclasses say where it is, and open it in their format.
 
@@ -186,7 +195,7 @@ class LakeSink(
 
     def locate_target(self) -> Location:
         """Return the table's folder, or else its name."""
-        return locate_path(next(iter(self.folders()), self._where))
+        return locate_path(next(iter(written_folders(self)), self._where))
 
     def survey_targets(self) -> Sequence[Target]:
         """Describe the table with its writers."""

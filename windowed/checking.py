@@ -25,7 +25,7 @@ from windowed.recovery.rejects import late_entries
 from windowed.recovery.table import TABLE, Decision, decide, refusal_error
 from windowed.spark.frames import (
     arrow_schema,
-    count_rejects,
+    count_records,
     explaining_input_errors,
     frames_of,
     read_all,
@@ -33,7 +33,8 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.caller import calling
-from windowlog.contracts import Sink, StateContext, has_fitting_preflight
+from windowlog.contracts import PreviewsRows, Sink, StateContext, has_ability, has_fitting_preflight
+from windowlog.contracts.asking import knows_columns, written_folders
 from windowlog.errors import KitError
 from windowlog.findings import Findings
 from windowlog.log import WindowLog
@@ -128,7 +129,7 @@ def in_driver(findings: Findings, outputs: Mapping[str, Output]) -> dict[str, Ou
 
 def try_sink(findings: Findings, sink: Sink, window: Window, rows: Output | None) -> None:
     """Ask an open sink about its rights and the rows, if those are known."""
-    for folder in sink.folders():
+    for folder in written_folders(sink):
         findings.need_folder(folder)
     try:
         if has_fitting_preflight(sink):
@@ -341,7 +342,7 @@ class PipelineCheck:
                     window = replace(window, plans={**window.plans, name: plan})
                     if plan.empty and (waiting := source.waiting(bounds)):
                         self._findings.add("unchecked", f"A run would wait for {waiting[0]}.")
-                    if not source.knows_columns(plan):
+                    if not knows_columns(source, plan):
                         self._findings.add("unchecked", "It has no data to infer columns from.")
                         continue
                 elif self._recorded(window) is not None:
@@ -388,7 +389,7 @@ class PipelineCheck:
             with self._about(f"input {name}"), self._beside_a_run():
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
-                for count in count_rejects({name: source}).values():
+                if count := count_records({name: source}, window)[name].set_aside:
                     text = f"A run would set aside {count_text(count, 'record')}."
                     self._findings.add("warning", f"{text} {name}_rejects has the reasons.")
 
@@ -403,6 +404,6 @@ class PipelineCheck:
             why = "no new rows were read" if is_idle else "it may have these rows already"
             self._findings.add("unchecked", f"Only the columns were tried, because {why}.")
             window, rows = _without_input(window), _each_frame(rows, lambda one: one.slice(0, 0))
-        if rows is not None:
+        if rows is not None and has_ability(sink, PreviewsRows):
             sink.preview_rows(window, previews_of(self._parts, window, rows, {}))
         try_sink(self._findings, sink, window, rows)

@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING
 
 from windowed.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
+from windowlog.contracts import ReadsTables, ReadsTopics, with_ability
+from windowlog.contracts.asking import columns_of_target
 from windowlog.contracts.sink import modes_of
 from windowlog.errors import BadArgument, warn
 from windowlog.location import NO_DATABASE, Location
@@ -63,10 +65,11 @@ class Copy:
                 )
                 raise BadArgument(argument="sinks", value=names, allowed=allowed)
         self._refuse_repeats()
+        topic_inputs = with_ability(self._inputs, ReadsTopics)
         self._mixed = [
             (frame, name)
             for name, frame in self._routes.items()
-            if frame in self._inputs and self._inputs[frame].mixes(bare(name))
+            if frame in topic_inputs and topic_inputs[frame].mixes(bare(name))
         ]
 
     def _refuse_unrouted(self) -> None:
@@ -234,7 +237,7 @@ class Sources:
         inputs = self._parts.inputs if self._parts.is_copy else {}
         return {
             frame or name: location
-            for name, source in inputs.items()
+            for name, source in with_ability(inputs, ReadsTables).items()
             for frame, location in source.locate_tables().items()
         }
 
@@ -256,7 +259,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
     if not parts.is_copy or (frame is None and (len(own) > 1 or source.frames_vary)):
         return TargetColumns()
     found = [
-        sink.target_columns(table)
+        columns_of_target(sink, table)
         for sink_name, sink in parts.sinks.items()
         for table in tables_of_frame(parts, name, frame or own[0], sink_name)
     ]

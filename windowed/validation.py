@@ -19,7 +19,19 @@ from windowed.spark.version import check_spark_version
 from windowlog import records
 from windowlog.access.hdfs.paths import contains_folder, folders_overlap
 from windowlog.arguments import signature_of
-from windowlog.contracts import STATE, Input, Sink, StateStore, Storage
+from windowlog.contracts import (
+    STATE,
+    ChecksOtherInputs,
+    Input,
+    ReadsFiles,
+    Sink,
+    StateStore,
+    Storage,
+    WritesFiles,
+    has_ability,
+    with_ability,
+)
+from windowlog.contracts.asking import written_folders
 from windowlog.errors import BadArgument
 from windowlog.ownership.protection import Protection
 from windowlog.retry import RetryPolicy
@@ -105,7 +117,10 @@ def check_inputs(inputs: Any, *, is_copy: bool = False) -> None:
         allowed = "Another frame or argument of the transform has this name. Rename the input"
         raise BadArgument(argument="inputs", value=name, allowed=allowed)
     for name, other in permutations(inputs, 2):
-        if (remedy := Input.adapt(inputs[other]).clashes(inputs[name])) is not None:
+        source = Input.adapt(inputs[other])
+        if not has_ability(source, ChecksOtherInputs):
+            continue
+        if (remedy := source.clashes(inputs[name])) is not None:
             raise BadArgument(argument="inputs", value=other, allowed=remedy)
 
 
@@ -299,12 +314,14 @@ def check_paths(
         plan = os.path.join(folder, records.WINDOWS, records.record_name(1))
         _refuse_read(argument, folder, [plan], inputs)
         for name, sink in sinks.items():
-            _refuse_shared(argument, folder, name, sink.folders())
+            _refuse_shared(argument, folder, name, written_folders(sink))
     for name, sink in sinks.items():
+        if not has_ability(sink, WritesFiles):
+            continue
         files = sink.files()
         folders = sink.folders()
         _refuse_read(f"sinks[{name!r}]", folders[0] if folders else ", ".join(files), files, inputs)
-        for input_name, source in inputs.items():
+        for input_name, source in with_ability(inputs, ReadsFiles).items():
             _refuse_above(f"sinks[{name!r}]", folders, input_name, source.folders())
     if state is not None:
         _check_state_folders(state.folders(), inputs, log, sinks)
@@ -317,8 +334,9 @@ def _check_state_folders(
     sinks: Mapping[str, Sink],
 ) -> None:
     others = [(f"the {argument}", [folder]) for argument, folder in _log_folders(log)]
-    others += [(f"sink {name!r}", list(sink.folders())) for name, sink in sinks.items()]
-    others += [(f"input {name!r}", list(one.folders())) for name, one in inputs.items()]
+    others += [(f"sink {name!r}", list(written_folders(sink))) for name, sink in sinks.items()]
+    for name, source in with_ability(inputs, ReadsFiles).items():
+        others.append((f"input {name!r}", list(source.folders())))
     for folder in folders:
         for who, theirs in others:
             for one in theirs:
@@ -339,7 +357,7 @@ def _log_folders(log: WindowLog) -> Iterator[tuple[str, str]]:
 def _refuse_read(
     argument: str, value: str, files: Sequence[str], inputs: Mapping[str, Input]
 ) -> None:
-    for name, source in inputs.items():
+    for name, source in with_ability(inputs, ReadsFiles).items():
         if any(map(source.reads, files)):
             where = "".join(f" ({folder})" for folder in source.folders())
             allowed = (

@@ -93,6 +93,26 @@ class Seek:
 
 @known_arguments
 @dataclass(frozen=True, slots=True)
+class RecordCounts:
+    """What an input has read for one window.
+
+    Attributes:
+        records: All records: the rows, and those set aside or left out. None uses `Plan.records`.
+        set_aside: The records that were rejected.
+        left_out: The records that were no data, such as titles.
+    """
+
+    records: int | None = None
+    set_aside: int = 0
+    left_out: int = 0
+
+
+# The answer of an input that does not count its records.
+NOT_COUNTED = RecordCounts()
+
+
+@known_arguments
+@dataclass(frozen=True, slots=True)
 class Lag:
     """The unread `records` and `bytes` of a source. Each is None if its input does not know it."""
 

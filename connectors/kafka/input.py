@@ -66,7 +66,22 @@ from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
-from windowlog.contracts import REJECTS, Input, ReadsBatches
+from windowlog.contracts import (
+    REJECTS,
+    ChecksOtherInputs,
+    ChecksReplays,
+    ExplainsErrors,
+    HandsOverRows,
+    InfersColumns,
+    Input,
+    ReadsBatches,
+    ReadsFrames,
+    ReadsTopics,
+    RecordCounts,
+    SetsAside,
+    SkipsPieces,
+    WatchesSource,
+)
 from windowlog.errors import BadArgument, tell
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
@@ -103,7 +118,20 @@ def _checked_formats(
 
 
 @known_arguments
-class KafkaInput(Input, ReadsBatches):
+class KafkaInput(
+    Input,
+    ReadsBatches,
+    SetsAside,
+    ReadsFrames,
+    HandsOverRows,
+    ExplainsErrors,
+    InfersColumns,
+    WatchesSource,
+    ChecksOtherInputs,
+    ChecksReplays,
+    SkipsPieces,
+    ReadsTopics,
+):
     """Read Kafka topics, each record exactly once.
 
     A window is a set of offset ranges that are logged before they are read. A replay reads the same
@@ -562,13 +590,10 @@ class KafkaInput(Input, ReadsBatches):
             message = "input %s: records set aside in window %s: %d"
             logger.warning(message, self._name, self._window_in_flight(), self._reject_count)
 
-    def set_aside_count(self) -> int:
-        """Return how many records the last verified window set aside."""
-        return self._reject_count
-
-    def left_out_count(self) -> int:
-        """Return how many deletes the last verified window ignored."""
-        return self._windows.ignored_count if self._windows else 0
+    def record_counts(self) -> RecordCounts:
+        """Count the rejects of the last verified window, and the deletes that it ignored."""
+        ignored = self._windows.ignored_count if self._windows else 0
+        return RecordCounts(set_aside=self._reject_count, left_out=ignored)
 
     def _reading(self, plan: Plan, skips: Sequence[Skip]) -> Reading:
         self._ranges = self._pieces(plan, skips)

@@ -30,6 +30,7 @@ from connectors.decoding.messages import (
 )
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
 from connectors.rabbit.messages import RECORDED, SECONDS_MAX
+from windowlog.contracts import RecordCounts
 from windowlog.errors import pipeline_command
 from windowlog.rows.schema import arrow_type
 
@@ -69,7 +70,7 @@ class Decoder:
         if decoding.value == JSON:
             self._parse = MessageDecoder(decoding.schema, pairs=True, options=decoding.json)
         self.fields = fields_of(_COLUMNS | {"value": decoding.value_kind}, decoding.flat)
-        self.counts = 0, 0
+        self.counts = RecordCounts(records=0)
 
     def tables(
         self, recorded: pyarrow.Table, skipped: Iterable[str], window_id: int
@@ -88,7 +89,7 @@ class Decoder:
             first = numbers[reasons.is_valid().index(True).as_py()]
             self._check(rejects, first, str(window_id))
             rows = rows.filter(reasons.is_null())
-        self.counts = len(recorded), len(rejects)
+        self.counts = RecordCounts(records=len(recorded), set_aside=len(rejects))
         if (flat := self._decoding.flat) is not None:
             columns = [*rows["value"].flatten(), *(rows[name] for name in flat)]
             rows = pyarrow.Table.from_arrays(columns, schema=arrow_columns(self.fields))

@@ -36,7 +36,17 @@ from windowlog.arguments import (
     check_window_records,
     known_arguments,
 )
-from windowlog.contracts import Input
+from windowlog.contracts import (
+    ChecksOtherInputs,
+    ChecksReplays,
+    DropsDuplicates,
+    HandsOverRows,
+    Input,
+    RecordCounts,
+    SetsAside,
+    SkipsPieces,
+    WatchesSource,
+)
 from windowlog.errors import BadArgument, pipeline_command
 from windowlog.findings import Findings
 from windowlog.retry import Backoff
@@ -89,7 +99,16 @@ class _Offer:
 
 
 @known_arguments
-class RabbitInput(Input):
+class RabbitInput(
+    Input,
+    SetsAside,
+    HandsOverRows,
+    WatchesSource,
+    DropsDuplicates,
+    ChecksOtherInputs,
+    ChecksReplays,
+    SkipsPieces,
+):
     """Reads a classic or quorum queue of RabbitMQ, so that each message takes effect once.
 
     Messages are recorded in the window log, and acknowledged when every sink holds their window. A
@@ -534,13 +553,9 @@ class RabbitInput(Input):
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""
 
-    def record_count(self) -> int:
-        """Return how many messages the last window had, without duplicates and skipped ones."""
-        return self._decoder.counts[0]
-
-    def set_aside_count(self) -> int:
-        """Return how many messages the last window set aside."""
-        return self._decoder.counts[1]
+    def record_counts(self) -> RecordCounts:
+        """Count the last window's messages, without duplicates and skipped ones."""
+        return self._decoder.counts
 
     def reads_differently(self, plan: Plan) -> str | None:
         """Tell if a plan is older than the rules by which JSON is now decoded."""
@@ -548,6 +563,10 @@ class RabbitInput(Input):
         if self._decoding.value != JSON or not is_older:
             return None
         return "an earlier version planned it, and the rules for decoding JSON have changed"
+
+    def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
+        """Return None, because a replay reads the whole recording or fails."""
+        return None
 
     def duplicate_count(self) -> int:
         """Return how many messages this run has acknowledged and dropped as duplicates."""

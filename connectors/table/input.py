@@ -33,7 +33,20 @@ from connectors.table.settings import (
 from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import check_window_records, known_arguments
 from windowlog.caller import words
-from windowlog.contracts import REJECTS, Input, ReadsBatches
+from windowlog.contracts import (
+    REJECTS,
+    ChecksOtherInputs,
+    ChecksReplays,
+    HandsOverRows,
+    InfersColumns,
+    Input,
+    ReadsBatches,
+    ReadsFrames,
+    ReadsTables,
+    RecordCounts,
+    ReleasesData,
+    SetsAside,
+)
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
 from windowlog.location import Location
@@ -64,7 +77,18 @@ _CHECK_EVERY_S = 2.0
 
 
 @known_arguments
-class TableInput(Input, ReadsBatches):
+class TableInput(
+    Input,
+    ReadsBatches,
+    SetsAside,
+    ReadsFrames,
+    HandsOverRows,
+    InfersColumns,
+    ReleasesData,
+    ChecksOtherInputs,
+    ChecksReplays,
+    ReadsTables,
+):
     """Reads a table or query: its new and changed rows by a cursor column, or else all rows.
 
     With a cursor, the position is the (cursor, key) of the last row, so rows with equal cursors are
@@ -449,6 +473,10 @@ class TableInput(Input, ReadsBatches):
         """Return False while a query whose types are inferred has no rows."""
         return self.is_full or len(Position.from_json(plan.end).schema) > 0
 
+    def guesses_type(self, plan: Plan, column: str) -> bool:
+        """Return False, because the types come from the database."""
+        return False
+
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the recorded rows, which does not need the database."""
         self._aside.begin()
@@ -478,10 +506,6 @@ class TableInput(Input, ReadsBatches):
         frames = self._full.read(plan, skips)
         return frames | {REJECTS: self._aside.rejects()} if self.sets_aside else frames
 
-    def set_aside_count(self) -> int:
-        """Return how many values of the last read were set aside."""
-        return self._aside.count
-
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
         """Offer the rows of a full load that is not recorded."""
         return self._full.read_batches(plan, skips) if self._full else None
@@ -490,9 +514,10 @@ class TableInput(Input, ReadsBatches):
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
         return self._full.take_rows(frame) if self._full else self._handover.take(frame)
 
-    def record_count(self) -> int | None:
-        """Return the rows of a full load, whose plan may not know them."""
-        return self._full.row_count if self._full else None
+    def record_counts(self) -> RecordCounts:
+        """Count the values set aside, and the rows of a full load, whose plan may not know them."""
+        records = self._full.row_count if self._full else None
+        return RecordCounts(records=records, set_aside=self._aside.count)
 
     def reads_differently(self, plan: Plan) -> str | None:
         """Say so if the plan is a full load that was not recorded."""

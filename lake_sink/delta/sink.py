@@ -27,7 +27,7 @@ from windowlog.access.local_paths import (
 )
 from windowlog.access.urls import naming_argument, shown_place
 from windowlog.arguments import known_arguments
-from windowlog.contracts import SinkContext, Storage
+from windowlog.contracts import SinkContext, Storage, WritesFiles
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import Columns, WriteMode, column_names
 from windowlog.spark.casts import quoted
@@ -36,7 +36,7 @@ from windowlog.storage.objects import ObjectStorage
 
 
 @known_arguments
-class DeltaSink(LakeSink):
+class DeltaSink(LakeSink, WritesFiles):
     """Writes each window to a Delta Lake table in one commit.
 
     The commit also moves the table's transaction number for this sink, so each window takes effect

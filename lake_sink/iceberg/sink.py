@@ -24,7 +24,7 @@ from windowlog.access.buckets.object_store import PATIENCE_S
 from windowlog.access.local_paths import expand_table_path
 from windowlog.access.urls import refuse_unusable_url, shown_place
 from windowlog.arguments import known_arguments
-from windowlog.contracts import SinkContext
+from windowlog.contracts import SinkContext, WritesFiles
 from windowlog.errors import BadArgument, SinkNotPicklable
 from windowlog.rows.modes import Columns, WriteMode, column_names
 
@@ -36,7 +36,7 @@ _BY_NUMBER = re.compile(r"(?i)(bucket|truncate)\(\s*([1-9]\d{0,8})\s*,\s*(.+?)\s
 
 
 @known_arguments
-class IcebergSink(LakeSink):
+class IcebergSink(LakeSink, WritesFiles):
     """Writes each window to an Apache Iceberg table in one commit.
 
     The commit also moves this sink's ledger in the table's properties, so each window takes effect
@@ -148,6 +148,10 @@ class IcebergSink(LakeSink):
         if not isinstance(self._catalog, dict):
             raise SinkNotPicklable(sink=repr(self), what="a loaded catalog")
         return super().__getstate__()
+
+    def folders(self) -> Sequence[str]:
+        """Reserve no folder, because only the catalog knows where the table is."""
+        return ()
 
     def files(self) -> Sequence[str]:
         """Return sample paths at the table's default location, if the warehouse is a local folder.

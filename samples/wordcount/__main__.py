@@ -14,6 +14,7 @@ from samples.wordcount.topics import TOPICS_HOME, build_from_topics
 from samples.wordcount.words import HOME, build
 from windowed import Pipeline, drained, forever
 from windowlog import KitError
+from windowlog.contracts import ReadsFiles, has_ability
 
 
 def main(words: list[str] | None = None) -> int:
@@ -75,7 +76,10 @@ def _pipeline(options: argparse.Namespace) -> Pipeline:
 
 def _need_input_folder(pipeline: Pipeline) -> None:
     """Report a mistyped local folder at once. The run would, too, but only after Spark started."""
-    for folder in pipeline.inputs["lines"].folders():
+    source = pipeline.inputs["lines"]
+    if not has_ability(source, ReadsFiles):
+        return
+    for folder in source.folders():
         if "://" not in folder and not Path(folder).is_dir():
             found = "is not a folder" if Path(folder).exists() else "does not exist"
             raise OSError(f"INPUT_FOLDER {folder} {found}. Nothing was changed. Check the path.")

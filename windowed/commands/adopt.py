@@ -39,7 +39,8 @@ from windowed.recovery.refusals import (
     unfinished_window_for_changes,
     unfinished_window_for_rejects,
 )
-from windowlog.contracts import SinkContext
+from windowlog.contracts import ReadsFiles, SinkContext, has_ability
+from windowlog.contracts.asking import first_free_window
 from windowlog.errors import RecordNotFound
 from windowlog.wiring import Held
 
@@ -85,7 +86,8 @@ def _check_needs_recovery(opened: Opened, name: str, words: list[str]) -> None:
 
 def _check_unpublished(opened: Opened, name: str, first: int, words: list[str]) -> None:
     """Refuse to write windows again that are already published."""
-    free, newest = opened.parts.sinks[name].free_from(), opened.facts.log.newest
+    free = first_free_window(opened.parts.sinks[name])
+    newest = opened.facts.log.newest
     if first >= free:
         return
     target = sink_location(opened.parts, name).target
@@ -319,7 +321,8 @@ def _recognised(opened: Opened, name: str, identity: InputIdentity, words: list[
 
     Refuses if none is, because keeping the position would then read everything again.
     """
-    counts = open_input(opened, name).recognised()
+    source = open_input(opened, name)
+    counts = source.recognised() if has_ability(source, ReadsFiles) else None
     if counts is None:
         return []
     found, known = counts

@@ -24,6 +24,7 @@ from windowed.commands._common import (
 )
 from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
+from windowlog.contracts import FeedsMirror, MirrorsChanges, has_ability, with_ability
 from windowlog.errors import KitError
 from windowlog.rows.changes import ROW_KEY
 
@@ -94,10 +95,15 @@ def _mirrors(opened: Opened) -> Iterator[_Mirror]:
     origins: dict[str, tuple[str, str]] = {}
     for name, source in opened.parts.inputs.items():
         if source.named_frames or source.frames_vary:
-            frames = open_input(opened, name).original_frames(positions.get(name))
+            open_input(opened, name)
+            frames = source.named_frames
+            if has_ability(source, FeedsMirror):
+                frames = source.original_frames(positions.get(name))
             origins |= {frame: (name, frame) for frame in frames}
     sole = next(iter(origins.values())) if len(origins) == 1 else None
     for name, sink in opened.parts.sinks.items():
+        if not has_ability(sink, MirrorsChanges):
+            continue
         for table in origins if sink.routes else sink.tables or (None,):
             if sink.mirrored(table, pyarrow.schema([])) is not None:
                 yield _Mirror(name, table, origins.get((table or name).rpartition(".")[2], sole))
@@ -109,7 +115,9 @@ def _check(opened: Opened, mirror: _Mirror, examples_max: int) -> bool:
     if mirror.origin is None:
         return _not_compared(mirror, "no table of the inputs has its name.")
     name, frame = mirror.origin
-    offer = opened.parts.inputs[name].original(frame, held.positions.get(name) if held else None)
+    source = opened.parts.inputs[name]
+    position = held.positions.get(name) if held else None
+    offer = source.original(frame, position) if has_ability(source, FeedsMirror) else None
     if offer is None:
         return _not_compared(mirror, f"input {name} cannot read the source's tables.")
     try:
@@ -133,7 +141,8 @@ def _not_compared(mirror: _Mirror, reason: str) -> bool:
 def _compare(opened: Opened, mirror: _Mirror, original: Original, examples_max: int) -> bool:
     from windowed.comparison import compared
 
-    sink, schema = opened.parts.sinks[mirror.sink], original.schema
+    sink = with_ability(opened.parts.sinks, MirrorsChanges)[mirror.sink]
+    schema = original.schema
 
     def pieces() -> Iterator[pyarrow.Table]:
         yield from sink.mirrored(mirror.table, schema) or ()

@@ -16,6 +16,7 @@ from windowed.commands._common import (
     open_input,
     opened_pipeline,
 )
+from windowlog.contracts.asking import propose_removal
 
 
 def detach(
@@ -31,5 +32,6 @@ def detach(
     words = command_words("detach", pipeline, name)
     with opened_pipeline(pipeline) as opened:
         check_input_exists(opened, name, words)
-        lines, remove = open_input(opened, name).removal(opened.facts.positions().get(name))
+        source = open_input(opened, name)
+        lines, remove = propose_removal(source, opened.facts.positions().get(name))
         carry_out(Proposal(lines, remove), words, apply=apply)

@@ -25,6 +25,7 @@ from windowed.commands._common import (
 from windowed.engine.redo import Change, Redoer, Surveyed, check_supported
 from windowed.pipeline import Pipeline
 from windowed.progress import count_text
+from windowlog.contracts import ChecksReplays, with_ability
 from windowlog.errors import tell
 from windowlog.spark.sessions import session_zone
 
@@ -148,7 +149,7 @@ def _window_lines(parts: Parts, surveyed: Surveyed) -> Iterator[str]:
         yield f"{start}, input {skip.input}: {skip.part} stays skipped"
     for name, count in surveyed.set_aside.items():
         yield f"{start}, input {name}: sets aside {count_text(count, 'record')}"
-    for name, source in parts.inputs.items():
+    for name, source in with_ability(parts.inputs, ChecksReplays).items():
         if name in window.plans and (reason := source.reads_differently(window.plans[name])):
             yield f"{start}, input {name}: may be read differently now, because {reason}"
 

@@ -21,6 +21,7 @@ from windowed.commands._common import (
     record_move,
     refuse,
 )
+from windowlog.contracts import RereadsData, has_ability
 
 
 def reread(
@@ -45,7 +46,8 @@ def _proposal(opened: Opened, window_id: int, name: str, file: str, words: list[
     plan = plan_to_replay(opened, window_id, name, words)
     _check(opened, window_id, name, words)
     source = open_input(opened, name)
-    seek = source.reread(plan, file, opened.facts.positions().get(name))
+    after = opened.facts.positions().get(name)
+    seek = source.reread(plan, file, after) if has_ability(source, RereadsData) else None
     if seek is None:
         reason = f"input {name} cannot read corrected data in place of what it planned"
         raise refuse(words, reason, "Restore the data, or leave it out with `skip`.")

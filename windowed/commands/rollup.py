@@ -21,6 +21,7 @@ from windowed.commands._common import (
     refuse,
 )
 from windowed.recovery.refusals import command_line, names_text
+from windowlog.contracts import RollsUp, has_ability
 from windowlog.errors import KitError
 
 if TYPE_CHECKING:
@@ -71,8 +72,11 @@ def _proposal(opened: Opened, sink: str, words: list[str]) -> Proposal:
 
 def _offer(opened: Opened, name: str, words: list[str]) -> ProposedChange | None:
     """Ask a sink what it would merge. A sink that cannot merge files never blocks the others."""
+    sink = opened.parts.sinks[name]
+    if not has_ability(sink, RollsUp):
+        return None
     try:
-        offer = opened.parts.sinks[name].roll_up()
+        offer = sink.roll_up()
     except (KitError, OSError):
         _check_recovered(opened, name, words)  # The likely cause, and the more useful error.
         raise

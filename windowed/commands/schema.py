@@ -21,6 +21,8 @@ from windowed.commands._common import (
     refuse,
 )
 from windowed.recovery.refusals import command_line
+from windowlog.contracts import InfersSchema, has_ability
+from windowlog.contracts.asking import inferred_schema
 
 
 def schema(
@@ -43,7 +45,7 @@ def schema(
         raise refuse(words, "it needs exactly one new schema", "Pass either --to or --infer.")
     with opened_pipeline(pipeline, observes=not changes) as opened:
         check_input_exists(opened, name, words)
-        current = opened.parts.inputs[name].schema_at(opened.facts.positions().get(name))
+        current = inferred_schema(opened.parts.inputs[name], opened.facts.positions().get(name))
         if changes:
             carry_out(_proposal(opened, name, current, to or None, words), words, apply=apply)
         elif current is None:
@@ -65,11 +67,12 @@ def _proposal(
     facts, source = opened.facts, open_input(opened, name)
     ledgers = {sink.held.window_id: sink.held.positions for sink in facts.sinks if sink.held}
     held = ledgers.get(facts.held_max, {}).get(name)
-    seek = source.change_schema(to, facts.positions().get(name), held)
+    after = facts.positions().get(name)
+    seek = source.change_schema(to, after, held) if has_ability(source, InfersSchema) else None
     if seek is None:
         reason = f"input {name} does not infer its schema"
         raise refuse(words, reason, "Change its arguments in the program.")
-    if source.schema_at(seek.end) == current:
+    if inferred_schema(source, seek.end) == current:
         return Proposal([f"input {name} already has this schema: {current}"], None)
     lines = [
         *([f"the old schema is: {current}"] if current else []),

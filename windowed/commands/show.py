@@ -24,6 +24,8 @@ from windowed.recovery.refusals import sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowlog.access.urls import redacted
 from windowlog.codec import format_time, parse_time
+from windowlog.contracts import OwnsResources, has_ability
+from windowlog.contracts.asking import inferred_schema
 from windowlog.errors import BadArgument, KitError, RecordNotFound, RecordTorn
 from windowlog.retry import RetryPolicy
 from windowlog.storage.mirrored import pair_of
@@ -127,6 +129,8 @@ def _standing(opened: Opened, name: str, position: Json) -> dict[str, Any]:
     if position is None or recorded is None or recorded.kind != source.identity().kind:
         return {"standing": None}
     found: dict[str, Any] = {"standing": source.standing(position)}
+    if not has_ability(source, OwnsResources):
+        return found
     try:
         with RetryPolicy(request_timeout_s=SOURCE_WAIT_S).applied():
             if (size_bytes := source.held_back_bytes(position)) is not None:
@@ -138,7 +142,7 @@ def _standing(opened: Opened, name: str, position: Json) -> dict[str, Any]:
 
 def _input(opened: Opened, source: InputFacts) -> dict[str, Any]:
     position = opened.facts.positions().get(source.name)
-    schema = opened.parts.inputs[source.name].schema_at(position)
+    schema = inferred_schema(opened.parts.inputs[source.name], position)
     return {
         "name": source.name,
         "kind": source.identity.kind,

@@ -18,6 +18,7 @@ from windowed.commands._common import (
     refuse,
 )
 from windowed.progress import count_text
+from windowlog.contracts import SkipsPieces, with_ability
 from windowlog.values import Skip
 
 if TYPE_CHECKING:
@@ -85,7 +86,7 @@ def amount_named(opened: Opened, plan: Plan, name: str, part_id: str) -> str | N
 
     An input may also accept ids for pieces of its parts.
     """
-    source = opened.parts.inputs.get(name)
+    source = with_ability(opened.parts.inputs, SkipsPieces).get(name)
     if source is not None and (amount := source.piece(plan, part_id)) is not None:
         return amount
     part = next((part for part in plan.parts if part.id == part_id), None)

@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING
 
 from windowed.copying import tables_of_frame
 from windowed.spark.frames import frames_of
-from windowlog.contracts import stages_as_given
+from windowlog.contracts import (
+    FollowsSource,
+    ReportsNews,
+    has_ability,
+    stages_as_given,
+    with_ability,
+)
 from windowlog.contracts.sink import modes_of
 from windowlog.rows.news import FrameNews, SinkNews
 
@@ -21,7 +27,9 @@ if TYPE_CHECKING:
 def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
     """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
     return parts.is_copy and all(
-        stages_as_given(sink) and sink.follows_migrations(table)
+        stages_as_given(sink)
+        and has_ability(sink, FollowsSource)
+        and sink.follows_migrations(table)
         for sink_name, sink in parts.sinks.items()
         for table in tables_of_frame(parts, name, frame, sink_name)
     )
@@ -38,7 +46,7 @@ def news_for(
     """Yield the news of a window for each of these sinks."""
     frames = [
         (name, frame, news)
-        for name, source in parts.inputs.items()
+        for name, source in with_ability(parts.inputs, ReportsNews).items()
         if name in window.plans
         for frame, news in source.news(window.plans[name], window.skips).items()
     ]

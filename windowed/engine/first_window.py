@@ -13,6 +13,7 @@ from windowed.copying import Copy
 from windowed.engine import lifecycle
 from windowed.spark.frames import own_frames, read_all
 from windowlog.caller import calling
+from windowlog.contracts.asking import knows_columns
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 from windowlog.values import Bounds, Lag, Plan
@@ -88,7 +89,7 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
     readable = {
         name: inputs[name]
         for name, plan in ready.items()
-        if plan and inputs[name].knows_columns(plan)
+        if plan and knows_columns(inputs[name], plan)
     }
     frames = read_all(readable, window)
     expected: dict[str, int | None] = {name: 0 if plan else None for name, plan in ready.items()}

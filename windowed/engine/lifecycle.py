@@ -21,7 +21,13 @@ from windowed.recovery.refusals import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.run_errors import RedoUnfinished, TargetNotEmpty
 from windowlog.caller import words
-from windowlog.contracts import InputContext, SinkContext, StateContext
+from windowlog.contracts import (
+    InputContext,
+    ReplacesWindows,
+    SinkContext,
+    StateContext,
+    has_ability,
+)
 from windowlog.contracts.sink import modes_of
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
@@ -121,7 +127,7 @@ def warn_of_redos(parts: Parts) -> Redo | None:
         warn_of_redo(parts, unfinished_text(parts, unfinished))
         number -= 1
     for name, sink in parts.sinks.items():
-        if not number or sink.cannot_replace():
+        if not number or not has_ability(sink, ReplacesWindows) or sink.cannot_replace():
             continue
         lost = parts.log.redos.finished(range(sink.redo_number() + 1, number + 1))
         ids = [

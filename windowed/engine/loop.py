@@ -56,6 +56,14 @@ from windowed.spark.frames import (
 )
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.caller import calling
+from windowlog.contracts import (
+    ChecksReplays,
+    DropsDuplicates,
+    ReleasesData,
+    RereadsData,
+    with_ability,
+)
+from windowlog.contracts.asking import knows_columns
 from windowlog.errors import (
     CommitUnknown,
     Fenced,
@@ -274,7 +282,8 @@ class Loop:
         return window
 
     def _begin_replay(self, window_id: int) -> Window:
-        window, inputs = self.parts.log.read(window_id), self.parts.inputs
+        window = self.parts.log.read(window_id)
+        inputs = with_ability(self.parts.inputs, RereadsData)
         # An overwrite would take the missing rows of a plan with parts for an empty source.
         withdrawn = {
             name: Plan((), plan.end)
@@ -334,7 +343,7 @@ class Loop:
                     self._create_ledgers()
             with self.timing.step("plan"):
                 plans[name] = inputs[name].plan(self._positions.get(name), bounds[name])
-            if not inputs[name].knows_columns(plans[name]):
+            if not knows_columns(inputs[name], plans[name]):
                 self._without_columns.append(name)
         return {name: plans[name] for name in inputs if name in plans}
 
@@ -416,9 +425,10 @@ class Loop:
             for name, source in self.parts.inputs.items():
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
-        self.records = count_records(self.parts.inputs, window)
-        self.aside = count_rejects(self.parts.inputs)
-        self.left_out = sum(source.left_out_count() for source in self.parts.inputs.values())
+        by_input = count_records(self.parts.inputs, window)
+        self.records = sum(counts.records or 0 for counts in by_input.values())
+        self.aside = count_rejects(by_input)
+        self.left_out = sum(counts.left_out for counts in by_input.values())
         for name, count in self.aside.items():
             rejects = count_text(count, "record")
             self._log(logging.WARNING, "window %d: input %s set aside %s", window.id, name, rejects)
@@ -497,7 +507,7 @@ class Loop:
         states = [self.keeper.floor] if self.keeper is not None else []
         window_id = min(*self._held.values(), *states, self._kept_after())
         with self.timing.step("committed"):
-            for source in self.parts.inputs.values():
+            for source in with_ability(self.parts.inputs, ReleasesData).values():
                 source.release_windows(max(window_id, 0))
 
     def _purge_if_due(self) -> None:
@@ -634,8 +644,10 @@ class Loop:
 
     def _count_duplicates(self) -> int:
         """Report and return how many duplicates the inputs have dropped since the last call."""
-        total = sum(source.duplicate_count() for source in self.parts.inputs.values())
-        count, self.duplicates = total - self.duplicates, total
+        inputs = with_ability(self.parts.inputs, DropsDuplicates)
+        total = sum(source.duplicate_count() for source in inputs.values())
+        count = total - self.duplicates
+        self.duplicates = total
         if count:
             self.listener.dropped_duplicates(count)
         return count
@@ -651,7 +663,9 @@ class Loop:
         holders = ", ".join(name for name, held in self._held.items() if held >= window.id)
         others = [f"sink {name}" for name, _ in self._sinks_behind(window)]
         others += ["the state"] if self.keeper is not None else []
-        for name, source in self.parts.inputs.items() if holders and others else ():
+        if not (holders and others):
+            return
+        for name, source in with_ability(self.parts.inputs, ChecksReplays).items():
             reason = source.reads_differently(window.plans[name]) if name in window.plans else None
             if reason and not self.is_recorded(window):
                 text = (

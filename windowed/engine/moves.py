@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from windowed.engine import lifecycle
+from windowlog.contracts import RereadsData, has_ability
 from windowlog.errors import Fenced, tell
 from windowlog.values import Json, Plan
 from windowlog.window import Draft
@@ -28,7 +29,7 @@ def withdraw_changed(parts: Parts, facts: Facts, run_id: str) -> bool:
         for at in range(max(window_id, facts.held_max + 1), facts.log.newest + 1):
             window, source = parts.log.read(at), parts.inputs[name]
             plan = window.plans.get(name)
-            if plan is None or plan.empty:
+            if plan is None or plan.empty or not has_ability(source, RereadsData):
                 continue
             if not parts.deterministic and parts.log.recordings.decision(at, window.digest)[0]:
                 continue

@@ -17,6 +17,9 @@ from windowed.engine.announcing import keeps_history
 from windowed.engine.first_window import read_first_window
 from windowed.recovery.facts import resolve_local_path
 from windowed.run_errors import ReadsOwnTarget, RowsDeleted, RowsWereDeleted
+from windowlog.contracts import ReadsTables, with_ability
+from windowlog.contracts.asking import feeds_mirror
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import tell, warn
 from windowlog.findings import Findings
 from windowlog.location import Location
@@ -42,12 +45,19 @@ Ledgers = Mapping[str, "Held | None"]
 
 def survey_sinks(parts: Parts) -> list[Target]:
     """Describe the targets of all open sinks."""
-    return [target for sink in parts.sinks.values() for target in sink.survey_targets()]
+    sinks = with_ability(parts.sinks, KnowsOwners)
+    return [target for sink in sinks.values() for target in sink.survey_targets()]
+
+
+def _sink_of(parts: Parts, target: Target) -> KnowsOwners:
+    """Return the sink that has described this target."""
+    return with_ability(parts.sinks, KnowsOwners)[target.sink]
 
 
 def locate_sinks(parts: Parts) -> dict[str, Location]:
     """Return where the targets of the open sinks are, as far as they know."""
-    return {name: found for name, sink in parts.sinks.items() if (found := sink.locate_target())}
+    sinks = with_ability(parts.sinks, KnowsOwners)
+    return {name: location for name, sink in sinks.items() if (location := sink.locate_target())}
 
 
 def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries: bool) -> None:
@@ -56,7 +66,7 @@ def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries
     With `counts_queries`, so does a query or view. Only a start-over deletes before it reads.
     """
     tables = [target for target in targets if target.location.table]
-    inputs = parts.inputs.values() if tables else ()
+    inputs = with_ability(parts.inputs, ReadsTables).values() if tables else ()
     locations = [location for source in inputs for location in source.locate_tables().values()]
     for target in tables:
         near = [location for location in locations if location.is_same_database(target.location)]
@@ -94,9 +104,7 @@ def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> l
 
 def judge_new_mirrors(parts: Parts, targets: Sequence[Target]) -> list[Ruling]:
     """Judge the tables of another job whose rows a mirror's first copy would overwrite by key."""
-    if parts.protection is None or all(
-        one.frames_at(None) is None for one in parts.inputs.values()
-    ):
+    if parts.protection is None or not any(map(feeds_mirror, parts.inputs.values())):
         return []
     return [
         judge_all_rows(target, REQUESTS[target.other_rows])
@@ -132,7 +140,7 @@ def _read_both_sides(
     """Return the rows for a target and those that it has, unless either cannot be read."""
     if (rows := rows_for(target, outputs)) is None:
         return None
-    stored = parts.sinks[target.sink].read_target(target.frame, rows.schema)
+    stored = _sink_of(parts, target).read_target(target.frame, rows.schema)
     return None if stored is None else (rows, stored)
 
 
@@ -228,7 +236,7 @@ def _find_obstacle_to_reload(
     parts: Parts, targets: Sequence[Target], ledgers: Ledgers
 ) -> str | None:
     for source in parts.inputs.values():
-        is_mirror = source.frames_at(None) is not None
+        is_mirror = feeds_mirror(source)
         if source.cannot_repeat() or not (source.plans_afresh or source.is_full or is_mirror):
             return "the source would not deliver them a second time"
         if is_mirror and keeps_history(parts):
@@ -266,7 +274,7 @@ def accept_deletions(parts: Parts, targets: Sequence[Target]) -> None:
     for target in targets:
         if target.new_deletions():
             warn(RowsWereDeleted(f"{_describe_deletion(target)}. They are not loaded again."))
-            parts.sinks[target.sink].store_claim(target.frame, target.accept_deletions())
+            _sink_of(parts, target).store_claim(target.frame, target.accept_deletions())
 
 
 # ----------------------------------------------------------------------------

@@ -20,7 +20,7 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow
 
@@ -31,13 +31,14 @@ from windowed.run_errors import RedoInterrupted, RedoRefused
 from windowed.spark.frames import (
     Stager,
     computed_once,
+    count_records,
     count_rejects,
     explaining_input_errors,
     read_all,
 )
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.access.urls import redacted
-from windowlog.contracts import bypassed_hold
+from windowlog.contracts import ChecksReplays, ReplacesWindows, Sink, bypassed_hold, has_ability
 from windowlog.errors import (
     Fenced,
     KitError,
@@ -95,7 +96,7 @@ def check_supported(parts: Parts, wanted: range) -> None:
     reasons = [
         f"sink {name} cannot replace a past window, because {why}"
         for name, sink in parts.sinks.items()
-        if (why := sink.cannot_replace() or bypassed_hold(sink)) is not None
+        if (why := _find_obstacle_to_replacing(sink)) is not None
     ]
     if reasons:
         remedy = (
@@ -103,6 +104,17 @@ def check_supported(parts: Parts, wanted: range) -> None:
             " layout='windows'. Elsewhere it could repeat rows or revert newer ones."
         )
         raise _refused(parts, wanted, "; ".join(reasons), remedy)
+
+
+def _find_obstacle_to_replacing(sink: Sink) -> str | None:
+    if not has_ability(sink, ReplacesWindows):
+        return "it does not keep the rows of each window apart"
+    return sink.cannot_replace() or bypassed_hold(sink)
+
+
+def _as_replacer(sink: Sink) -> ReplacesWindows:
+    """Return the sink with the type that `check_supported` has made sure of."""
+    return cast("ReplacesWindows", sink)
 
 
 def _refused(parts: Parts, wanted: range, reason: str, remedy: str) -> RedoRefused:
@@ -142,7 +154,7 @@ class Redoer:
             remedy = f"They hold the windows up to {facts.held_min}, and a run writes later ones."
             raise self._refused(reason, remedy)
         # Read in this order, a sink's number is higher only if the log was restored or replaced.
-        numbers = [sink.redo_number() for sink in parts.sinks.values()]
+        numbers = [_as_replacer(sink).redo_number() for sink in parts.sinks.values()]
         number, unfinished = parts.log.redos.newest()
         if unfinished is not None:
             self._check_covers(unfinished)
@@ -191,7 +203,9 @@ class Redoer:
         found: dict[tuple[str, str | None], StoredRows] = {}
         for name, sink in self._parts.sinks.items():
             tables: list[str | None] = [*sink.tables] or [None]
-            own = {(name, table): sink.stored_rows(window.id, table) for table in tables}
+            own = {
+                (name, table): _as_replacer(sink).stored_rows(window.id, table) for table in tables
+            }
             for rows in own.values():
                 if rows.obstacle:
                     reason = f"sink {name} cannot replace window {window.id}, because"
@@ -224,7 +238,8 @@ class Redoer:
         except (SourceChanged, RecordingLost) as error:
             reason = f"the data of window {window.id} is gone or has changed ({_cause(error)})"
             raise self._refused(reason, "Restore it, or choose other windows.") from error
-        return Surveyed(window, tuple(changes), count_rejects(self._parts.inputs))
+        set_aside = count_rejects(count_records(self._parts.inputs, window))
+        return Surveyed(window, tuple(changes), set_aside)
 
     def _check_inputs(self, window: Window) -> None:
         for name, plan in window.plans.items():
@@ -248,7 +263,10 @@ class Redoer:
                     self._check_gaps(window, name)
 
     def _check_gaps(self, window: Window, name: str) -> None:
-        why = self._parts.inputs[name].may_lack_records(window.plans[name], window.skips)
+        source = self._parts.inputs[name]
+        why = None
+        if has_ability(source, ChecksReplays):
+            why = source.may_lack_records(window.plans[name], window.skips)
         skipped = [skip.part for skip in window.skips if skip.input == name]
         if skipped and len(window.sinks) > 1:
             why = why or f"{skipped[0]} was skipped, perhaps after one sink had stored its rows"
@@ -323,7 +341,7 @@ class Redoer:
             self._check_newest()
             phases.decide()
         for name, sink in sinks.items():
-            sink.replace_rows(window)
+            _as_replacer(sink).replace_rows(window)
             self._account.add(name, sink.held_counts(), f"window {window.id}")
 
     def _begin(self) -> None:

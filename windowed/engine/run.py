@@ -25,6 +25,7 @@ from windowed.spark.frames import outputs_by_sink
 from windowed.state import Made, NextState, State, check_next
 from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
 from windowlog.arguments import known_arguments
+from windowlog.contracts import WatchesSource, has_ability
 from windowlog.errors import BadArgument, Fenced, KitError
 
 if TYPE_CHECKING:
@@ -483,7 +484,10 @@ class _IdlePeriod:
     def _watch(self) -> bool:
         if self._woken is None:
             return False
-        answers = [source.watch(self._woken.set) for source in self._loop.parts.inputs.values()]
+        answers = [
+            has_ability(source, WatchesSource) and source.watch(self._woken.set)
+            for source in self._loop.parts.inputs.values()
+        ]
         return all(answers)
 
     def _pause(self, pause_s: float) -> None:

@@ -23,7 +23,17 @@ from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
-from windowlog.contracts import NeedsWhole, stages_as_given
+from windowlog.contracts import (
+    FollowsSource,
+    HandsOverRows,
+    InfersColumns,
+    NeedsWhole,
+    PreviewsRows,
+    ReadsBatches,
+    has_ability,
+    stages_as_given,
+    with_ability,
+)
 from windowlog.errors import RecordingLost
 from windowlog.ownership.guesses import Preview
 from windowlog.window import Window
@@ -43,7 +53,7 @@ if TYPE_CHECKING:
 def previews_of(
     parts: Parts, window: Window, output: Output, known_rows: Mapping[int, pyarrow.Table]
 ) -> dict[str | None, Preview]:
-    """Describe a sink's output for `Sink.preview_rows`. `known_rows` is as in `Stager.stage`."""
+    """Describe a sink's output for `PreviewsRows`. `known_rows` is as in `Stager.stage`."""
     is_guessed = partial(_is_guessed, parts, window)
     previews: dict[str | None, Preview] = {}
     for table, frame in output.items() if isinstance(output, Mapping) else [(None, output)]:
@@ -54,8 +64,9 @@ def previews_of(
 
 def _is_guessed(parts: Parts, window: Window, column: str) -> bool:
     """Go by the name, which a transform usually keeps. A mistake only delays a widening."""
-    names = window.plans.keys() & parts.inputs.keys()
-    return any(parts.inputs[name].guesses_type(window.plans[name], column) for name in names)
+    inputs = with_ability(parts.inputs, InfersColumns)
+    names = window.plans.keys() & inputs.keys()
+    return any(inputs[name].guesses_type(window.plans[name], column) for name in names)
 
 
 class Staging:
@@ -90,17 +101,20 @@ class Staging:
     def _announce(self, window: Window, sinks: Mapping[str, Sink], compute: Compute) -> Compute:
         """Tell the sinks the news. The result also tells them what the transform has left alone."""
         told = dict(news_for(self._parts, window, sinks))
+        followers = with_ability(sinks, FollowsSource)
         for name, news in told.items():
-            sinks[name].announce(window, news)
+            if name in followers:
+                followers[name].announce(window, news)
             if any(each.migration for each in news.tables.values()):
                 self._stager.forget(name)
 
         def compute_and_tell() -> tuple[Mapping[str, Frame], Made]:
             frames, made = compute()
-            for name, news in told.items():
+            for name, follower in followers.items():
+                news = told[name]
                 begins = any(copy.begins and copy.cause == "source" for copy in news.copies)
                 if begins and not news.is_exact and stages_as_given(sinks[name]):
-                    sinks[name].announce(window, with_passed_on(news, frames, made.outputs[name]))
+                    follower.announce(window, with_passed_on(news, frames, made.outputs[name]))
             return frames, made
 
         return compute_and_tell
@@ -134,12 +148,14 @@ class Staging:
         [(input_name, source)], [(name, sink)] = inputs.items(), sinks.items()
         if source.sets_aside or source.named_frames or sink.tables or sink.routes:
             return False
+        if not has_ability(source, ReadsBatches):
+            return False
         with self._timing.step("stage"):
             batches = source.read_batches(window.plans[input_name], window.skips)
             if batches is None:
                 return False
             preview = Preview(None, partial(_is_guessed, self._parts, window), in_batches=True)
-            if sink.preview_rows(window, {None: preview}):
+            if has_ability(sink, PreviewsRows) and sink.preview_rows(window, {None: preview}):
                 self._stager.forget(name)
             try:
                 return self._stager.stage_batches(name, sink, window, batches)
@@ -163,6 +179,7 @@ class Staging:
         taken = {
             id(frame): source.take_rows(frame)
             for name, source in self._parts.inputs.items()
+            if has_ability(source, HandsOverRows)
             for frame in own_frames(name, source, frames).values()
         }
         known = {key: rows for key, rows in taken.items() if rows is not None}
@@ -173,7 +190,7 @@ class Staging:
         with self._timing.step("stage"):
             for name, sink in sinks.items():
                 previews = previews_of(self._parts, window, made.outputs[name], made.known_rows)
-                if sink.preview_rows(window, previews):
+                if has_ability(sink, PreviewsRows) and sink.preview_rows(window, previews):
                     self._stager.forget(name)
             if self._stage_small_change(window, sinks, made):
                 return

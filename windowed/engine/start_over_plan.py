@@ -16,7 +16,14 @@ from windowed.progress import count_text
 from windowed.recovery.facts import fence_purpose, furthest_positions
 from windowed.recovery.refusals import sink_location
 from windowed.run_errors import CannotStartOver, LogServesOther, NothingToReload
-from windowlog.contracts import InputContext, has_fitting_preflight
+from windowlog.contracts import (
+    InputContext,
+    PreviewsRows,
+    ReadsFiles,
+    has_ability,
+    has_fitting_preflight,
+)
+from windowlog.contracts.asking import mirrored_frames, propose_clearing, propose_removal
 from windowlog.errors import KitError, TableRenewed
 from windowlog.findings import Findings
 from windowlog.ownership import guard
@@ -69,7 +76,7 @@ def plan_start_over(
 
 
 def _clearing_lines(parts: Parts, name: str) -> list[str]:
-    if (offer := parts.sinks[name].clearing(keeps_rows=False)) is None:
+    if (offer := propose_clearing(parts.sinks[name], keeps_rows=False)) is None:
         reason = f"the rows in {sink_location(parts, name).target} cannot be deleted"
         raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
     return [*offer[0]]
@@ -98,7 +105,7 @@ def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
     for name in owners.locate_sinks(parts):
         sink = parts.sinks[name]
         rows = first.outputs.get(name) if has_fitting_preflight(sink) else None
-        if rows is not None:
+        if rows is not None and has_ability(sink, PreviewsRows):
             sink.preview_rows(window, previews_of(parts, first.window, rows, {}))
         sink.preflight(findings, window, rows)
 
@@ -123,7 +130,9 @@ def _stays_empty(parts: Parts, first: FirstWindow, target: Target) -> bool:
     if not (parts.is_copy and parts.sinks[target.sink].routes):
         return False
     # A mirror keeps the rows of a table that was dropped or excluded.
-    followed = [parts.inputs[name].frames_at(end) for name, end in first.window.positions.items()]
+    followed = [
+        mirrored_frames(parts.inputs[name], end) for name, end in first.window.positions.items()
+    ]
     return all(frames and target.frame not in frames for frames in followed)
 
 
@@ -149,6 +158,8 @@ def _source_lines(parts: Parts, window: Window | None, first: FirstWindow | None
 
 def _count_missing_files(parts: Parts, name: str, window: Window | None) -> int:
     source = parts.inputs[name]
+    if not has_ability(source, ReadsFiles):
+        return 0
     if source.remembers and window and window.inputs.get(name) == source.identity():
         with suppress(KitError), closing(source):
             lifecycle.open_inputs(parts, lifecycle.NO_SESSION, only=name, read_only=True)
@@ -214,9 +225,9 @@ def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> P
     nothing = fresh.memory(name), lambda _: iter(())
     source.open(InputContext(lifecycle.NO_SESSION, name, *nothing, **ids))
     try:
-        return source.removal(position)
+        return propose_removal(source, position)
     except (KeyError, TypeError):  # A ledger does not say which kind of input had the position.
-        return source.removal(None)
+        return propose_removal(source, None)
 
 
 def _left_lines(parts: Parts, window: Window | None, held: Ledgers) -> Iterator[str]:

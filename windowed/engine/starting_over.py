@@ -41,7 +41,14 @@ from windowed.recovery.rejects import late_entries
 from windowed.recovery.table import Decision, decide
 from windowed.run_errors import CannotStartOver, LogServesOther
 from windowlog.caller import calling
-from windowlog.contracts import StateContext
+from windowlog.contracts import StateContext, has_ability
+from windowlog.contracts.asking import (
+    first_free_window,
+    inferred_schema,
+    knows_columns,
+    propose_clearing,
+)
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import Fenced, KitError, LogUnusable, tell
 from windowlog.ownership.rulings import refuse_losses
 from windowlog.ownership.targets import Target
@@ -82,7 +89,7 @@ def _begin_log(
     """Take all steps. `held` lacks the sinks whose ledgers are damaged."""
     log, old = parts.log, parts.log.header
     parts.begin()
-    published = (sink.free_from() - 1 for sink in parts.sinks.values())
+    published = (first_free_window(sink) - 1 for sink in parts.sinks.values())
     window_id = max(highest_window(parts.log, parts.inputs, held), *published) + 1
     has_rows = purpose in _KEEPING_ROWS and any(
         sink.target().may_have_rows for sink in parts.sinks.values()
@@ -151,7 +158,7 @@ def _finish(
         if _ledgers({name: sink}).get(name) not in (None, fences[name]):
             raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
         if purpose not in _KEEPING_ROWS:
-            _, clear = sink.clearing(keeps_rows=purpose != STARTS_OVER) or ((), None)
+            _, clear = propose_clearing(sink, keeps_rows=purpose != STARTS_OVER) or ((), None)
             if clear is not None:
                 clear()
         if (before := sink.held()) not in (None, fences[name]):
@@ -165,6 +172,8 @@ def _finish(
 
 def _renew_claims(sink: Sink, purpose: str) -> None:
     """Settle what the old log leaves open, while the fence still has a kill repeat these steps."""
+    if not has_ability(sink, KnowsOwners):
+        return
     for target in sink.survey_targets():
         if purpose == STARTS_OVER and target.has_own_rows and target.count_rows() == 0:
             sink.store_claim(target.frame, target.claim_emptied(target))  # It had nothing to clear.
@@ -325,7 +334,7 @@ def _is_worth_planning(parts: Parts, name: str, window: Window) -> bool:
     source, plan = parts.inputs[name], window.plans.get(name)
     if plan is None or plan.empty or source.is_recorded or not source.plans_afresh:
         return False
-    return parts.is_copy or source.schema_at(plan.end) is not None
+    return parts.is_copy or inferred_schema(source, plan.end) is not None
 
 
 def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSession | None) -> bool:
@@ -335,10 +344,12 @@ def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSess
         with calling(warned=None, collects=True):
             lifecycle.open_inputs(fresh, spark, only=name, read_only=True)
             plan = source.plan(None, source.bounds())
-            if not source.knows_columns(plan):
+            if not knows_columns(source, plan):
                 return False
             is_left_out = {part.id for part in logged.parts} - {part.id for part in plan.parts}
-            has_other_schema = source.schema_at(plan.end) != source.schema_at(logged.end)
+            has_other_schema = inferred_schema(source, plan.end) != inferred_schema(
+                source, logged.end
+            )
             return has_other_schema or (fresh.is_copy and bool(is_left_out))
     except KitError:
         return False  # The replay or the next plan reports it.

@@ -6,13 +6,26 @@ import threading
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow
 
 from windowed.run_errors import StreamingFrame, WrongOutputs
 from windowlog.caller import words
-from windowlog.contracts import REJECTS, stages_as_given, takes_input_rows
+from windowlog.contracts import (
+    REJECTS,
+    ExplainsErrors,
+    ReadsFrames,
+    RecordCounts,
+    SetsAside,
+    StagesBatches,
+    has_ability,
+    stages_as_given,
+    takes_input_rows,
+    with_ability,
+)
+from windowlog.contracts.released import read_record_counts
 from windowlog.errors import KitError
 from windowlog.rows.declared import with_declarations
 from windowlog.spark.sessions import can_persist, is_connect
@@ -66,11 +79,13 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Any]:
     for name, source in inputs.items():
         plan = window.plans.get(name, Plan((), None))
         if source.named_frames or source.frames_vary:
-            own = dict(source.read_frames(plan, window.skips))
+            own = dict(cast("ReadsFrames", source).read_frames(plan, window.skips))
             rejects = {rejects_of(name): own.pop(REJECTS)} if _has_rejects(source) else {}
             frames |= ({name: own} if source.frames_vary else own) | rejects
         elif source.sets_aside:
-            frames[name], frames[rejects_of(name)] = source.read_aside(plan, window.skips)
+            rows, rejected = cast("SetsAside", source).read_aside(plan, window.skips)
+            frames[name] = rows
+            frames[rejects_of(name)] = rejected
         else:
             frames[name] = source.read(plan, window.skips)
     return frames
@@ -83,19 +98,23 @@ def own_frames(name: str, source: Input, frames: Mapping[str, Any]) -> dict[str,
     return {frame: frames[frame] for frame in source.named_frames or [name] if frame in frames}
 
 
-def count_records(inputs: Mapping[str, Input], window: Window) -> int:
-    """Count the records of the window verified last."""
-    total = 0
-    for name in window.plans.keys() & inputs.keys():
-        counted = inputs[name].record_count()
-        total += counted if counted is not None else window.plans[name].records or 0
-    return total
+def count_records(inputs: Mapping[str, Input], window: Window) -> dict[str, RecordCounts]:
+    """Return each input's counts for the window verified last."""
+    by_input = {}
+    for name, source in inputs.items():
+        plan = window.plans.get(name)
+        counts = read_record_counts(source, is_verified=plan is not None)
+        if plan is None:  # The input was added after this window was logged.
+            counts = replace(counts, records=0)
+        elif counts.records is None:
+            counts = replace(counts, records=plan.records)
+        by_input[name] = counts
+    return by_input
 
 
-def count_rejects(inputs: Mapping[str, Input]) -> dict[str, int]:
-    """Count the rejects of the window verified last, for each input that has any."""
-    counts = {name: source.set_aside_count() for name, source in inputs.items()}
-    return {name: count for name, count in counts.items() if count}
+def count_rejects(by_input: Mapping[str, RecordCounts]) -> dict[str, int]:
+    """Return the number of rejects for each input that has any."""
+    return {name: counts.set_aside for name, counts in by_input.items() if counts.set_aside}
 
 
 @contextmanager
@@ -124,7 +143,7 @@ def explaining_input_errors(inputs: Mapping[str, Input]) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        for source in inputs.values():
+        for source in with_ability(inputs, ExplainsErrors).values():
             explained = source.explain(error)
             if explained is not None:
                 raise explained from error
@@ -307,7 +326,7 @@ class Stager:
         schema, arriving = batches
         with closing(arriving):
             self._prepare(name, sink, pyarrow.Table.from_batches([], schema))
-            return sink.stage_batches(window, arriving)
+            return has_ability(sink, StagesBatches) and sink.stage_batches(window, arriving)
 
     def stage_fetched(
         self, name: str, sink: Sink, window: Window, frame: Frame, rows: pyarrow.Table

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import closing
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 from uuid import uuid4
 
 import pyarrow
@@ -15,7 +15,26 @@ import pytest
 from windowed.jobs.batch import write_once
 from windowed.testing.input_contract import MANY, NAME, InputPlace, InputRun
 from windowed.testing.sink_story import SCHEMA, SinkPlace, Story, frame, hold
-from windowlog.contracts import FrameNews, Sink, SinkContext, SinkNews, TableCopy
+from windowlog.contracts import (
+    FollowsSource,
+    FrameNews,
+    InfersSchema,
+    Input,
+    KnowsColumns,
+    MirrorsChanges,
+    ReadsBatches,
+    ReplacesWindows,
+    ReportsNews,
+    RollsUp,
+    Sink,
+    SinkContext,
+    SinkNews,
+    StagesBatches,
+    StartsOver,
+    TableCopy,
+    has_ability,
+)
+from windowlog.contracts.abilities import Ability
 from windowlog.errors import Fenced
 from windowlog.rows.changes import with_change_columns
 from windowlog.values import Plan
@@ -23,6 +42,15 @@ from windowlog.window import Window
 
 # A sink may decline the batches of a small window.
 _LARGE_BYTES = 2**30
+_Able = TypeVar("_Able", bound=Ability)
+
+
+def _require(connector: Input | Sink, ability: Callable[[], _Able]) -> _Able:
+    """Return the connector as a pipeline sees it, and fail unless the kit finds the ability."""
+    interface = Sink if Input.missing_methods(connector) else Input
+    adapted: object = interface.adapt(connector)
+    assert has_ability(adapted, ability)
+    return adapted
 
 
 class RedoesRunsContract(SinkPlace):
@@ -53,7 +81,7 @@ class ReplacesWindowsContract(SinkPlace):
 
     def _open_redo(self, place: Any, window: Window, number: int) -> closing[Sink]:
         sink = self.sink(place)
-        assert sink.cannot_replace() is None
+        assert _require(sink, ReplacesWindows).cannot_replace() is None
         sink.open(SinkContext("contract", "out", window.log_id, str(uuid4()), redo=number))
         return closing(sink)
 
@@ -61,10 +89,13 @@ class ReplacesWindowsContract(SinkPlace):
         """The redo's number is stored, and the ledger entry stays."""
         with self._open_redo(place, past_window, 1) as sink:
             held = sink.held()
-            assert sink.redo_number() == 0
-            assert sink.stored_rows(past_window.id, None).count in (2, None)
+            assert _require(sink, ReplacesWindows).redo_number() == 0
+            assert _require(sink, ReplacesWindows).stored_rows(past_window.id, None).count in (
+                2,
+                None,
+            )
             _replace(sink, past_window, ("new", 4))
-            assert (sink.held(), sink.redo_number()) == (held, 1)
+            assert (sink.held(), _require(sink, ReplacesWindows).redo_number()) == (held, 1)
         assert sorted(self.rows(place)) == [("c", 3), ("new", 4)]
 
     def test_an_older_redo_is_fenced(self, place: Any, past_window: Window) -> None:
@@ -79,7 +110,7 @@ class ReplacesWindowsContract(SinkPlace):
 def _replace(sink: Sink, window: Window, *rows: tuple[str, int]) -> None:
     sink.prepare(SCHEMA)
     sink.stage(window, frame(*rows))
-    sink.replace_rows(window)
+    _require(sink, ReplacesWindows).replace_rows(window)
 
 
 class MirrorsChangesContract(SinkPlace):
@@ -100,7 +131,7 @@ class MirrorsChangesContract(SinkPlace):
             story.sink.stage(window, some)
             story.sink.hold(window)
             story.sink.committed(window.id)
-        pieces = story.sink.mirrored(None, SCHEMA) or ()
+        pieces = _require(story.sink, MirrorsChanges).mirrored(None, SCHEMA) or ()
         offered = [(row["word"], int(row["n"])) for piece in pieces for row in piece.to_pylist()]
         story.sink.close()
         assert sorted(offered) == sorted(self.rows(place)) == [("a", 4), ("c", 3)]
@@ -132,7 +163,9 @@ def _apply(
         given = pyarrow.concat_tables([pyarrow.Table.from_pylist([{}], SCHEMA), given])
         operations, positions = ["truncate", *operations], [copy.position, *positions]
     changes = with_change_columns(given, ["word"], operations, positions, None, None)
-    sink.announce(window, SinkNews({None: FrameNews(copy=copy)}, [copy]) if copy else SinkNews())
+    _require(sink, FollowsSource).announce(
+        window, SinkNews({None: FrameNews(copy=copy)}, [copy]) if copy else SinkNews()
+    )
     sink.prepare(changes.schema)
     sink.stage(window, changes)
     if holds:
@@ -156,7 +189,9 @@ class StagesBatchesContract(SinkPlace):
     ) -> None:
         """All batches are committed together."""
         rows = [("a", 1), ("b", 2)]
-        assert story.sink.stage_batches(large_window, iter(frame(*rows).to_batches(1)))
+        assert _require(story.sink, StagesBatches).stage_batches(
+            large_window, iter(frame(*rows).to_batches(1))
+        )
         assert self.rows(place) == []
         story.sink.hold(large_window)
         story.sink.committed(1)
@@ -173,7 +208,7 @@ class StagesBatchesContract(SinkPlace):
             raise LookupError
 
         with pytest.raises(LookupError):
-            story.sink.stage_batches(large_window, batches())
+            _require(story.sink, StagesBatches).stage_batches(large_window, batches())
         story.sink.abandon(large_window)
         hold(story.sink, large_window, ("kept", 2))
         story.sink.committed(1)
@@ -191,10 +226,10 @@ class RollsUpContract(SinkPlace):
             hold(story.sink, story.window(), row)
         story.sink.committed(len(rows))
         held = story.sink.held()
-        _, join = story.sink.roll_up() or ((), None)
+        _, join = _require(story.sink, RollsUp).roll_up() or ((), None)
         assert join is not None
         join()
-        _, again = story.sink.roll_up() or ((), None)
+        _, again = _require(story.sink, RollsUp).roll_up() or ((), None)
         assert again is None
         assert story.sink.held() == held
         hold(story.sink, story.window(), ("d", 4))
@@ -208,13 +243,13 @@ class KnowsColumnsContract(SinkPlace):
 
     def test_it_knows_the_columns_once_the_target_has_them(self, story: Story, place: Any) -> None:
         """Another driver sees them too, and asking changes nothing."""
-        assert not story.sink.target_columns(None).types
+        assert not _require(story.sink, KnowsColumns).target_columns(None).types
         hold(story.sink, story.window(), ("a", 1))
         story.sink.committed(1)
         held = story.sink.held()
         story.sink.close()
         with closing(story.open(self.sink(place))) as sink:
-            types = sink.target_columns(None).types
+            types = _require(sink, KnowsColumns).target_columns(None).types
             assert sink.held() == held
         assert types["word"] in (pyarrow.string(), pyarrow.large_string())
         assert types["n"] == pyarrow.int64()
@@ -233,7 +268,7 @@ class StartsOverContract(SinkPlace):
 
     def test_asking_changes_nothing(self, filled: Story, place: Any) -> None:
         """The lines say what would be deleted."""
-        lines, clear = filled.sink.clearing(keeps_rows=False) or ((), None)
+        lines, clear = _require(filled.sink, StartsOver).clearing(keeps_rows=False) or ((), None)
         filled.sink.close()
         assert lines
         assert clear is not None
@@ -259,7 +294,7 @@ class StartsOverContract(SinkPlace):
 
 
 def _clear(sink: Sink, *, keeps_rows: bool) -> None:
-    offer = sink.clearing(keeps_rows=keeps_rows)
+    offer = _require(sink, StartsOver).clearing(keeps_rows=keeps_rows)
     assert offer is not None
     if offer[1] is not None:
         offer[1]()
@@ -273,10 +308,10 @@ class ReadsBatchesContract(InputPlace):
         """`read` has all of them, also after an iterator was closed early."""
         self.add(place, MANY)
         window = run.log(run.plan())
-        whole = run.input.read_batches(window.plans[NAME], ())
+        whole = _require(run.input, ReadsBatches).read_batches(window.plans[NAME], ())
         assert whole is not None
         rows = pyarrow.Table.from_batches(whole[1], whole[0]).to_pylist()
-        partial = run.input.read_batches(window.plans[NAME], ())
+        partial = _require(run.input, ReadsBatches).read_batches(window.plans[NAME], ())
         assert partial is not None
         with closing(partial[1]) as batches:
             for _ in range(used):
@@ -293,9 +328,9 @@ class ReportsNewsContract(InputPlace):
         self.add(place, MANY)
         run.drain()
         plans = [run.windows.read(at).plans[NAME] for at in range(1, run.windows.newest + 1)]
-        told = [dict(run.input.news(plan, ())) for plan in plans]
+        told = [dict(_require(run.input, ReportsNews).news(plan, ())) for plan in plans]
         run.crash().start()
-        assert [dict(run.input.news(plan, ())) for plan in plans] == told
+        assert [dict(_require(run.input, ReportsNews).news(plan, ())) for plan in plans] == told
         found = {at: news.copy for at, each in enumerate(told) for news in each.values()}
         copies = {at: copy for at, copy in found.items() if copy is not None}
         first, last = min(copies), max(copies)
@@ -312,12 +347,14 @@ class InfersSchemaContract(InputPlace):
         """The position holds the schema, and changing it neither skips nor repeats a row."""
         self.add(place, MANY)
         first = run.window()
-        inferred = self.make(place).schema_at(run.after)
+        inferred = _require(self.make(place), InfersSchema).schema_at(run.after)
         assert first
         assert inferred is not None
-        seek = run.input.change_schema(f"{inferred}, added string", run.after, run.after)
+        seek = _require(run.input, InfersSchema).change_schema(
+            f"{inferred}, added string", run.after, run.after
+        )
         assert seek is not None
-        assert run.input.schema_at(run.plan().end) == inferred
+        assert _require(run.input, InfersSchema).schema_at(run.plan().end) == inferred
         run.log(Plan((), seek.end))
         run.crash().start().replay()
         rest = run.drain()

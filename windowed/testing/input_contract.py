@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from windowlog.contracts import Input, InputContext
+from windowlog.contracts import Input, InputContext, ReadsFrames, SetsAside, has_ability
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 from windowlog.spark.versions import to_arrow
@@ -205,6 +205,14 @@ class InputContract(InputPlace):
         source = self.make(place)
         assert Input.missing_methods(source) == []
         assert isinstance(Input.adapt(source).remembers, bool)
+
+    def test_its_flags_have_their_abilities(self, place: Path) -> None:
+        """The flags choose the method that a run calls in place of `read`."""
+        source = Input.adapt(self.make(place))
+        if source.named_frames or source.frames_vary:
+            assert has_ability(source, ReadsFrames)
+        elif source.sets_aside:
+            assert has_ability(source, SetsAside)
 
     def test_its_identity_needs_no_source_and_stays(self, place: Path, run: InputRun) -> None:
         """The identity has no secrets, and is the same for every instance, open or not."""

@@ -1,25 +1,12 @@
 """Input, Sink, Storage and StateStore: the interfaces between the log, the loop and connectors.
 
 Subclass one and implement its `@required` methods. Every other method is an optional hook with a
-default. abilities.py has what a connector can add, such as a redo. `windowed.testing` has a test
-class for each interface and ability.
+default. input_abilities.py and sink_abilities.py have what a connector can add, such as a redo.
+`windowed.testing` has test classes for the interfaces and the larger abilities.
 `close` is also called after a failure, and must not hide that failure with an error of its own.
 """
 
-from windowlog.contracts.abilities import (
-    FollowsSource,
-    InfersSchema,
-    KnowsColumns,
-    MirrorsChanges,
-    NeedsWhole,
-    ReadsBatches,
-    RedoesRuns,
-    ReplacesWindows,
-    ReportsNews,
-    RollsUp,
-    StagesBatches,
-    StartsOver,
-)
+from windowlog.contracts.abilities import has_ability, with_ability
 from windowlog.contracts.base import (
     Batches,
     Frame,
@@ -29,7 +16,31 @@ from windowlog.contracts.base import (
     Schema,
     required,
 )
-from windowlog.contracts.input import REJECTS, Input, InputContext, Memory, Original, Recorder
+from windowlog.contracts.input import REJECTS, Input, InputContext, Memory, Recorder
+from windowlog.contracts.input_abilities import (
+    ChecksOtherInputs,
+    ChecksReplays,
+    DropsDuplicates,
+    ExplainsErrors,
+    FeedsMirror,
+    HandsOverRows,
+    InfersColumns,
+    InfersSchema,
+    NeedsWhole,
+    Original,
+    OwnsResources,
+    ReadsBatches,
+    ReadsFiles,
+    ReadsFrames,
+    ReadsTables,
+    ReadsTopics,
+    ReleasesData,
+    ReportsNews,
+    RereadsData,
+    SetsAside,
+    SkipsPieces,
+    WatchesSource,
+)
 from windowlog.contracts.sink import (
     Sink,
     SinkContext,
@@ -38,13 +49,26 @@ from windowlog.contracts.sink import (
     stages_as_given,
     takes_input_rows,
 )
+from windowlog.contracts.sink_abilities import (
+    FollowsSource,
+    KnowsColumns,
+    MirrorsChanges,
+    PreviewsRows,
+    PublishesWindowIds,
+    RedoesRuns,
+    ReplacesWindows,
+    RollsUp,
+    StagesBatches,
+    StartsOver,
+    WritesFiles,
+)
 from windowlog.contracts.state import STATE, Checkpoint, Staged, StateContext, StateStore
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
 from windowlog.rows.news import FrameNews, Migration, SinkNews, TableCopy
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
-from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
+from windowlog.values import Bounds, Json, Lag, Plan, RecordCounts, Seek, Skip
 from windowlog.window import Window
 from windowlog.wiring import (
     Held,
@@ -60,11 +84,18 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Batches",
     "Bounds",
     "Checkpoint",
+    "ChecksOtherInputs",
+    "ChecksReplays",
+    "DropsDuplicates",
+    "ExplainsErrors",
+    "FeedsMirror",
     "Findings",
     "FollowsSource",
     "Frame",
     "FrameNews",
+    "HandsOverRows",
     "Held",
+    "InfersColumns",
     "InfersSchema",
     "Input",
     "InputContext",
@@ -78,26 +109,38 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "NeedsWhole",
     "Original",
     "Output",
+    "OwnsResources",
     "Plan",
+    "PreviewsRows",
     "ProposedChange",
+    "PublishesWindowIds",
     "REJECTS",
     "ReadsBatches",
+    "ReadsFiles",
+    "ReadsFrames",
+    "ReadsTables",
+    "ReadsTopics",
+    "RecordCounts",
     "Recorder",
     "RedoesRuns",
+    "ReleasesData",
     "ReplacesWindows",
     "ReportsNews",
+    "RereadsData",
     "RollUp",
     "RollsUp",
     "RowCounts",
     "STATE",
     "Schema",
     "Seek",
+    "SetsAside",
     "Sink",
     "SinkContext",
     "SinkIdentity",
     "SinkNews",
     "SinkPlace",
     "Skip",
+    "SkipsPieces",
     "Special",
     "Staged",
     "StagesBatches",
@@ -109,10 +152,14 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "TableCopy",
     "TargetColumns",
     "TargetState",
+    "WatchesSource",
     "Window",
+    "WritesFiles",
     "bypassed_hold",
+    "has_ability",
     "has_fitting_preflight",
     "required",
     "stages_as_given",
     "takes_input_rows",
+    "with_ability",
 ]

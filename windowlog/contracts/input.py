@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -11,15 +10,13 @@ from windowlog.arguments import known_arguments
 from windowlog.contracts.base import (
     Frame,
     Interface,
-    ProposedChange,
     keep_overrides,
     required,
 )
-from windowlog.contracts.defaults import InputDefaults
+from windowlog.contracts.released import ReleasedInput
 from windowlog.findings import Findings
-from windowlog.location import Location
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
-from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
+from windowlog.values import NOT_COUNTED, Bounds, Json, Lag, Plan, RecordCounts, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
 
 if TYPE_CHECKING:
@@ -30,20 +27,20 @@ if TYPE_CHECKING:
 REJECTS = ""
 
 
-class Input(InputDefaults, Interface):
+class Input(ReleasedInput, Interface):
     """A source that returns the same rows whenever it is given the same plan.
 
     All calls come from one thread, between `open` and `close` unless stated otherwise. The order
     for one window is `bounds`, `plan`, `read`, `verify`, `committed`.
 
-    Define the methods from `identity` to `close`. The others are optional, as are the abilities
-    `ReadsBatches`, `ReportsNews` and `InfersSchema`.
+    Define the methods from `identity` to `close`. The others are optional, as are the abilities in
+    input_abilities.py. An input of files needs `ReadsFiles`, so that it never reads its own output.
 
     Attributes:
         remembers: True if the position is more than a plan's `end`. The input then keeps the rest
             in `InputContext.memory`.
-        sets_aside: True if `read_aside` is to be called in place of `read`, or `read_frames`
-            returns rejects. It must never change.
+        sets_aside: True if `SetsAside.read_aside` is to be called in place of `read`, or
+            `read_frames` returns rejects. It must never change.
         is_recorded: True if the source cannot return the same rows twice. `plan` then fetches them
             and passes them to `InputContext.recorder`, from which `read` gets them back.
         is_consumed: True if reading removes the records, as from a queue. No other job can then
@@ -56,7 +53,7 @@ class Input(InputDefaults, Interface):
         plans_afresh: True if a first plan leaves no trace at the source, and a later first plan
             would begin no later. Until a row is committed, a corrected job may then drop its plans.
         named_frames: The names of its frames, if it has several or its own names for them.
-            `read_frames` is then called in place of `read`.
+            `ReadsFrames.read_frames` is then called in place of `read`.
         frames_vary: True, in place of `named_frames`, if each window names its own frames. A
             transform gets what `read_frames` returns as one dict, under the input's name.
         frames_have_rejects: True if `sets_aside` also adds rejects to the `named_frames`.
@@ -138,7 +135,7 @@ class Input(InputDefaults, Interface):
         It must not hide an earlier error by raising another.
         """
 
-    # Optional: safeguards. Define `reads` and `folders` if the input reads files.
+    # Optional: safeguards
 
     def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
         """Add to a check what only a run would stumble on. It must change nothing.
@@ -150,170 +147,15 @@ class Input(InputDefaults, Interface):
             return False
         return True
 
-    def reads(self, path: str) -> bool:
-        """Tell whether a file at this absolute path or URL would be read. Called before `open`.
-
-        A pipeline that would read its own log or output is refused.
-        """
-        return False
-
-    def folders(self) -> Sequence[str]:
-        """Return the folders that are read, as absolute paths or URLs. Called before `open`."""
-        return ()
-
-    def locate_tables(self) -> Mapping[str, Location]:
-        """Ask a source that is a database which table each frame has. Called without `open`.
-
-        The key "" stands for the sole frame, or for all that are not known in advance.
-        """
-        return {}
-
-    def clashes(self, other: object) -> str | None:
-        """Say what to change if input `other` cannot share the pipeline. Called before `open`."""
-        return None
-
-    def mixes(self, name: str) -> bool:
-        """Tell whether its one frame has a topic of this name among others. May precede `open`.
-
-        A copy warns if a table of that name would get them all.
-        """
-        return False
-
-    def extends(self, earlier: InputIdentity) -> bool:
-        """Tell whether it only adds frames to what it read before. Called before `open`.
-
-        It then keeps its position without `adopt`, and must read the added ones in full.
-        """
-        return False
-
-    def frames_at(self, position: Json) -> Sequence[str] | None:
-        """Name the frames that a mirror follows at this position. Called without `open`.
-
-        Any other frame begins with all of its rows, so a sink can be given a table for it without
-        `adopt`. None means that the input makes no such promise.
-        """
-        return None
-
-    def recognised(self) -> tuple[int, int] | None:
-        """Return how many remembered items, such as files, are present, and how many there are.
-
-        `adopt --from same` asks before it keeps a position at a new location. None skips the check.
-        """
-        return None
-
-    def reads_differently(self, plan: Plan) -> str | None:
-        """Say why this logged plan may now give other rows than before, as after an upgrade.
-
-        Return a clause such as "it was planned under older rules", or None. The run warns if a
-        sink already holds the window that it replays.
-        """
-        return None
-
-    def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
-        """Say in a clause why the last read of this plan may have lacked records without failing.
-
-        A redo asks after `verify`, and then refuses to delete the rows of those records.
-        """
-        return None
-
     def cannot_repeat(self) -> str | None:
         """Say in a clause why the source loses what was committed, so that it cannot start over."""
         return "it removes what it reads" if self.is_consumed else None
 
-    # Optional: reading
-
-    def withdraw(self, plan: Plan, after: Json) -> Seek | None:
-        """Like `reread`, for all of a plan that has changed. A start asks, without the user.
-
-        No sink holds the plan's window. The run logs the result and tells its notes. None has the
-        plan replayed as it is.
-        """
-        return None
-
-    def is_withdrawn(self, plan: Plan) -> bool:
-        """Tell whether nothing is left of a logged plan. A replay then treats it as empty."""
-        return False
-
-    def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
-        """Return the rows of `read` and the rejected records. Needed if `sets_aside` is True.
-
-        The transform gets the second frame as NAME_rejects. Both have the same columns for every
-        plan, and must stay usable until the next read, `committed` or `close`.
-        """
-        raise NotImplementedError(f"{self!r} has sets_aside=True, so it must define read_aside().")
-
-    def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
-        """Return a frame for each of `named_frames`, under the rules of `read`.
-
-        Frames without rows may be left out if `frames_vary`, or without the context's
-        `needs_idle_frames`. If it `sets_aside`, and `frames_vary` or `frames_have_rejects`, the key
-        REJECTS always has the rejected records.
-        """
-        raise NotImplementedError(f"{self!r} has named_frames, so it must define read_frames().")
-
-    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
-        """Hand over and forget the rows that this DataFrame of the last read was made from, if any.
-
-        A run calls this after the transform. A sink then gets an unchanged frame without Spark.
-        """
-        return None
-
-    def knows_columns(self, plan: Plan) -> bool:
-        """Return False if there is no data yet to infer the columns of this new plan from.
-
-        The transform needs every input's columns, so the pipeline then logs no window.
-        """
-        return True
-
-    def guesses_type(self, plan: Plan, column: str) -> bool:
-        """Tell whether a column's type is inferred, so that only its values may widen a table."""
-        return False
-
-    def watch(self, wake: Callable[[], None]) -> bool:
-        """Arrange for `wake()` to be called once the source holds more than the last `bounds`.
-
-        A run calls this before each pause that new data should end. It must not block. `wake` is
-        the same throughout a run, and any thread may call it at any time. It only causes a poll.
-
-        Return True if all new data will be reported. The run then polls less often, as a fallback.
-        """
-        return False
-
-    def release_windows(self, window_id: int) -> None:
-        """Let the source drop the data of the windows up to this one, which no replay will read.
-
-        This lags behind `committed` if the pipeline has a state or `keep`. Only runs call it: after
-        each window, after each poll that finds nothing, and at a normal end.
-        """
-
-    def explain(self, error: Exception) -> Exception | None:
-        """Translate an error raised while a lazy frame was used. None if it is not this input's."""
-        return None
-
     # Optional: counts and reports
 
-    def record_count(self) -> int | None:
-        """Return how many records the window had; None uses `Plan.records`. Follows `verify`."""
-        return None
-
-    def set_aside_count(self) -> int:
-        """Return how many records the window set aside. Called after `verify`."""
-        return 0
-
-    def left_out_count(self) -> int:
-        """Return how many of the window's records were no data, such as titles. Follows `verify`.
-
-        The records of a window are its rows, its rejects and these.
-        """
-        return 0
-
-    def duplicate_count(self) -> int:
-        """Return how many records were dropped as duplicates since `open`.
-
-        They are not among the records of any window. Called after `committed`, and after a poll
-        that led to no window.
-        """
-        return 0
+    def record_counts(self) -> RecordCounts:
+        """Count the records of the window that was read last, once its rows have been used."""
+        return NOT_COUNTED
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
         """Return how much of `bounds` lies beyond position `after`, or None if that is unknown.
@@ -324,46 +166,6 @@ class Input(InputDefaults, Interface):
 
     def standing(self, position: Json) -> str | None:
         """Describe a position briefly for `show`; None shows its JSON. May precede `open`."""
-        return None
-
-    def held_back_bytes(self, position: Json) -> int | None:
-        """Return how much the source keeps only for this input, for `show`. None if nothing.
-
-        It is called without `open`, and only with a position that the input has recorded.
-        """
-        return None
-
-    # Optional: commands
-
-    def piece(self, plan: Plan, name: str) -> str | None:
-        """Describe how much a skip of `name` gives up, for inputs that can skip less than a part.
-
-        `read` and `verify` must then understand such names. With None, `name` must be a part's id.
-        """
-        return None
-
-    def reread(self, plan: Plan, name: str, after: Json) -> Seek | None:
-        """Return a position that takes the corrected item `name` out of a plan that no sink holds.
-
-        Changes nothing. `after` is the newest position. Once the result is logged, `read` and
-        `verify` must leave the item out of that plan, and a new plan must cover it again. Raise
-        BadArgument if that would lose or repeat records. None means that this input cannot do it.
-        """
-        return None
-
-    def removal(self, position: Json) -> ProposedChange:
-        """Describe what the input keeps at its source, with the function that removes it."""
-        return ["this input keeps nothing at its source"], None
-
-    def original_frames(self, position: Json) -> Sequence[str]:
-        """Name the frames for `compare`, also those that the source has gained since `position`."""
-        return self.named_frames
-
-    def original(self, frame: str, position: Json) -> AbstractContextManager[Original] | None:
-        """Offer the table behind a frame of changes to `compare`, or return None.
-
-        The mirror has reached `position`. It is read inside the block, while a run may move on.
-        """
         return None
 
     def __init_subclass__(cls, **options: Any) -> None:
@@ -460,20 +262,3 @@ class InputContext:
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
     lacks: Special = field(default=NOT_IN_PYTHON, kw_only=True)
-
-
-@known_arguments
-@dataclass(frozen=True, slots=True)
-class Original:
-    """A source's table, with which its mirror is compared.
-
-    Attributes:
-        rows: Reads all present rows in pieces. It is None while the mirror's copy is unfinished.
-        changed: Yields the keys of all changes so far that the mirror may have lacked when it was
-            read. A truncation has NULL as its key, and a change without a key as its number.
-    """
-
-    schema: pyarrow.Schema
-    key: Sequence[str]
-    rows: Callable[[], Iterator[pyarrow.Table]] | None
-    changed: Callable[[], Iterator[pyarrow.Table]]

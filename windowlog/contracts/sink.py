@@ -16,12 +16,11 @@ from windowlog.contracts.base import (
     own_class,
     required,
 )
-from windowlog.contracts.defaults import SinkDefaults
 from windowlog.contracts.input import Input
+from windowlog.contracts.released import ReleasedSink
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
 from windowlog.location import NO_DATABASE, Location
-from windowlog.ownership.guesses import Preview
 from windowlog.ownership.protection import Protection
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
@@ -31,16 +30,15 @@ from windowlog.window import Window
 from windowlog.wiring import Held, RowCounts, SinkIdentity, TargetState
 
 
-class Sink(SinkDefaults, Interface):
+class Sink(ReleasedSink, Interface):
     """A target that stores a window's rows and the window's id in one atomic step.
 
     All calls come from one thread, between `open` and `close` unless stated otherwise. The order
     for one window is `prepare` (if the schema is new or has changed), `stage`, then `hold` or
     `abandon`. `committed` follows when all sinks hold the window.
 
-    Define the methods from `identity` to `close`. The others are optional, as are the abilities
-    `RedoesRuns`, `ReplacesWindows`, `MirrorsChanges`, `FollowsSource`, `StagesBatches`, `RollsUp`,
-    `KnowsColumns` and `StartsOver`.
+    Define the methods from `identity` to `close`. The others are optional, as are the abilities in
+    sink_abilities.py. A sink of files needs `WritesFiles`, so that no input reads its output.
 
     Attributes:
         tables: The names of the tables, if the sink fills several. `prepare` and `stage` then get a
@@ -124,7 +122,7 @@ class Sink(SinkDefaults, Interface):
     def close(self) -> None:
         """Release all connections and locks, also after a failed or missing `open`."""
 
-    # Optional: safeguards. Define `files` and `folders` if the sink writes files.
+    # Optional: safeguards
 
     def preflight(self, findings: Findings, window: Window, rows: Output | None) -> None:
         """Add to a check, or raise, what would keep the sink from writing these Arrow tables.
@@ -133,25 +131,6 @@ class Sink(SinkDefaults, Interface):
         is closed afterwards. It must change nothing, and must not disturb a running job.
         """
         findings.add("unchecked", "Rights and rows were not tried, since it has no preflight().")
-
-    def preview_rows(self, window: Window, previews: Mapping[str | None, Preview]) -> bool:
-        """Learn of each table's rows before a pipeline prepares and stages them. Changes nothing.
-
-        None is the sole table. Return True to have `prepare` called even for the same columns.
-        """
-        return False
-
-    def files(self) -> Sequence[str]:
-        """Return a sample path or URL of each kind of file written, for `Input.reads`."""
-        return ()
-
-    def folders(self) -> Sequence[str]:
-        """Return the folders that nothing else may use, as paths or URLs. Called before `open`."""
-        return ()
-
-    def free_from(self) -> int:
-        """Return the first window that `adopt` may resume at, if published ids cannot be reused."""
-        return 0
 
     def mode_of_table(self, table: str | None) -> WriteMode:
         """Return how one of `tables`, or the sole target, is written. May precede `open`.
