@@ -33,13 +33,15 @@ from windowlog.arguments import known_arguments
 from windowlog.caller import words
 from windowlog.contracts import (
     KnowsColumns,
+    ProposedChange,
+    PublishesWindowIds,
     RedoesRuns,
     ReplacesWindows,
     RollsUp,
-    RollUp,
     Sink,
     SinkContext,
     StartsOver,
+    WritesFiles,
 )
 from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import (
@@ -110,7 +112,17 @@ def check_not_shared(sink: object) -> None:
 
 
 @known_arguments
-class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsOver, KnowsOwners):
+class FileSink(
+    Sink,
+    RedoesRuns,
+    ReplacesWindows,
+    RollsUp,
+    KnowsColumns,
+    StartsOver,
+    KnowsOwners,
+    WritesFiles,
+    PublishesWindowIds,
+):
     """Writes each window as files into a folder that any reader can read at any time.
 
     In a pipeline with one sink, each window is published exactly once, whatever the input and the
@@ -326,7 +338,7 @@ class FileSink(Sink, RedoesRuns, ReplacesWindows, RollsUp, KnowsColumns, StartsO
         """Offer the rows that an overwrite would delete, if pyarrow reads their files."""
         return self._opened().owners.read_rows(schema)
 
-    def clearing(self, *, keeps_rows: bool) -> RollUp:
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange:
         """Propose deleting the files that the sink has written. All others stay."""
         return ([], None) if keeps_rows else self._opened().clearing()
 

@@ -58,12 +58,15 @@ from windowlog.contracts import (
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
+    PreviewsRows,
     RedoesRuns,
     ReplacesWindows,
     Sink,
     StagesBatches,
     StartsOver,
+    WritesFiles,
 )
+from windowlog.contracts.asking import feeds_mirror
 from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
@@ -96,7 +99,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
     from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Output, RollUp, Schema, SinkContext
+    from windowlog.contracts import Output, ProposedChange, Schema, SinkContext
     from windowlog.rows.news import SinkNews
     from windowlog.window import Window
 
@@ -139,6 +142,8 @@ class JdbcSink(
     KnowsColumns,
     StartsOver,
     KnowsOwners,
+    WritesFiles,
+    PreviewsRows,
 ):
     """Writes each window to SQL tables, in one transaction with its ledger row.
 
@@ -334,6 +339,10 @@ class JdbcSink(
         JdbcSink.__init__(self, **state["_arguments"])
         vars(self).update(state)
 
+    def folders(self) -> tuple[str, ...]:
+        """Reserve no folder, because other files may lie beside the database."""
+        return ()
+
     def files(self) -> tuple[str, ...]:
         """Return the database file and a sample spool file."""
         return self._loads.files()
@@ -473,7 +482,7 @@ class JdbcSink(
         owners = self._usable().owners
         owners.stored(self._connections.run(partial(owners.store, claims={table or ONLY: claim})))
 
-    def clearing(self, *, keeps_rows: bool) -> RollUp | None:
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
         """Empty the tables. With `keeps_rows`, drop the empty ones that a JdbcSink has created.
 
         The modes `sql` and `call` may write anywhere, so their rows cannot be cleared.
@@ -551,7 +560,7 @@ class JdbcSink(
         read(run.recall_tables)
         if not (new := self._tables.admit(frames)):
             return False
-        has_mirror = any(one.frames_at(None) is not None for one in run.context.inputs.values())
+        has_mirror = any(feeds_mirror(one) for one in run.context.inputs.values())
         deletes = self.mode_of_table(None).name == "overwrite" or (
             has_mirror and self.applies_changes(None)
         )

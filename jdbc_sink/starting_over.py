@@ -33,13 +33,13 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Column, Database
     from jdbc_sink.transaction import Committer
     from jdbc_sink.writing.table import TargetTable
-    from windowlog.contracts import RollUp
+    from windowlog.contracts import ProposedChange
 
 # ----------------------------------------------------------------------------
 # On request
 
 
-def propose_emptying(run: Committer) -> RollUp:
+def propose_emptying(run: Committer) -> ProposedChange:
     """Return what `Sink.clearing` does for a start-over."""
     if run.connections.missing:
         return [], None
@@ -157,7 +157,7 @@ def _children_first(run: Committer, connection: Connection) -> dict[str, TargetT
 # Empty tables, which a run drops unasked
 
 
-def propose_dropping(run: Committer) -> RollUp:
+def propose_dropping(run: Committer) -> ProposedChange:
     """Return what `Sink.clearing` does after a first run that has committed no row."""
     tables: list[TargetTable] = []
     with suppress(DatabaseUnusable):  # A run can also do without the rights for this.

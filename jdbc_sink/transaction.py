@@ -31,6 +31,7 @@ from jdbc_sink.writing.rejects import Staged, sift_window
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowlog.access.urls import redacted
 from windowlog.caller import words
+from windowlog.contracts.asking import mirrored_frames
 from windowlog.errors import CommitUnknown, Fenced, KitError, KitWarning, NotHeld, tell, warn
 from windowlog.wiring import RowCounts
 from windowlog.words import Fix
@@ -143,7 +144,7 @@ class Committer:
         return [
             frame
             for name, source in (self.context.inputs.items() if self.tables.template else ())
-            for frame in source.frames_at(before.positions.get(name)) or ()
+            for frame in mirrored_frames(source, before.positions.get(name)) or ()
             if str(self.tables.mode_of(frame)[0]) in names
         ]
 

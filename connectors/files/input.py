@@ -76,7 +76,21 @@ from windowlog.access.hdfs.paths import (
 )
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
-from windowlog.contracts import InfersSchema, Input
+from windowlog.contracts import (
+    ChecksReplays,
+    ExplainsErrors,
+    HandsOverRows,
+    InfersColumns,
+    InfersSchema,
+    Input,
+    ReadsFiles,
+    RecordCounts,
+    ReleasesData,
+    RereadsData,
+    SetsAside,
+    SkipsPieces,
+    WatchesSource,
+)
 from windowlog.errors import BadArgument, SourceChanged, tell, warn
 from windowlog.findings import Findings
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
@@ -98,7 +112,20 @@ _MAY_NEED_WIDER_TYPES = (BadFileRecord, ColumnsMismatch, TooManyRejects)
 
 
 @known_arguments
-class FileInput(Input, InfersSchema):
+class FileInput(
+    Input,
+    InfersSchema,
+    SetsAside,
+    HandsOverRows,
+    ExplainsErrors,
+    InfersColumns,
+    WatchesSource,
+    ReleasesData,
+    ChecksReplays,
+    SkipsPieces,
+    RereadsData,
+    ReadsFiles,
+):
     r"""Reads the files of a folder and its subfolders as they grow.
 
     A replay returns exactly the same rows as long as files only grow, are renamed, rotated,
@@ -705,17 +732,13 @@ class FileInput(Input, InfersSchema):
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
         return self._reader.take_rows(frame)
 
-    def record_count(self) -> int:
-        """Return how many records the driver or the executors have read for this window."""
-        return self._reader.record_count()
-
-    def set_aside_count(self) -> int:
-        """Return how many of them were set aside."""
-        return len(self._reader.rejects)
-
-    def left_out_count(self) -> int:
-        """Return how many of them were titles, repeated headers or sums."""
-        return self._reader.left_out_count()
+    def record_counts(self) -> RecordCounts:
+        """Count the records that the driver or the executors have read for this window."""
+        return RecordCounts(
+            records=self._reader.record_count(),
+            set_aside=len(self._reader.rejects),
+            left_out=self._reader.left_out_count(),
+        )
 
     def reads_differently(self, plan: Plan) -> str | None:
         """Tell if a plan of a typed format is older than the rules by which files are now read."""
@@ -724,6 +747,10 @@ class FileInput(Input, InfersSchema):
             return None
         name = self._settings.format.name
         return f"an earlier version planned it, and the rules for reading {name} have changed"
+
+    def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
+        """Return None, because a range that is gone or has changed raises SourceChanged."""
+        return None
 
     def explain(self, error: Exception) -> Exception | None:
         """Name the bad record, faulty file or failed request that stopped a task."""

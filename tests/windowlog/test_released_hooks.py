@@ -184,8 +184,7 @@ def test_an_override_is_used_and_can_call_the_released_default(interface, hook, 
 def test_a_built_in_connector_has_the_hook_and_takes_an_override(interface, hook, form):
     for built_in in BUILT_IN[interface]:
         # These connectors are not open, so they have nothing to count.
-        idle = type("Idle", (built_in,), dict.fromkeys(COUNTS, lambda _: 0))
-        idle.record_counts = lambda _: RecordCounts()
+        idle = type("Idle", (built_in,), {"record_counts": lambda _: RecordCounts()})
         assert callable(getattr(built_in, hook))
         connector = form(object.__new__(idle), hook, lambda _: "changed")
         assert ask_as_the_kit_does(interface, connector, hook) == "changed"
@@ -233,3 +232,15 @@ def test_a_plain_object_may_borrow_the_single_counts_of_another_input():
 def test_record_count_is_not_called_without_verify():
     source = subclass(BareInput(), "record_count", lambda _: pytest.fail("It was called."))
     assert read_record_counts(source, is_verified=False) == RecordCounts()
+
+
+def test_the_built_in_connectors_declare_their_abilities():
+    undeclared = [
+        (built_in, ability)
+        for interface in BUILT_IN
+        for built_in in BUILT_IN[interface]
+        for ability in abilities_of(interface)
+        if has_ability(built_in, ability) != issubclass(built_in, ability)
+    ]
+    # KafkaSink only gives its own reason for refusing a redo.
+    assert undeclared == [(KafkaSink, contracts.RedoesRuns)]

@@ -45,6 +45,8 @@ from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
 from windowlog.arguments import known_arguments, signature_of
+from windowlog.contracts import RedoesRuns
+from windowlog.contracts.asking import find_obstacle_to_redo
 from windowlog.errors import (
     BadArgument,
     CommitUnknown,
@@ -282,7 +284,7 @@ def _check_options(transform: Any, redo: object, adopt: object) -> None:
 def _check_redo(job: Job, run: str) -> None:
     """Raise RedoUnsupported if any sink cannot replace the rows of a run."""
     for name, sink in job.sinks.items():
-        reason = sink.cannot_redo()
+        reason = find_obstacle_to_redo(sink)
         if reason is not None:
             raise RedoUnsupported(job=job.name, sink=name, run=run, reason=reason)
 
@@ -588,7 +590,7 @@ class _RunWrite:
     def _commit_sink(self, name: str, sink: Sink, window: Window) -> None:
         """Commit a sink's staged rows, as a redo if it holds the run. Count and report them."""
         if name in self._held_window_ids:
-            sink.redo(window)
+            cast("RedoesRuns", sink).redo(window)
             self._replaced_sinks.append(name)
         else:
             try:

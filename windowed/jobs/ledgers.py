@@ -18,6 +18,7 @@ from windowed.jobs.refusals import (
     confirmation_code,
     refusal_error,
 )
+from windowlog.contracts.asking import first_free_window
 from windowlog.errors import BadArgument, Fenced, tell
 from windowlog.wiring import Held
 
@@ -193,7 +194,7 @@ def _move_ledger(job: Job, standing: Standing, batch_id: int, *, as_empty: bool 
     # name published files, and `replace_window` deletes the rows of an id that is used again.
     window_id = max(batch_id + 1, held.window_id if held else 0)
     if is_refused:
-        window_id = max(window_id, sink.free_from() - 1)
+        window_id = max(window_id, first_free_window(sink) - 1)
 
     position: Any = batch_position(batch_id, written=fits_checkpoint and standing.has_written)
     if as_empty or (standing.holds_as_empty and batch_id == batch.id):

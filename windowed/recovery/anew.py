@@ -34,6 +34,7 @@ from windowed.recovery.refusals import (
 from windowed.recovery.rejects import is_late_sink, late_entries
 from windowed.recovery.table import list_refusals
 from windowlog import records
+from windowlog.contracts.asking import feeds_mirror, inferred_schema, propose_clearing
 from windowlog.errors import KitError
 
 if TYPE_CHECKING:
@@ -70,7 +71,7 @@ def way_after_refusal(parts: Parts, facts: Facts) -> Way | None:
     if any(fence_purpose(sink.held) == RELOADS for sink in facts.sinks):
         return Way.RELOAD
     if late_entries(parts, facts):
-        has_mirror = any(source.frames_at(None) is not None for source in parts.inputs.values())
+        has_mirror = any(feeds_mirror(source) for source in parts.inputs.values())
         return Way.TABLES if has_mirror else Way.REJECTS
     refusals = {
         refusal
@@ -203,7 +204,7 @@ def _may_drop_plans(parts: Parts, facts: Facts, windows: list[Window]) -> bool:
             return False
         # An empty window has a schema only if a user has set it with the command `schema`.
         ends = [window.plans[name].end for window in empty_windows if name in window.plans]
-        if any(source.schema_at(end) for end in ends):
+        if any(inferred_schema(source, end) for end in ends):
             return False
     return not any(_irreplaceable_inputs(parts, facts))
 
@@ -235,7 +236,7 @@ def _base_kind(identity: InputIdentity) -> str:
 def _has_empty_target(parts: Parts, name: str) -> bool:
     """Tell whether the sink has created a target that has no rows."""
     with suppress(KitError):
-        offer = parts.sinks[name].clearing(keeps_rows=True)
+        offer = propose_clearing(parts.sinks[name], keeps_rows=True)
         if offer is not None:
             _, remove_empty_target = offer
             return remove_empty_target is not None

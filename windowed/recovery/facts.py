@@ -12,7 +12,16 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
 from windowlog import codec, records
-from windowlog.contracts import STATE, Checkpoint, Input, Memory, Sink, StateStore
+from windowlog.contracts import (
+    STATE,
+    Checkpoint,
+    Input,
+    Memory,
+    ReadsTopics,
+    Sink,
+    StateStore,
+    has_ability,
+)
 from windowlog.errors import RecordNotFound, RecordTorn
 from windowlog.log import LogState, WindowLog
 from windowlog.values import Json
@@ -446,10 +455,11 @@ def _keep_logged_identities(facts: Facts, inputs: Mapping[str, Input]) -> Facts:
     input_facts = []
     for source in facts.inputs:
         logged = logged_identities.get(source.name, source.identity)
+        connector = inputs[source.name]
         is_same_input = (
             logged == source.identity
             or resolve_local_path(logged) == resolve_local_path(source.identity)
-            or inputs[source.name].extends(logged)
+            or (has_ability(connector, ReadsTopics) and connector.extends(logged))
         )
         input_facts.append(replace(source, identity=logged) if is_same_input else source)
     return replace(facts, inputs=tuple(input_facts))

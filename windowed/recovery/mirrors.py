@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from windowed.copying import bare
+from windowlog.contracts.asking import columns_of_target, feeds_mirror, mirrored_frames
 from windowlog.stored_modes import modes_by_table
 from windowlog.templates import filled, is_template
 
@@ -53,10 +54,10 @@ def lacks_only_former_tables(parts: Parts, facts: Facts, sink: SinkFacts) -> boo
     assert sink.held is not None
     connector = parts.sinks[sink.name]
     followed_frames = _read_followed_frames(parts, facts, sink.held.window_id)
-    are_mirrors = all(source.frames_at(None) is not None for source in parts.inputs.values())
+    are_mirrors = all(feeds_mirror(source) for source in parts.inputs.values())
     if not (followed_frames and connector.routes and parts.is_copy and are_mirrors):
         return False
-    return all(connector.target_columns(frame).types for frame in followed_frames)
+    return all(columns_of_target(connector, frame).types for frame in followed_frames)
 
 
 def takes_only_new_frames(parts: Parts, facts: Facts, name: str) -> bool:
@@ -82,7 +83,7 @@ def _read_followed_frames(parts: Parts, facts: Facts, window_id: int) -> set[str
     positions = parts.log.read(window_id).positions
     frames_of_mirrors = []
     for name, source in parts.inputs.items():
-        frames = source.frames_at(positions.get(name))
+        frames = mirrored_frames(source, positions.get(name))
         if frames is not None:
             frames_of_mirrors.append(frames)
     if not frames_of_mirrors:
@@ -92,5 +93,5 @@ def _read_followed_frames(parts: Parts, facts: Facts, window_id: int) -> set[str
 
 def _configured_frames(parts: Parts) -> set[str]:
     """Return the frames that the arguments of the pipeline's mirroring inputs name."""
-    mirrors = (source for source in parts.inputs.values() if source.frames_at(None) is not None)
+    mirrors = (source for source in parts.inputs.values() if feeds_mirror(source))
     return {frame for source in mirrors for frame in source.named_frames}

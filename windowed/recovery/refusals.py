@@ -26,6 +26,7 @@ from windowed.recovery.facts import (
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.contracts import STATE, Checkpoint
+from windowlog.contracts.asking import first_free_window, propose_clearing
 from windowlog.errors import Choice, KitError
 from windowlog.sink_place import SinkPlace
 
@@ -662,7 +663,9 @@ def _offer_start_over(problem: Problem) -> Iterator[Choice]:
     if any(source.cannot_repeat() for source in parts.inputs.values()):
         return
     with suppress(KitError):
-        if all(sink.clearing(keeps_rows=False) is not None for sink in parts.sinks.values()):
+        if all(
+            propose_clearing(sink, keeps_rows=False) is not None for sink in parts.sinks.values()
+        ):
             explanation = "Delete the rows of every sink, and read all inputs again"
             yield explanation, command_line(parts, "start-over")
 
@@ -739,7 +742,7 @@ def _choice_after_published_windows(problem: Problem, name: str) -> Choice | Non
     """
     parts = problem.parts
     facts = problem.facts
-    first_free = parts.sinks[name].free_from()
+    first_free = first_free_window(parts.sinks[name])
     if first_free <= facts.oldest_begin:
         return None
     last_published = first_free - 1

@@ -17,6 +17,7 @@ from windowlog.contracts.sink import Sink
 from windowlog.contracts.sink_abilities import (
     KnowsColumns,
     PublishesWindowIds,
+    RedoesRuns,
     StartsOver,
     WritesFiles,
 )
@@ -54,6 +55,13 @@ def propose_removal(source: Input, position: Json) -> ProposedChange:
 def propose_clearing(sink: Sink, *, keeps_rows: bool) -> ProposedChange | None:
     """Return the sink's offer to clear its target, or None if it cannot start over."""
     return sink.clearing(keeps_rows=keeps_rows) if has_ability(sink, StartsOver) else None
+
+
+def find_obstacle_to_redo(sink: Sink) -> str | None:
+    """Say in a clause why the sink cannot write a batch run again, or return None if it can."""
+    if has_ability(sink, RedoesRuns):
+        return sink.cannot_redo()
+    return "it does not implement Sink.redo"
 
 
 def first_free_window(sink: Sink) -> int:

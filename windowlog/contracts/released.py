@@ -275,5 +275,15 @@ _DEFAULT_IDS = {
     if callable(member)
 }
 
-ReleasedInput = InputDefaults
-ReleasedSink = SinkDefaults
+# Type checkers do not see the defaults, so they report a call that has not asked `has_ability`.
+if TYPE_CHECKING:
+
+    class ReleasedInput:
+        """Stands for `InputDefaults`."""
+
+    class ReleasedSink:
+        """Stands for `SinkDefaults`."""
+
+else:
+    ReleasedInput = InputDefaults
+    ReleasedSink = SinkDefaults

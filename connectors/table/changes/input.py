@@ -22,7 +22,19 @@ from connectors.table.changes.stored import Positions, frames_at, standing
 from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable, UnchangedValues
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
-from windowlog.contracts import REJECTS, Input, ReportsNews
+from windowlog.contracts import (
+    REJECTS,
+    ChecksOtherInputs,
+    FeedsMirror,
+    HandsOverRows,
+    Input,
+    OwnsResources,
+    ReadsFrames,
+    ReadsTables,
+    RecordCounts,
+    ReleasesData,
+    ReportsNews,
+)
 from windowlog.errors import BadArgument, OtherRowsKept, pipeline_command, warn
 from windowlog.findings import Findings
 from windowlog.location import Location
@@ -37,7 +49,7 @@ if TYPE_CHECKING:
     from connectors.table.changes.rows import TableRows
     from connectors.table.changes.tables import Tables
     from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Frame, FrameNews, InputContext, Original, RollUp
+    from windowlog.contracts import Frame, FrameNews, InputContext, Original, ProposedChange
 
 # The part of a window that has no rows, and only moves the position.
 _NO_ROWS = "(position)"
@@ -52,7 +64,17 @@ _PLAIN_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 
 
 @known_arguments
-class ChangeInput(Input, ReportsNews):
+class ChangeInput(
+    Input,
+    ReportsNews,
+    ReadsFrames,
+    HandsOverRows,
+    ReleasesData,
+    OwnsResources,
+    ChecksOtherInputs,
+    ReadsTables,
+    FeedsMirror,
+):
     """Copies tables of PostgreSQL 14 or later, and then reads their inserts, updates and deletes.
 
     A window has a frame for each table, and ends at a commit of the source. Its rows are recorded
@@ -352,9 +374,9 @@ class ChangeInput(Input, ReportsNews):
         as_text = position.printed_names(frame)
         return self._aside.fitted(frame, frame, rows, key_of(rows.schema), as_text)
 
-    def set_aside_count(self) -> int:
+    def record_counts(self) -> RecordCounts:
         """Return how many values of the last read were set aside."""
-        return self._aside.count
+        return RecordCounts(set_aside=self._aside.count)
 
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
         """Return the migrations and copies that the plan has logged."""
@@ -464,7 +486,7 @@ class ChangeInput(Input, ReportsNews):
         versions = "history() keeps its versions, but gets none for the changes that are unread"
         return Seek(self._positions.write(end, is_whole=True), None, None, (note, versions))
 
-    def removal(self, position: Json) -> RollUp:
+    def removal(self, position: Json) -> ProposedChange:
         """Offer to drop the slot, and the publication unless its name was given."""
         found = self._position(position)
         self._server.check_unused(found.slot)
