@@ -244,3 +244,9 @@ def test_the_built_in_connectors_declare_their_abilities():
     ]
     # KafkaSink only gives its own reason for refusing a redo.
     assert undeclared == [(KafkaSink, contracts.RedoesRuns)]
+
+
+@pytest.mark.parametrize("its_own", [{"a.csv": 3}, lambda self: {"a.csv": 3}])
+def test_a_released_input_may_have_its_own_record_counts(its_own):
+    members = {"record_counts": its_own, "record_count": lambda self: 3}
+    assert read_record_counts(type("Released", (Input,), members)()) == RecordCounts(records=3)

@@ -9,6 +9,8 @@ from urllib.parse import unquote
 
 from windowlog.access.urls import refuse_url, url_error
 
+__all__ = ["expand_path", "expand_table_path"]
+
 HOME = "~"
 FILE_URL = "file:"
 

@@ -49,7 +49,7 @@ def read_record_counts(source: Any, *, is_verified: bool = True) -> RecordCounts
     `is_verified` is False if the window has no plan for the input. `record_count` is then not
     called, because it may rely on `verify`.
     """
-    counts: RecordCounts = source.record_counts()
+    counts = _ask_for_counts(source)
     answers = {}
     for field, hook in _COUNT_HOOKS.items():
         if hook == "record_count" and not is_verified:
@@ -61,20 +61,26 @@ def read_record_counts(source: Any, *, is_verified: bool = True) -> RecordCounts
     return replace(counts, **answers)
 
 
+def _ask_for_counts(source: Any) -> RecordCounts:
+    """A released input may use the name `record_counts` for something of its own."""
+    counts = source.record_counts() if callable(source.record_counts) else None
+    return counts if isinstance(counts, RecordCounts) else NOT_COUNTED
+
+
 class InputDefaults:
     """The hooks that every input has at run time."""
 
     def record_count(self: Any) -> Any:
         """See `Input.record_counts`."""
-        return self.record_counts().records
+        return _ask_for_counts(self).records
 
     def set_aside_count(self: Any) -> Any:
         """See `Input.record_counts`."""
-        return self.record_counts().set_aside
+        return _ask_for_counts(self).set_aside
 
     def left_out_count(self: Any) -> Any:
         """See `Input.record_counts`."""
-        return self.record_counts().left_out
+        return _ask_for_counts(self).left_out
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """See `SetsAside`."""
