@@ -704,8 +704,7 @@ class FileInput(
         except SourceChanged as error:
             if not (is_new and self._settings.follows_changes):
                 raise
-            path = str(error.values["part"]).removeprefix("part ").rpartition("@")[0]
-            raise FileChanged(input=self._name, path=path) from error
+            raise FileChanged(input=self._name, path=error.values["path"]) from error
 
     def _warn_of_folders(self, request: Request) -> None:
         file_format = self._settings.format

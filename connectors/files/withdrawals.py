@@ -13,6 +13,7 @@ from connectors.files.planning.index import (
     Index,
     entries_to_json,
     part_keys,
+    printable,
     range_key,
     ranges_of,
 )
@@ -32,6 +33,7 @@ def verify(name: str, pieces: Sequence[FileRange], checker: Checker, *, whole: b
             raise SourceChanged(
                 input=name,
                 part=f"part {piece.id}",
+                path=printable(piece.path),
                 window_id=checker.window,
                 expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
                 found=found,

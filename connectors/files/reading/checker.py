@@ -137,6 +137,7 @@ class Checker:
         raise SourceChanged(
             input=self._name,
             part=f"part {piece.id}",
+            path=printable(piece.path),
             window_id=self.window,
             expected=f"bytes {piece.start} to {piece.end} of {piece.path!r}, file {piece.file}",
             found=found,
