@@ -12,7 +12,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from connectors.files import withdrawals
+from connectors.files import repairs
 from connectors.files.detection import LakeTables, warn_of_roll_ups
 from connectors.files.errors import (
     FileChanged,
@@ -766,7 +766,7 @@ class FileInput(
             pieces = self._pieces(plan, skips)
             with self._following_changes(plan) as follows:
                 whole = follows and self._settings.scope != "new"
-                withdrawals.verify(self._name, pieces, self._checker(pieces), whole=whole)
+                repairs.verify(self._name, pieces, self._checker(pieces), whole=whole)
         self._reader.report_left_out(self._left_out)
 
     def _pieces(self, plan: Plan, skips: Sequence[Skip]) -> list[FileRange]:
@@ -859,7 +859,7 @@ class FileInput(
             return None
         self._index.expect(after, self._name)
         if self._settings.scope != "new":  # the other files alone would replace too much
-            return self._after_reset(withdrawals.withdrawal(self._index, plan, None), after)
+            return self._after_reset(repairs.withdrawal(self._index, plan, None), after)
         where = self._index, self._walk(), self._locator()
         seeker = Seeker(self._format_at(after), *where, [], self._settings.encoding, self._edits)
         return self._after_reset(seeker.reread(plan, name), after)
@@ -870,12 +870,12 @@ class FileInput(
             return None
         self._index.expect(after, self._name)
         pieces, whole = self._pieces(plan, ()), self._settings.scope != "new"
-        changed = withdrawals.changed(self._name, pieces, self._checker(()), whole=whole)
+        changed = repairs.changed(self._name, pieces, self._checker(()), whole=whole)
         if not whole:  # a deleted file has no new content, so the user must decide about it
             changed = [piece for piece in changed if self._locator().status(piece.path)]
         if not (changed or (self.is_full and self._scope.differs(self._cutter(), self._walk()))):
             return None
-        seek = withdrawals.withdrawal(self._index, plan, None if whole else changed)
+        seek = repairs.withdrawal(self._index, plan, None if whole else changed)
         return self._after_reset(seek, after)
 
     def is_withdrawn(self, plan: Plan) -> bool:
