@@ -14,7 +14,7 @@ from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import connectors.files.input
+import connectors.files.planning.progress
 from connectors import FileInput
 from connectors.files.filesystems.removers import LocalRemover
 from jdbc_sink import JdbcSink, append
@@ -114,7 +114,7 @@ class Landing(Story):
             )
 
     def install(self, trap):
-        connectors.files.input.FOLD_EVERY = OFTEN
+        connectors.files.planning.progress.FOLD_EVERY = OFTEN
         moments.after(LocalRemover, "remove", lambda *_: trap.passed(REMOVED))
 
     def pipeline(self):

@@ -19,7 +19,7 @@ import sqlalchemy.dialects.mysql
 import sqlalchemy.dialects.postgresql
 import sqlalchemy.dialects.sqlite  # noqa: F401
 
-import connectors.files.input
+import connectors.files.planning.progress
 import file_sink.rollups.sweeping
 import jdbc_sink.databases
 import windowed.engine.loop
@@ -129,7 +129,7 @@ def _child(world: World, trap: Trap, writer: int) -> None:
     try:
         warnings.filterwarnings("ignore", category=MirrorAway)
         warnings.filterwarnings("ignore", ".*partitions instead of")
-        windowed.engine.loop.PURGE_EVERY = connectors.files.input.FOLD_EVERY = OFTEN
+        windowed.engine.loop.PURGE_EVERY = connectors.files.planning.progress.FOLD_EVERY = OFTEN
         file_sink.rollups.sweeping.LISTING_S = 0  # who looks, does so when this driver is dead
         install_all(trap, world.archive, world.variant)
         build(world.root).run(None, progress=False, listeners=[Tell(writer)])

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from connectors import FileInput
-from connectors.files.input import FOLD_EVERY
+from connectors.files.planning.progress import FOLD_EVERY
 from tests.connectors.files.world import World
 from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument

@@ -177,7 +177,7 @@ def test_a_packed_entry_keeps_its_checksum(make_world):
 @pytest.mark.parametrize("grown", ["export", "other"])
 def test_an_index_without_checksums_gains_them_with_its_next_window(make_world, grown):
     world = make_world(format="json", schema=SCHEMA)
-    world.run.input._edits.takes_checksums = False
+    world.run.input._planner.edits.takes_checksums = False
     export(world, json_lines(rows()))
     world.run.drain()
     world.run.stop().start()

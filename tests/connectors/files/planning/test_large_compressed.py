@@ -11,6 +11,7 @@ from connectors import FileInput
 from connectors.files.errors import LineTooLong, UnreadVanished
 from connectors.files.filesystems import compression, locator
 from connectors.files.planning import planner
+from connectors.files.planning.windows import WindowPlanner
 from tests.connectors.files.formats.test_text import PACK
 from tests.connectors.files.formats.test_zip import zipped
 from windowed import Pipeline
@@ -106,7 +107,7 @@ def test_the_work_grows_in_proportion_to_the_size(make_world, monkeypatch, file_
 def test_a_line_that_is_too_long_can_be_skipped(make_world, monkeypatch, has_tasks):
     monkeypatch.setattr(planner, "RECORD_BYTES_MAX", 100)
     monkeypatch.setattr(planner, "SEARCH_BYTES", 50)
-    monkeypatch.setattr(FileInput, "_has_tasks", lambda self: has_tasks)
+    monkeypatch.setattr(WindowPlanner, "_can_use_tasks", lambda self: has_tasks)
     world = make_world(max_bytes_per_window=50)
     world.write("a.gz", gzip.compress(b"one\n" + b"x" * 500 + b"\ntwo\n"))
     assert values(world.run.window()) == ["one"]

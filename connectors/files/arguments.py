@@ -1,0 +1,115 @@
+"""Checks all arguments of FileInput in turn. `settings.py` has the checks of single arguments."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from connectors.files.filesystems.removers import Remover, remover_for
+from connectors.files.formats import find_format
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.settings import (
+    Settings,
+    change_fields,
+    checked_reader,
+    column_fields,
+    configured,
+    declared_types,
+    filesystem_at,
+    plan_fields,
+    reject_fields,
+)
+from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from windowlog.contracts import InputContext
+
+
+@dataclass(frozen=True, slots=True)
+class CheckedArguments:
+    """The arguments of a FileInput.
+
+    Attributes:
+        settings: What is needed to cut and decode ranges.
+        types: The declared types of some columns, or one type for all columns.
+        evolve: The argument `evolve`, or None if it was not given.
+        remover: Deletes or moves finished files. It is None if `on_committed` keeps them.
+    """
+
+    settings: Settings
+    types: pyarrow.Schema | pyarrow.DataType | None
+    evolve: str | None
+    remover: Remover | None
+
+
+def check_arguments(
+    *,
+    path: Any,
+    format_name: Any,
+    pattern: Any,
+    max_bytes_per_window: Any,
+    max_files_per_window: Any,
+    quiet_s: Any,
+    last_line: Any,
+    reader: Any,
+    clock: Any,
+    storage: Any,
+    encoding: Any,
+    schema: Any,
+    options: Any,
+    evolve: Any,
+    on_bad_record: Any,
+    max_rejects: Any,
+    metadata: Any,
+    on_committed: Any,
+    storage_options: Any,
+    epoch_unit: Any,
+    time_zone: Any,
+    truncate_nanos: Any,
+    types: Any,
+    columns: Any,
+    flatten: Any,
+    scope: Any,
+    by: Any,
+    on_change: Any,
+) -> CheckedArguments:
+    """Check what the user has passed to FileInput. Raise BadArgument for the first fault."""
+    folder = filesystem_at(path, storage, storage_options)
+    file_format, encoding = configured(
+        find_format(format_name),
+        options=options,
+        evolve=evolve,
+        encoding=encoding,
+        epoch_unit=epoch_unit,
+        time_zone=time_zone,
+        truncate_nanos=truncate_nanos,
+    )
+    column_types = declared_types(file_format, types, schema)
+    settings = Settings(
+        folder=folder,
+        encoding=encoding,
+        reader=checked_reader(folder, reader),
+        clock=clock,
+        **plan_fields(pattern, max_bytes_per_window, max_files_per_window, quiet_s, last_line),
+        **change_fields(scope, by, on_change, on_committed),
+        **column_fields(file_format, schema, column_types, columns, flatten, metadata),
+        **reject_fields(file_format, on_bad_record, max_rejects),
+    )
+    if settings.by and not isinstance(settings.format, TypedFormat):
+        allowed = "This format has fixed columns. Pass a format such as 'csv' or 'json'"
+        raise BadArgument(argument="by", value=list(settings.by), allowed=allowed)
+    return CheckedArguments(
+        settings=settings,
+        types=column_types,
+        evolve=evolve,
+        remover=remover_for(on_committed, folder),
+    )
+
+
+def check_reader_has_spark(settings: Settings, context: InputContext) -> None:
+    """Raise BadArgument if executors are to read, but the pipeline runs without Spark."""
+    if settings.reader == "executors" and context.spark is None:
+        allowed = "This pipeline runs without Spark. Pass reader='driver' or 'auto'"
+        raise BadArgument(argument="reader", value=settings.reader, allowed=allowed)

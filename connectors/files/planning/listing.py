@@ -1,0 +1,137 @@
+"""Lists the folder of a FileInput, and keeps the newest listing."""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
+from connectors.files.errors import NothingMatches
+from connectors.files.filesystems.base import ALL_FILES, Tree
+from connectors.files.filesystems.local import LocalFileSystem, link_to
+from connectors.files.filesystems.locator import Decompressor, Locator
+from connectors.files.filesystems.watching import Watcher
+from connectors.files.settings import Settings
+from windowlog.caller import words
+from windowlog.errors import BadArgument, warn
+
+if TYPE_CHECKING:
+    from windowlog.contracts import InputContext
+
+logger = logging.getLogger("connectors.files.input")
+
+
+class PipelineOutputs:
+    """The paths that the pipeline writes, which its input must not read."""
+
+    def __init__(self, settings: Settings) -> None:
+        self._folder = settings.folder
+        self._pattern = settings.pattern
+        self._local_paths: set[str] = set()
+
+    def would_be_read(self, path: str) -> bool:
+        """Tell whether the input would read this output. If not, remember it for `refuse_links`."""
+        is_read = self._folder.reads(self._pattern, path)
+        if not is_read and os.path.isabs(path) and isinstance(self._folder, LocalFileSystem):
+            self._local_paths.add(path)
+        return is_read
+
+    def refuse_links(self, tree: Tree, input_name: str) -> None:
+        """Raise BadArgument if a symbolic link in this listing leads to an output."""
+        location = self._folder.location
+        for path in sorted(self._local_paths):
+            link = link_to(location, self._pattern, tree, path)
+            if link is not None:
+                allowed = (
+                    f"Through the link {link!r}, input {input_name!r} would read files that the"
+                    f" pipeline writes, such as {path}. Remove the link, or exclude these files"
+                    " with pattern="
+                )
+                raise BadArgument(argument="path", value=location, allowed=allowed)
+
+
+class Lister:
+    """Lists the folder during one run. `context` is None while the input is not open.
+
+    Attributes:
+        input_name: The input's name, for messages.
+        newest: The listing that `refresh` has made last, or None before the first.
+    """
+
+    def __init__(
+        self, settings: Settings, context: InputContext | None, outputs: PipelineOutputs
+    ) -> None:
+        self.input_name = context.name if context is not None else "(not open)"
+        self.newest: Tree | None = None
+        self._settings = settings
+        self._context = context
+        self._outputs = outputs
+        self._decompressor = Decompressor()
+        self._watcher = Watcher(settings.folder.location, settings.pattern)
+        self._polled_at_s = 0.0
+        self._paused_until_s = 0.0
+        self._has_warned_of_no_match = False
+
+    def list_folder(self) -> Tree:
+        """Return a new listing without keeping it."""
+        settings = self._settings
+        tree = settings.folder.walk(settings.pattern, self.input_name, self._report_slow_listing)
+        self._outputs.refuse_links(tree, self.input_name)
+        return tree
+
+    def _report_slow_listing(self, file_count: int) -> None:
+        text = f"the listing of {self._settings.folder.location} ({file_count:,} files so far)"
+        logger.debug("Input %s: waiting for %s", self.input_name, text)
+        # Later listings are expected to be slow, and an idle run would fill its log with them.
+        if self._context is not None and self.newest is None:
+            self._context.waiting([text])
+
+    def refresh(self) -> Tree:
+        """Return a new listing, and keep it as the newest."""
+        self.newest = self.list_folder()
+        return self.newest
+
+    def recent_listing(self) -> Tree:
+        """Return the newest listing, or list the folder if there is none."""
+        return self.newest or self.list_folder()
+
+    def poll(self) -> Tree:
+        """Return a new listing, or the last one during the pause that `watch` has begun."""
+        self._watcher.forget()
+        if self.newest is not None and time.monotonic() < self._paused_until_s:
+            return self.newest
+        tree = self.refresh()
+        self._polled_at_s = time.monotonic()
+        return tree
+
+    def watch(self, wake: Callable[[], None]) -> bool:
+        """Pause listings that cost money, and return whether the next change will call `wake`."""
+        self._paused_until_s = self._polled_at_s + self._settings.folder.idle_pause_s
+        return self.newest is not None and self._watcher.watch(self.newest, wake)
+
+    def stop_watching(self) -> None:
+        """Release the resources that `watch` has taken."""
+        self._watcher.close()
+
+    def new_locator(self) -> Locator:
+        """Return an opener of files, which lists the folder once if a file has been moved."""
+        return Locator(self._settings.folder, self.input_name, self.list_folder, self._decompressor)
+
+    def warn_if_nothing_matches(self) -> None:
+        """Warn once in a run, because a mistyped pattern or prefix looks like an idle folder."""
+        if self.newest is None or self.newest.files or self._has_warned_of_no_match:
+            return
+        folder = self._settings.folder
+        glob = self._settings.glob
+        if glob == ALL_FILES and not folder.has_objects:
+            return
+        self._has_warned_of_no_match = True
+        argument = "" if words().has_flags else "pattern="
+        suspect = "path or the pattern" if folder.has_objects else "pattern"
+        text = (
+            f"Input {self.input_name}: no file in {folder.location} matches {argument}{glob!r} yet."
+            f" If one should, correct the {suspect}."
+        )
+        warn(NothingMatches(text))

@@ -1,0 +1,319 @@
+"""Plans the windows of one run of a FileInput.
+
+A listing is matched with the index (`matching.py`). The window then takes the bytes that are new
+(`planner.py`) or whole files (`scopes.py`), and a `Completer` adds the columns to its plan.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Sequence
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from connectors.files.errors import (
+    FileInDoubt,
+    FileRewritten,
+    FileTruncated,
+    Notices,
+    UnreadVanished,
+)
+from connectors.files.filesystems.base import OpenFile, Tree
+from connectors.files.filesystems.local import LocalFileSystem, is_mounted_bucket
+from connectors.files.formats import Format
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.edits import Edits
+from connectors.files.planning.index import FileRange, to_part
+from connectors.files.planning.listing import Lister
+from connectors.files.planning.matching import Matcher, Matches
+from connectors.files.planning.planner import Cutter, Planner, Tails
+from connectors.files.planning.progress import Progress
+from connectors.files.planning.scopes import Scope, named
+from connectors.files.settings import Settings
+from windowlog.errors import tell
+from windowlog.values import Bounds, Json, Plan
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from windowlog.contracts import InputContext
+
+logger = logging.getLogger("connectors.files.input")
+
+
+class Completer(Protocol):
+    """The steps of planning that must decode the files. `reading/new_plans.py` has them."""
+
+    def complete_plan(self, after: Json, plan: Plan) -> Plan:
+        """Add the schema and the time zone to a new plan that follows the position `after`."""
+
+    def read_rows(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Table | None:
+        """Return the rows of some ranges of a new plan, or None if its columns are unknown."""
+
+    def check_full_load(self, plan: Plan) -> None:
+        """Raise NoSchema if files without any rows are to replace an existing target."""
+
+
+class _MatchedListing(NamedTuple):
+    """The result of matching `tree` with the index as it was at `applied_window`."""
+
+    applied_window: int
+    tree: Tree
+    matches: Matches
+
+
+class WindowPlanner:
+    """Chooses the ranges of each window. `context` is None while the input is not open.
+
+    Attributes:
+        lister: Lists the folder and opens its files.
+        progress: Has the index of what was read.
+        notices: Gives each warning about a file once in the run.
+        edits: Notices edits in bytes that were read.
+    """
+
+    def __init__(
+        self,
+        settings: Settings,
+        context: InputContext | None,
+        lister: Lister,
+        *,
+        removes_files: bool,
+    ) -> None:
+        self._settings = settings
+        self._context = context
+        self._name = lister.input_name
+        self._removes_files = removes_files
+        self.lister = lister
+        self.progress = Progress()
+        self.notices = Notices(self._name)
+        self.edits = Edits(
+            format=settings.format,
+            encoding=settings.encoding,
+            clock=settings.clock,
+            takes_checksums=self._needs_checksums(),
+            rereads=settings.rereads,
+        )
+        # These two tell when an unterminated last line, and when a whole file, has become quiet.
+        takes_tails = settings.last_line == "take" or settings.format.read_whole
+        self._tails = Tails(settings.quiet_s, take=takes_tails, clock=settings.clock)
+        self._arrivals = Tails(settings.quiet_s, take=True, clock=settings.clock)
+        self._scope = Scope(self.progress.index, takes_all=settings.scope == "all", by=settings.by)
+        self._format = settings.format
+        self._last_match: _MatchedListing | None = None
+        # The newest planner of new bytes, and the bounds that it was made for.
+        self._last_planner: Planner | None = None
+        self._last_bounds: Bounds | None = None
+
+    def _can_use_tasks(self) -> bool:
+        """Tell whether Spark's tasks may read files in this run."""
+        has_spark = self._context is not None and self._context.spark is not None
+        return has_spark and self._settings.reader != "driver" and self._settings.folder.in_tasks
+
+    def _needs_checksums(self) -> bool:
+        """Tell whether new ranges get a checksum, by which any later edit is noticed."""
+        settings = self._settings
+        if settings.follows_changes:
+            return True
+        if not isinstance(settings.format, TypedFormat):
+            return False
+        # For a checksum of a remote binary file, the driver would have to download what only tasks
+        # need. Such a file cannot be edited in place, and another file in its place is reported.
+        is_local = isinstance(settings.folder, LocalFileSystem)
+        return settings.format.is_text or is_local or not self._can_use_tasks()
+
+    # ------------------------------------------------------------------------
+    # The index
+
+    def load_index(self) -> None:
+        """Load the index from the log, and warn if the ids of its files cannot be trusted."""
+        assert self._context is not None, "the input is open"
+        self.progress.load(self._context)
+        self._scope.index = self.progress.index
+        location = self._settings.folder.location
+        message = "Input %s: opened %s with %d file(s) in its index"
+        logger.info(message, self._name, location, len(self.progress.index.entries))
+        if isinstance(self._settings.folder, LocalFileSystem) and is_mounted_bucket(location):
+            text = (
+                f"{location} is in a mounted bucket, whose files get other inode numbers with each"
+                " mount and on each machine. Files may be read twice or mistaken for each other,"
+                " and a replay may not find them. Pass the bucket's URL (s3://, gs:// or abfss://),"
+                " or read with Spark's readStream and write with exactly_once."
+            )
+            self.notices.give(FileInDoubt, location, text)
+
+    def check_position(self, after: Json) -> None:
+        """Raise IndexLost unless the index is complete and at the position `after`."""
+        self.progress.index.expect(after, self._name)
+
+    def save_index(self) -> None:
+        """Tidy and save the index, unless it includes plans that are not committed yet."""
+        if self._context is None or not self.progress.can_save():
+            return
+        tree = self.lister.newest
+        if tree is not None:
+            # The other scopes must still see which files were removed or renamed.
+            if self._settings.scope == "new":
+                self.progress.index.tidy(tree)
+                self.edits.catch_up(self.progress.index, self.lister.new_locator())
+            for tracker in (self._tails, self._arrivals, self.edits):
+                tracker.keep(tree.ids())
+        self.progress.save(self._context)
+
+    # ------------------------------------------------------------------------
+    # Planning
+
+    def plan(self, after: Json, bounds: Bounds, file_format: Format, completer: Completer) -> Plan:
+        """Plan the next window. `file_format` has the columns that are known at `after`."""
+        self._format = file_format
+        if self._settings.scope == "new":
+            return completer.complete_plan(after, self._plan_new_bytes(bounds))
+        return self._plan_whole_files(after, bounds, completer)
+
+    def _plan_new_bytes(self, bounds: Bounds) -> Plan:
+        max_bytes = self._settings.max_bytes_per_window
+        max_files = self._settings.max_files_per_window
+        planner = self._new_planner(bounds)
+        if planner.matches.waiting:
+            planner = self._new_planner(bounds, list_again=True)
+        try:
+            pieces = planner.plan(max_bytes, max_files)
+        except (FileTruncated, FileRewritten, UnreadVanished):
+            pieces = None
+        if pieces is None:
+            # The file may have been rotated or edited since it was matched, so try once more.
+            self._last_match = None
+            pieces = self._new_planner(bounds, list_again=True).plan(max_bytes, max_files)
+        edited_paths = [piece.path for piece in pieces if piece.replaces]
+        if edited_paths:
+            tell(f"Input {self._name}: changed, so read again whole: {named(edited_paths)}", logger)
+        new_file_count = sum(piece.start == 0 for piece in pieces)
+        size_bytes = sum(piece.length for piece in pieces)
+        end = self.progress.index.end(new_file_count, size_bytes)
+        return Plan(tuple(map(to_part, pieces)), end, bytes=size_bytes)
+
+    def _plan_whole_files(self, after: Json, bounds: Bounds, completer: Completer) -> Plan:
+        tree = self.lister.newest
+        if tree is None or self._scope.waiting:
+            tree = self.lister.refresh()
+        plan = self._scope.plan(
+            cutter=self._new_cutter(),
+            tree=tree,
+            bounds=bounds,
+            complete=partial(completer.complete_plan, after),
+            rows_of=completer.read_rows,
+        )
+        if plan is None:
+            plan = Plan((), self.progress.index.end(), bytes=0)
+            # No schema is inferred from files that are still being written.
+            if not self.waits_for_first_files():
+                plan = completer.complete_plan(after, plan)
+        if self._scope.takes_all and not self._scope.waiting:
+            completer.check_full_load(plan)
+        return plan
+
+    def _new_planner(self, bounds: Bounds, *, list_again: bool = False) -> Planner:
+        """Make a planner of new bytes. The same bounds get the same matches unless `list_again`."""
+        assert isinstance(bounds.detail, Tree), "bounds come from bounds()"
+        if list_again:
+            matches = self._match_listing(self.lister.refresh())
+        elif self._last_planner is not None and self._last_bounds is bounds:
+            matches = self._last_planner.matches
+        else:
+            matches = self._match_listing(bounds.detail)
+        self._last_planner = Planner(
+            name=self._name,
+            format=self._format,
+            locator=self.lister.new_locator(),
+            tails=self._tails,
+            encoding=self._settings.encoding,
+            notices=self.notices,
+            edits=self.edits,
+            splits_compressed=not self._can_use_tasks(),
+            index=self.progress.index,
+            matches=matches,
+        )
+        self._last_bounds = bounds
+        return self._last_planner
+
+    def _new_cutter(self) -> Cutter:
+        """Make the object that cuts whole files into ranges once they are quiet."""
+        return Cutter(
+            name=self._name,
+            format=self._format,
+            locator=self.lister.new_locator(),
+            tails=self._arrivals,
+            encoding=self._settings.encoding,
+            notices=self.notices,
+            edits=self.edits,
+        )
+
+    # ------------------------------------------------------------------------
+    # Matching a listing with the index
+
+    def _match_listing(self, tree: Tree) -> Matches:
+        """Reuse the last result if nothing has changed, so that an idle poll opens no file."""
+        applied_window = self.progress.applied_window
+        last_match = self._last_match
+        if last_match is not None and last_match.applied_window == applied_window:
+            is_same_listing = last_match.tree is tree or last_match.tree == tree
+            if is_same_listing and not last_match.matches.waiting:
+                return last_match.matches
+        previous = last_match.matches if last_match is not None else None
+        matches = self._run_matcher(tree, self.notices, previous)
+        self._last_match = _MatchedListing(applied_window, tree, matches)
+        return matches
+
+    def match_without_warnings(self, tree: Tree) -> Matches:
+        """Match for a repair command. The warnings would say what a run does with a file."""
+        return self._run_matcher(tree, Notices(self._name, muted=True), previous=None)
+
+    def _run_matcher(self, tree: Tree, notices: Notices, previous: Matches | None) -> Matches:
+        matcher = Matcher(
+            index=self.progress.index,
+            listing=tree,
+            locator=self.lister.new_locator(),
+            notices=notices,
+            is_quiet=self._is_quiet,
+            edits=self.edits,
+            tables=isinstance(self._settings.format, TypedFormat),
+            removes=self._removes_files,
+        )
+        return matcher.match(previous, self._settings.pattern.fullmatch)
+
+    # ------------------------------------------------------------------------
+    # What is still to read
+
+    def _is_quiet(self, file: OpenFile) -> bool:
+        """Note the file's size and time, and tell whether it has been unchanged for `quiet_s`."""
+        status = file.status
+        self._arrivals.unready(status.id, start=0, size=status.size, mtime_ns=status.mtime_ns)
+        return self._arrivals.quiet(status.id, start=0, size=status.size, mtime_ns=status.mtime_ns)
+
+    def is_last_line_complete(self, file: OpenFile) -> bool:
+        """Tell whether the file's last line may be read even if it has no terminator."""
+        return self._tails.take and self._is_quiet(file)
+
+    def unread_bytes(self, bounds: Bounds) -> int:
+        """Count the unread bytes of the files as they were listed."""
+        if self._settings.scope != "new":
+            return self._scope.unread_bytes(self.lister.recent_listing())
+        if self._last_planner is not None and self._last_bounds is bounds:
+            return self._last_planner.unread_bytes()
+        return self._new_planner(bounds).unread_bytes()
+
+    def waiting_paths(self, bounds: Bounds, without_records: Collection[str]) -> list[str]:
+        """Return the files that have data to read once they are quiet."""
+        if self._settings.scope != "new":
+            return self._scope.waiting
+        return [path for path in self._new_planner(bounds).waiting() if path not in without_records]
+
+    def waits_for_first_files(self) -> bool:
+        """Tell whether the first load of whole files is waiting for them to become quiet."""
+        return bool(self._scope.waiting) and not self.progress.index.files
+
+    def is_full_load_outdated(self) -> bool:
+        """Tell whether the scope is "all" and the folder may differ from its last load."""
+        if not self._scope.takes_all:
+            return False
+        return self._scope.differs(self._new_cutter(), self.lister.list_folder())

@@ -1,0 +1,160 @@
+"""Decodes a new plan's files before it is logged, to find its schema, time zone and faults."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from connectors.files.arguments import CheckedArguments
+from connectors.files.detection import LakeTables, warn_of_roll_ups
+from connectors.files.planning.index import FileRange, printable, ranges_of, to_part
+from connectors.files.planning.windows import WindowPlanner
+from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, TooManyRejects
+from connectors.files.reading.reader import Reader
+from connectors.files.reading.schemas import NoSchema, Schemas
+from connectors.files.reading.windows import WindowReader
+from connectors.files.reading.zones import logged_zone, with_zone
+from windowlog.values import Json, Plan
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from windowlog.contracts import InputContext
+
+logger = logging.getLogger("connectors.files.input")
+
+_MAY_NEED_WIDER_TYPES = (BadFileRecord, ColumnsMismatch, TooManyRejects)
+
+
+class PlanCompleter:
+    """Completes the plans of one run.
+
+    `knows_columns` is the input's method of that name, which a user's subclass may override.
+
+    Attributes:
+        paths_without_records: The files of the last plan, if none had a record to infer from.
+    """
+
+    def __init__(
+        self,
+        arguments: CheckedArguments,
+        context: InputContext | None,
+        planner: WindowPlanner,
+        reader: WindowReader,
+        knows_columns: Callable[[Plan], bool],
+    ) -> None:
+        self._settings = arguments.settings
+        self._removes_files = arguments.remover is not None
+        self._context = context
+        self._name = planner.lister.input_name
+        self._planner = planner
+        self._reader = reader
+        self._knows_columns = knows_columns
+        self.paths_without_records: set[str] = set()
+
+    def complete_plan(self, after: Json, plan: Plan) -> Plan:
+        """Add the schema and the time zone to a new plan that follows the position `after`."""
+        pieces = ranges_of(plan.parts)
+        if pieces:
+            self._warn_of_repeated_rows(pieces)
+            file_count = len({piece.file for piece in pieces})
+            message = "Input %s: planned %d bytes of %d file(s)"
+            logger.info(message, self._name, plan.bytes, file_count)
+        schemas = self._reader.schemas
+        if schemas is None:
+            return plan
+        end = with_zone(plan.end, logged_zone(after))
+        plan = replace(plan, end=schemas.position(after, end, pieces))
+        if not self._knows_columns(plan):
+            self.paths_without_records = {printable(piece.path) for piece in pieces}
+            return plan
+        self.paths_without_records = set()
+        plan = self._read_ahead_and_widen(plan, pieces, schemas)
+        if self._removes_files and self._settings.format.is_text and pieces:
+            return self._mark_ranges_without_records(plan, pieces)
+        return plan
+
+    def read_rows(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Table | None:
+        """Return the rows of some ranges of a new plan, or None if its columns are unknown."""
+        if not self._knows_columns(plan):
+            return None
+        request = self._reader.build_request(plan, pieces, is_new=True)
+        self._reader.newest_plan = plan
+        with self._reader.raising_file_changed(plan):
+            # The run's own reader would forget the rows that it has read ahead.
+            return Reader(self._settings).read(None, request, self._reader.new_checker(pieces))
+
+    def check_full_load(self, plan: Plan) -> None:
+        """Raise NoSchema if files without any rows are to replace an existing target."""
+        if self._knows_columns(plan):
+            return
+        # Without columns no window is logged, so no sink would refuse the empty source.
+        if self._context is not None and self._context.target().types:
+            reason = "the files have no rows to replace the target with"
+            raise NoSchema(input=self._name, reason=reason, remedy="put the files back")
+
+    @cached_property
+    def _lake_tables(self) -> LakeTables:
+        return LakeTables(self._settings.folder, self._name)
+
+    def _warn_of_repeated_rows(self, pieces: Sequence[FileRange]) -> None:
+        """Warn of the files of a lake table or a roll-up, which repeat the rows of other files."""
+        notices = self._planner.notices
+        paths = (piece.path for piece in pieces)
+        self._lake_tables.warn(self._settings.format.name, paths, notices)
+        if self._planner.progress.index.entries and self._settings.scope != "all":
+            warn_of_roll_ups((piece.path for piece in pieces if piece.start == 0), notices)
+
+    def _read_ahead_and_widen(
+        self, plan: Plan, pieces: Sequence[FileRange], schemas: Schemas
+    ) -> Plan:
+        """Decode a new plan's ranges, and return it with the schema and time zone that they need.
+
+        If the records do not fit a schema that may change, it is widened and they are decoded
+        again. Any remaining fault is raised here, before the plan is logged.
+        """
+        spark = self._reader.spark
+        range_reader = self._reader.range_reader
+        checker = self._reader.new_checker(pieces)
+        request = self._reader.build_request(plan, pieces, is_new=True)
+        plan = replace(plan, end=with_zone(plan.end, request.default_zone))
+        untyped_columns = schemas.untyped(plan.end) if pieces else None
+        schema_may_change = untyped_columns is not None or (bool(pieces) and request.follows)
+        try:
+            range_reader.read_ahead(spark, replace(request, follows=False), checker)
+            if not schema_may_change or range_reader.all_fit(untyped_columns or ()):
+                return plan
+        except _MAY_NEED_WIDER_TYPES:
+            if not schema_may_change:
+                raise
+
+        plan = replace(plan, end=schemas.widened(plan.end, pieces, request.default_zone))
+        request = self._reader.build_request(plan, pieces, is_new=True)
+        plan = replace(plan, end=with_zone(plan.end, request.default_zone))
+        try:
+            range_reader.read_ahead(spark, request, checker)
+        except _MAY_NEED_WIDER_TYPES:
+            # An unrelated file, such as a saved error page, gets an error of its own. The remedies
+            # of these errors would make the input read it as data.
+            schemas.check_related(plan.end, pieces)
+            raise
+        return plan
+
+    def _mark_ranges_without_records(self, plan: Plan, pieces: Sequence[FileRange]) -> Plan:
+        """Mark the ranges before each file's first record, which `on_committed` must know."""
+        range_reader = self._reader.range_reader
+        request = self._reader.build_request(plan, pieces, is_new=True)
+        checker = self._reader.new_checker(pieces)
+        parts = []
+        files_with_records = set()
+        for piece in pieces:
+            left_out_count = None
+            if piece.file not in files_with_records:
+                left_out_count = range_reader.only_left_out(request, checker, piece, piece.start)
+            if left_out_count is None:
+                files_with_records.add(piece.file)
+            parts.append(to_part(replace(piece, only_left_out=left_out_count)))
+        return replace(plan, parts=tuple(parts))

@@ -1,0 +1,270 @@
+"""Reads and verifies the windows of one run of a FileInput.
+
+A plan becomes a `Request`: its ranges that were neither skipped nor withdrawn, with their schema
+and time zone. `reader.py` turns that request into rows.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, nullcontext
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from connectors.files.arguments import CheckedArguments
+from connectors.files.errors import FileChanged, FolderValueChanged
+from connectors.files.formats import Format
+from connectors.files.formats._rows import changed_folders
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.index import (
+    FileRange,
+    part_keys,
+    printable,
+    range_key,
+    ranges_of,
+    withdrawn_ranges,
+)
+from connectors.files.planning.windows import WindowPlanner
+from connectors.files.reading.checker import Checker
+from connectors.files.reading.inference import Sampler
+from connectors.files.reading.left_out import LeftOutReport
+from connectors.files.reading.problems import record_named
+from connectors.files.reading.reader import Reader, Request
+from connectors.files.reading.schemas import RULES, Schemas, logged_schema
+from connectors.files.reading.verification import verify_ranges
+from connectors.files.reading.zones import DefaultZone, logged_zone
+from connectors.files.settings import check_metadata
+from connectors.tasks import as_dataframe
+from windowlog.caller import words
+from windowlog.errors import SourceChanged
+from windowlog.values import Json, Plan, Skip
+from windowlog.words import Fix
+
+if TYPE_CHECKING:
+    from windowlog.contracts import Frame, InputContext
+
+
+class WindowReader:
+    """Reads plans. `context` is None while the input is not open.
+
+    Attributes:
+        range_reader: Decodes the ranges, and keeps the counts and rejects of the last read.
+        spark: The run's session, if it has one.
+        schemas: Decides each window's schema. It is None for a format with fixed columns.
+        newest_plan: The plan that this run has made last. Any other plan is a replay.
+    """
+
+    def __init__(
+        self,
+        arguments: CheckedArguments,
+        context: InputContext | None,
+        planner: WindowPlanner,
+        range_reader: Reader,
+    ) -> None:
+        self._settings = arguments.settings
+        self._context = context
+        self._planner = planner
+        self._name = planner.lister.input_name
+        self.range_reader = range_reader
+        self.spark = context.spark if context is not None else None
+        self.schemas: Schemas | None = None
+        self.newest_plan: Plan | None = None
+        self._default_zone: DefaultZone | None = None
+        self._left_out_report = LeftOutReport(self._name)
+        self._withdrawn_keys: set[str] | None = None
+        file_format = self._settings.format
+        if context is not None and isinstance(file_format, TypedFormat):
+            self.schemas = _build_schemas(arguments, file_format, context, planner)
+            if "timeZone" not in file_format.options:
+                self._default_zone = DefaultZone(context)
+
+    # ------------------------------------------------------------------------
+    # From a plan to its rows
+
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
+        request = self.build_request(plan, self.ranges_to_read(plan, skips), is_new=False)
+        request = replace(request, skips=self._skipped_names(skips))
+        self._warn_of_changed_folder_values(request)
+        with self.raising_file_changed(plan), self.adding_advice():
+            return self.range_reader.read(self.spark, request, self.new_checker(request.pieces))
+
+    def rejects_frame(self) -> Frame:
+        """Return the records that the last read has set aside."""
+        rejects = self.range_reader.rejects
+        return rejects if self.spark is None else as_dataframe(self.spark, rejects)
+
+    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
+        """Check that the ranges are unchanged, and report the lines that the read has left out."""
+        # In a bucket, each read has already required the planned ETag.
+        if not self._settings.folder.has_objects:
+            pieces = self.ranges_to_read(plan, skips)
+            whole_files = self._is_withdrawn_on_change(plan) and self._settings.scope != "new"
+            with self.raising_file_changed(plan):
+                verify_ranges(self._name, pieces, self.new_checker(pieces), whole_files=whole_files)
+        self.range_reader.report_left_out(self._left_out_report)
+
+    def build_request(self, plan: Plan, pieces: Sequence[FileRange], *, is_new: bool) -> Request:
+        """Find the schema and time zone for these ranges. A plan `is_new` until it is logged."""
+        if self.schemas is None:
+            return Request(self._name, pieces, self._settings.schema, skips=[], default_zone=None)
+        schema = self.schemas.of(plan, pieces)
+        zone = self._default_zone.of(plan, schema, is_new=is_new) if self._default_zone else None
+        guesses = self.schemas.guesses(plan.end, schema)
+        return Request(
+            name=self._name,
+            pieces=pieces,
+            schema=schema,
+            skips=[],
+            default_zone=zone,
+            guesses=guesses,
+            widens_on_request=bool(guesses.columns) and self.schemas.untyped(plan.end) is None,
+            follows=self.schemas.follows(plan.end),
+        )
+
+    def new_checker(self, pieces: Sequence[FileRange] = ()) -> Checker:
+        """Return an opener of planned ranges. Its errors may offer to read `pieces` again."""
+        window_in_flight = (self._planner.progress.committed_window or 0) + 1
+        return Checker(
+            name=self._name,
+            window=str(window_in_flight),
+            locator=self._planner.lister.new_locator(),
+            correctable=pieces if isinstance(self._settings.format, TypedFormat) else (),
+        )
+
+    def has_only_left_out_lines(self, piece: FileRange, position: Json) -> bool:
+        """Tell whether a file has lines such as titles, but no record, up to this range's end."""
+        if self.schemas is None or not self._settings.format.is_text:
+            return False
+        schema = self.schemas.format_at(position).schema
+        request = Request(
+            name=self._name,
+            pieces=[piece],
+            schema=schema,
+            skips=[],
+            default_zone=logged_zone(position),
+            guesses=self.schemas.guesses(position, schema),
+        )
+        return bool(self.range_reader.only_left_out(request, self.new_checker(), piece, start=0))
+
+    # ------------------------------------------------------------------------
+    # Skipped and withdrawn ranges
+
+    def ranges_to_read(self, plan: Plan, skips: Sequence[Skip] = ()) -> list[FileRange]:
+        """Return the plan's ranges that were neither skipped nor withdrawn."""
+        skipped = set(self._skipped_names(skips))
+        pieces = [piece for piece in ranges_of(plan.parts) if piece.id not in skipped]
+        withdrawn = self._load_withdrawn_keys()
+        if not withdrawn:
+            return pieces
+        return [piece for piece in pieces if range_key(plan, piece) not in withdrawn]
+
+    def _skipped_names(self, skips: Sequence[Skip]) -> list[str]:
+        return [skip.part for skip in skips if skip.input == self._name]
+
+    def can_skip_record(self, plan: Plan, name: str) -> bool:
+        """Tell whether `name` is a PATH@record:OFFSET within a plan of a typed format."""
+        if not isinstance(self._settings.format, TypedFormat):
+            return False
+        return bool(record_named(name, self.ranges_to_read(plan)))
+
+    def is_withdrawn(self, plan: Plan) -> bool:
+        """Tell whether the plan had ranges, and all of them were withdrawn."""
+        return not plan.empty and self._load_withdrawn_keys().issuperset(part_keys(plan))
+
+    def _load_withdrawn_keys(self) -> set[str]:
+        """Return the keys of the ranges that were taken out of plans. The log is read only once."""
+        can_withdraw = self.schemas is not None or self._settings.follows_changes
+        if self._withdrawn_keys is None and can_withdraw and self._context is not None:
+            logged_plans = (plan for _, plan in self._context.plans_after(0))
+            self._withdrawn_keys = withdrawn_ranges(logged_plans)
+        return self._withdrawn_keys or set()
+
+    def end_replays(self) -> None:
+        """Forget the withdrawn ranges, because they belong only to plans that are replayed."""
+        self._withdrawn_keys = set()
+
+    def _is_withdrawn_on_change(self, plan: Plan) -> bool:
+        """Tell whether this run has made the plan, and changed files are read again."""
+        is_newest = self.newest_plan is not None and self.newest_plan.parts == plan.parts
+        return is_newest and self._settings.follows_changes
+
+    @contextmanager
+    def raising_file_changed(self, plan: Plan) -> Iterator[None]:
+        """Turn SourceChanged into FileChanged if the next start will read the file again."""
+        try:
+            yield
+        except SourceChanged as error:
+            if not self._is_withdrawn_on_change(plan):
+                raise
+            raise FileChanged(input=self._name, path=error.values["path"]) from error
+
+    # ------------------------------------------------------------------------
+    # Columns
+
+    def format_at(self, position: Json) -> Format:
+        """Return the format with the columns that are known at this position."""
+        return self.schemas.format_at(position) if self.schemas else self._settings.format
+
+    def knows_columns(self, plan: Plan) -> bool:
+        """Tell whether the columns are fixed or declared, or the plan has inferred ones."""
+        infers_schema = self.schemas is not None and self._settings.schema is None
+        return not infers_schema or logged_schema(plan.end) is not None
+
+    def describe_changed_rules(self, plan: Plan) -> str | None:
+        """Return a note for the user if the plan is older than the rules for reading its format."""
+        end: Any = plan.end
+        if self.schemas is None or plan.empty or end.get("rules", 0) >= RULES:
+            return None
+        name = self._settings.format.name
+        return f"an earlier version planned it, and the rules for reading {name} have changed"
+
+    def adding_advice(self) -> AbstractContextManager[None]:
+        """Add to the block's errors about a file the arguments that would read that file."""
+        return self.schemas.advising() if self.schemas else nullcontext()
+
+    def _warn_of_changed_folder_values(self, request: Request) -> None:
+        """Warn where an inferred type changes the value in a folder's name, as in `zip=01234`."""
+        file_format = self._settings.format
+        if not (isinstance(file_format, TypedFormat) and request.guesses.columns):
+            return
+        file_format = file_format.replace(schema=request.schema, guesses=request.guesses)
+        path_by_folder = {os.path.dirname(piece.path): piece.path for piece in request.pieces}
+        for path in path_by_folder.values():
+            for column, value in changed_folders(file_format, path):
+                argument = words().passing(Fix("", {f"types.{column}": "string"}))
+                text = (
+                    f"the inferred type of column {column} changes the value {value!r} of the"
+                    f" folder of {printable(path)}. To keep such values, pass"
+                    f" {argument}. To accept this, name its present type there."
+                )
+                self._planner.notices.give(FolderValueChanged, column, text)
+
+
+def _build_schemas(
+    arguments: CheckedArguments,
+    file_format: TypedFormat,
+    context: InputContext,
+    planner: WindowPlanner,
+) -> Schemas:
+    settings = arguments.settings
+    sampler = Sampler(
+        name=context.name,
+        format=file_format,
+        encoding=settings.encoding,
+        locator=planner.lister.new_locator,
+        is_complete=planner.is_last_line_complete,
+        declared=arguments.types,
+        target=context.target,
+    )
+    return Schemas(
+        given=settings.schema,
+        sampler=sampler,
+        listed=lambda: planner.lister.recent_listing().files,
+        plans_after=context.plans_after,
+        check=partial(check_metadata, settings.metadata),
+        evolve=arguments.evolve,
+        is_full=settings.scope == "all",
+    )
