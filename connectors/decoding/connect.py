@@ -30,6 +30,7 @@ from connectors.decoding.json_values import (
     parts_of,
     path_of,
 )
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.survey import Survey
 
 # ----------------------------------------------------------------------------
@@ -248,7 +249,7 @@ class MessageDecoder(JsonDecoder):
 
     def _converted(self, document: Any) -> Any:
         if self._watch and self._watch.refuses_unmatched and self._has_only_other_keys(document):
-            raise Unfit(NO_MATCH)
+            raise Unfit(Reason(NO_MATCH, Flaw.NO_EXPECTED_FIELD))
         row = super()._converted(document)
         if self._survey is not None:
             self._survey.record(document)

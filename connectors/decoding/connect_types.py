@@ -22,6 +22,7 @@ from connectors.decoding.json_values import (
     WholeNumber,
     scalar_of,
 )
+from connectors.decoding.reasons import Flaw, Reason
 from windowlog.rows.schema import DECIMAL_DIGITS_MAX
 
 DECIMAL = "org.apache.kafka.connect.data.Decimal"
@@ -248,7 +249,7 @@ def parameter(schema: dict[str, Any], name: str) -> Any:
 def _number(given: Any, schema: dict[str, Any]) -> Any:
     """Base64 such as "1234" would otherwise pass for that number."""
     if type(given) is str and schema.get("name") == DECIMAL:
-        return Unreadable("is a decimal in base64")
+        return Unreadable(Reason("is a decimal in base64", Flaw.BASE64_DECIMAL))
     return given
 
 

@@ -6,8 +6,9 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Any, TypeAlias
 
 import pyarrow
-import pyarrow.compute as arrow
 
+from connectors.decoding.reason_arrays import add_reason
+from connectors.decoding.reasons import Flaw, Reason
 from windowlog.errors import BadArgument
 from windowlog.rows.declared import Declared, with_declared
 from windowlog.rows.schema import arrow_type
@@ -99,4 +100,4 @@ def requiring_values(values: pyarrow.Array, reasons: pyarrow.Array) -> pyarrow.A
     """Add a reason for each record without a value, which would become a row of nulls."""
     if values.null_count == len(reasons) - reasons.null_count:
         return reasons
-    return arrow.coalesce(reasons, arrow.if_else(values.is_null(), NO_FIELDS, None))
+    return add_reason(reasons, Reason(NO_FIELDS, Flaw.NULL_VALUE), where=values.is_null())

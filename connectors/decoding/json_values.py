@@ -79,6 +79,11 @@ class Unfit(Exception):
     def __str__(self) -> str:
         return f"{self._path} {self.args[0]}"
 
+    @property
+    def reason(self) -> Reason:
+        """The error's text, with the flaw that it was raised for."""
+        return Reason.of(self.args[0]).with_prefix(f"{self._path} ")
+
     def below(self, step: str) -> None:
         """Prefix the path with the step from the enclosing value."""
         self._path = step + self._path
@@ -118,15 +123,19 @@ class Unreadable:
     why: str
 
 
-def other_type(given: Any, wanted: str) -> Unfit:
+def other_type(given: Any, wanted: str, flaw_of_number: Flaw = Flaw.OTHER) -> Unfit:
     """Return the error for a wrong type. It omits the value, because reasons appear in logs."""
     if type(given) is Unreadable:
         return Unfit(given.why)
     if type(given) is NotFinite:
         return Unfit(f"is {given}, not {wanted}")
     names = {dict: "an object", list: "an array", str: "a string", bool: "a boolean"}
-    found = "null" if given is None else names.get(type(given), "a number")
-    return Unfit(f"is {found}, not {wanted}")
+    if given is None:
+        return Unfit(f"is null, not {wanted}")
+    if type(given) not in names:
+        return Unfit(Reason(f"is a number, not {wanted}", flaw_of_number))
+    flaw = Flaw.UNCONVERTIBLE_TEXT if type(given) is str else Flaw.OTHER
+    return Unfit(Reason(f"is {names[type(given)]}, not {wanted}", flaw))
 
 
 def scalar_of(kind: str, options: JsonOptions) -> Convert:
@@ -199,7 +208,11 @@ def _exact_double(given: Any) -> float:
         digits = len(bytes(exact.as_tuple().digits).rstrip(b"\0"))
         is_printed = digits <= _DOUBLE_DIGITS and not given.lstrip("-").isdigit()
         if not (is_printed or exact in (Decimal(number), Decimal(repr(number)))):
-            raise Unfit("has more digits than double, which was inferred for it")
+            raise Unfit(
+                Reason(
+                    "has more digits than double, which was inferred for it", Flaw.ROUNDED_BY_DOUBLE
+                )
+            )
     return number
 
 
@@ -296,29 +309,39 @@ def _date(given: Any) -> date:
     if type(given) is Since1970:
         found, finer = _counted(given, "date")
         if finer or found.time() != time():
-            raise Unfit("has a time of day, which a date cannot keep")
+            raise Unfit(Reason("has a time of day, which a date cannot keep", Flaw.TIME_IN_DATE))
         return found.date()
     if type(given) is not str:
-        raise other_type(given, "date (a string)")
+        raise other_type(given, "date (a string)", flaw_of_number=Flaw.NUMBER_AS_DATE)
     with suppress(ValueError):
         found, finer = parse_time(given)
         if found.time() == time() and not finer and not found.utcoffset():
             return found.date()
-    raise Unfit("is not a date like 2001-02-03")
+    raise Unfit(Reason("is not a date like 2001-02-03", Flaw.UNCONVERTIBLE_TEXT))
 
 
 def _timestamp(options: JsonOptions, given: Any) -> datetime:
     found = _parse_timestamp(given, "timestamp", options)
     if found.tzinfo is None:
         if options.time_zone is None:
-            raise Unfit("has no time zone, which a timestamp needs (timestamp_ntz has none)")
+            raise Unfit(
+                Reason(
+                    "has no time zone, which a timestamp needs (timestamp_ntz has none)",
+                    Flaw.NO_TIME_ZONE,
+                )
+            )
         found = found.replace(tzinfo=zone_named(options.time_zone))
         if found.utcoffset() != found.replace(fold=1).utcoffset():
-            raise Unfit(f"is skipped or repeated by a clock change in {options.time_zone}")
+            raise Unfit(
+                Reason(
+                    f"is skipped or repeated by a clock change in {options.time_zone}",
+                    Flaw.CLOCK_CHANGE,
+                )
+            )
     try:
         return found.astimezone(UTC)
     except OverflowError:
-        raise Unfit("is outside of timestamp") from None
+        raise Unfit(Reason("is outside of timestamp", Flaw.TIMESTAMP_RANGE)) from None
 
 
 def _timestamp_ntz(options: JsonOptions, given: Any) -> datetime:
@@ -336,12 +359,14 @@ def _parse_timestamp(given: Any, name: str, options: JsonOptions) -> datetime:
     elif _is_number(given):
         found, finer = _since_epoch(given, name, options.epoch_unit)
     elif type(given) is not str:
-        raise other_type(given, f"{name} (a string)")
+        raise other_type(given, f"{name} (a string)", flaw_of_number=Flaw.NUMBER_AS_TIME)
     else:
         try:
             found, finer = parse_time(given)
         except ValueError:
-            raise Unfit("is not a moment like 2001-02-03T04:05:06Z") from None
+            raise Unfit(
+                Reason("is not a moment like 2001-02-03T04:05:06Z", Flaw.UNCONVERTIBLE_TEXT)
+            ) from None
     if finer and not options.truncate_nanos:
         raise Unfit(Reason("is more exact than microseconds", Flaw.NANOSECONDS))
     return found
@@ -356,7 +381,7 @@ def _counted(given: Since1970, name: str) -> tuple[datetime, bool]:
 def _since_epoch(given: str, name: str, unit: str | None) -> tuple[datetime, bool]:
     """Return the time, and whether it had digits below microseconds."""
     if unit is None:
-        raise Unfit(f"is a number, not {name} (a string)")
+        raise Unfit(Reason(f"is a number, not {name} (a string)", Flaw.NUMBER_AS_TIME))
     if type(given) is str and _COMPACT_DATE.fullmatch(given):
         raise Unfit("looks like a date without separators, not like a time since 1970")
     try:
@@ -364,7 +389,8 @@ def _since_epoch(given: str, name: str, unit: str | None) -> tuple[datetime, boo
         whole = exact.quantize(Decimal(1), ROUND_FLOOR, _EXACT)
         return _EPOCH + timedelta(microseconds=int(whole)), whole != exact
     except ArithmeticError:
-        raise Unfit(f"is outside of {name}") from None
+        flaw = Flaw.OTHER if name == "date" else Flaw.TIMESTAMP_RANGE
+        raise Unfit(Reason(f"is outside of {name}", flaw)) from None
 
 
 # ----------------------------------------------------------------------------
@@ -460,7 +486,7 @@ class JsonDecoder:
         try:
             return self._decode(as_utf8(bytes(data))), None
         except Unfit as why:
-            return None, str(why)
+            return None, why.reason
 
     def _decode(self, data: bytes) -> Any:
         row = self._row(self._document(data))
@@ -492,7 +518,7 @@ def unwrapped(document: Any, keys: tuple[str, ...], parse: JsonParser) -> Any:
     """Return what is below these keys, or None if there is a null on the way. May raise Unfit."""
     for key in keys:
         if type(document) is not dict or key not in document:
-            raise Unfit(f"has no {'.'.join(keys)} to unwrap")
+            raise Unfit(Reason(f"has no {'.'.join(keys)} to unwrap", Flaw.NOTHING_TO_UNWRAP))
         document = document[key]
         if document is None:
             return None
@@ -565,7 +591,12 @@ def as_utf8(data: bytes) -> bytes:
     if data.startswith(b"\0") and len(data) > REGISTRY_HEADER_BYTES:
         data = data[REGISTRY_HEADER_BYTES:]
         if not data.lstrip().startswith(b"{"):
-            raise Unfit("starts like a schema registry's header, but no JSON object follows")
+            raise Unfit(
+                Reason(
+                    "starts like a schema registry's header, but no JSON object follows",
+                    Flaw.REGISTRY_HEADER,
+                )
+            )
     elif data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         with suppress(UnicodeDecodeError):
             return data.decode("utf-16").encode() or data

@@ -11,9 +11,10 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import PLACEHOLDER_TEXT
-from connectors.decoding.flattening import NO_FIELDS
 from connectors.decoding.json_values import PLACEHOLDER, RESPELLED, UNMATCHED, JsonOptions, Note
 from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
+from connectors.decoding.reason_arrays import no_reasons, reason_array
+from connectors.decoding.reasons import Flaw
 from connectors.decoding.survey import fields_in
 from connectors.decoding.text.notation import OPTION_PARSERS
 from windowlog.arguments import check_choice, check_count
@@ -115,59 +116,58 @@ MAX_BYTES_PER_WINDOW = 2**28
 
 # How many rejects an error lists: enough to see whether they have the same cause.
 SHOWN = 3
-# Phrases of the reasons for text that no option converts to its field's type.
-WRONG_TEXTS = ("is not a moment", "is not a date", "is a string, not")
-# Remedies by a phrase of the reason. They are not part of it, because sinks store reasons.
+# A remedy is not part of the reason's text, because sinks store that text.
 _REMEDIES = {
-    "is a number, not timestamp": "Set epoch_unit= to 's', 'ms', 'us' or 'ns' for times since 1970",
-    "is outside of timestamp": "If the time is a number, check epoch_unit=",
-    "has no time zone": "Set time_zone= to the sender's zone, such as 'UTC', or use timestamp_ntz",
-    "more exact than microseconds": "Set truncate_nanos=True, or declare the field as string",
-    "by a clock change": "Declare the field as timestamp_ntz, and convert it in the transform",
-    "is a number, not date": "Declare the field as bigint, and convert it in the transform",
-    **dict.fromkeys(WRONG_TEXTS, "Declare the field as string, and parse it in the transform"),
-    "schema registry": (
+    Flaw.NUMBER_AS_TIME: "Set epoch_unit= to 's', 'ms', 'us' or 'ns' for times since 1970",
+    Flaw.TIMESTAMP_RANGE: "If the time is a number, check epoch_unit=",
+    Flaw.NO_TIME_ZONE: "Set time_zone= to the sender's zone, such as 'UTC', or use timestamp_ntz",
+    Flaw.NANOSECONDS: "Set truncate_nanos=True, or declare the field as string",
+    Flaw.CLOCK_CHANGE: "Declare the field as timestamp_ntz, and convert it in the transform",
+    Flaw.NUMBER_AS_DATE: "Declare the field as bigint, and convert it in the transform",
+    Flaw.UNCONVERTIBLE_TEXT: "Declare the field as string, and parse it in the transform",
+    Flaw.REGISTRY_HEADER: (
         "For Avro, pass value='avro' and schema_registry=. For Protobuf, pass value='bytes' and"
         " decode it in the transform"
     ),
-    "the registry does not have": "Check that schema_registry= is the registry of the producers",
-    "none of the expected fields": "Set unwrap= if the fields are in an inner record",
-    "which was inferred for it": "Pass schema= with double for the field to round it, or string",
-    "a decimal in base64": "Declare the field as decimal",
-    "has a time of day": "Declare the field as timestamp_ntz",
-    "to unwrap": "Correct or remove unwrap=",
-    NO_FIELDS: "Remove flatten=True, and handle null values in the transform, such as by a delete",
+    Flaw.UNKNOWN_SCHEMA_ID: "Check that schema_registry= is the registry of the producers",
+    Flaw.NO_EXPECTED_FIELD: "Set unwrap= if the fields are in an inner record",
+    Flaw.ROUNDED_BY_DOUBLE: "Pass schema= with double for the field to round it, or string",
+    Flaw.BASE64_DECIMAL: "Declare the field as decimal",
+    Flaw.TIME_IN_DATE: "Declare the field as timestamp_ntz",
+    Flaw.NOTHING_TO_UNWRAP: "Correct or remove unwrap=",
+    Flaw.NULL_VALUE: (
+        "Remove flatten=True, and handle null values in the transform, such as by a delete"
+    ),
 }
 # With value="debezium", the records give the types, and most options do not apply.
 _DEBEZIUM_REMEDIES = {
-    "more exact than microseconds": "Set truncate_nanos=True",
-    "the registry does not have": _REMEDIES["the registry does not have"],
-    "which needs a registry": "Pass schema_registry=",
-    "does not carry its schema": (
+    Flaw.NANOSECONDS: "Set truncate_nanos=True",
+    Flaw.UNKNOWN_SCHEMA_ID: _REMEDIES[Flaw.UNKNOWN_SCHEMA_ID],
+    Flaw.NO_REGISTRY: "Pass schema_registry=",
+    Flaw.NO_EMBEDDED_SCHEMA: (
         "Set schemas.enable=true in the connector's key and value converters, or pass value='json'"
     ),
-    "is not a change event": (
+    Flaw.NOT_A_CHANGE_EVENT: (
         "Read only the topics of tables, and remove transforms such as ExtractNewRecordState from"
         " the connector"
     ),
-    "has no key among": "Give the table a primary key, or set message.key.columns in the connector",
-    "frames of changes use": "Rename the column, or add it to the connector's column.exclude.list",
-    "in the wrong order": (
+    Flaw.NO_KEY: "Give the table a primary key, or set message.key.columns in the connector",
+    Flaw.RESERVED_COLUMN: "Rename the column, or add it to the connector's column.exclude.list",
+    Flaw.MISORDERED_TRUNCATION: (
         "Skip the record, and then reset the topic to its beginning, which reads it in order. A"
         " topic with one partition avoids this"
     ),
-    "delete of its old key": (
+    Flaw.INCOMPLETE_KEY_CHANGE: (
         "Skip the record, and have Debezium take a snapshot of the row. In PostgreSQL, REPLICA"
         " IDENTITY FULL avoids this"
     ),
 }
 
 
-def remedies_for(*reasons: str, is_debezium: bool = False) -> list[tuple[str, str]]:
-    """Return the choices that suit these reasons for bad records."""
+def remedies_for(*flaws: str, is_debezium: bool = False) -> list[tuple[str, str]]:
+    """Return the choices that suit bad records with these values of `Flaw`."""
     remedies = _DEBEZIUM_REMEDIES if is_debezium else _REMEDIES
-    found = (text for phrase, text in remedies.items() if any(phrase in one for one in reasons))
-    return [(text, "") for text in dict.fromkeys(found)]
+    return [(remedy, "") for flaw, remedy in remedies.items() if flaw in flaws]
 
 
 _KEYS_SHOWN, _KEY_LENGTH_SHOWN = 10, 40
@@ -251,7 +251,7 @@ def _keys_text(keys: Sequence[str]) -> str:
     return ", ".join(shown) + (f" and {more} more" if more > 0 else "")
 
 
-# The decoded values, and for each record why it is bad, or null.
+# The decoded values, and the reasons of the bad records as in `reason_arrays`.
 Values: TypeAlias = "tuple[pyarrow.Array, pyarrow.Array]"
 # A native parser's call takes as long as decoding about this many records one by one.
 NATIVE_RECORDS_MIN = 64
@@ -282,11 +282,11 @@ def as_structs(
     columns = column, *more
     values = _natively(decoder, kind, columns)
     if not values.null_count:
-        return values, pyarrow.nulls(len(values), pyarrow.string())
+        return values, no_reasons(len(values))
     left = values.is_null()
     found = list(map(decoder, *(one.filter(left).to_pylist() for one in columns)))
     others = pyarrow.array([one for one, _ in found], kind)
-    reasons = pyarrow.array([why for _, why in found], pyarrow.string())
+    reasons = reason_array(reason for _, reason in found)
     if len(others) == len(values):
         return others, reasons
     places = arrow.subtract(arrow.cumulative_sum(left.cast(pyarrow.int64())), 1)
@@ -313,16 +313,11 @@ def as_texts(column: pyarrow.Array) -> Values:
     """Decode each value as UTF-8, and give the reason for each that fails."""
     text = pyarrow.string()
     try:
-        return column.cast(text), pyarrow.nulls(len(column), text)
+        return column.cast(text), no_reasons(len(column))
     except pyarrow.ArrowInvalid:
         found = [_text(data) for data in column.to_pylist()]
         texts, reasons = zip(*found, strict=True)
-        return pyarrow.array(texts, text), pyarrow.array(reasons, text)
-
-
-def reasons_of(role: str, problems: pyarrow.Array) -> pyarrow.Array:
-    """Put "key" or "value" in front of each reason."""
-    return arrow.binary_join_element_wise(role, problems, "")
+        return pyarrow.array(texts, text), reason_array(reasons)
 
 
 def _text(data: bytes | None) -> tuple[str | None, str | None]:

@@ -21,6 +21,31 @@ class Flaw(StrEnum):
     FEW_FIELDS = auto()
     LATE_HEADER = auto()
 
+    # `messages.py` has the remedies for these flaws of JSON and Avro messages.
+    TIMESTAMP_RANGE = auto()
+    NO_TIME_ZONE = auto()
+    CLOCK_CHANGE = auto()
+    NUMBER_AS_DATE = auto()
+    TIME_IN_DATE = auto()
+    UNCONVERTIBLE_TEXT = auto()
+    ROUNDED_BY_DOUBLE = auto()
+    BASE64_DECIMAL = auto()
+    REGISTRY_HEADER = auto()
+    UNKNOWN_SCHEMA_ID = auto()
+    NO_EXPECTED_FIELD = auto()
+    NOTHING_TO_UNWRAP = auto()
+    NULL_VALUE = auto()
+
+    # These occur only where records are read as changes.
+    DELETED_FLAG = auto()
+    NO_REGISTRY = auto()
+    NO_EMBEDDED_SCHEMA = auto()
+    NOT_A_CHANGE_EVENT = auto()
+    NO_KEY = auto()
+    RESERVED_COLUMN = auto()
+    MISORDERED_TRUNCATION = auto()
+    INCOMPLETE_KEY_CHANGE = auto()
+
 
 class Reason(str):
     """The text of a message. Code reads its attributes, and never its words.
@@ -46,6 +71,10 @@ class Reason(str):
     def of(text: str) -> Reason:
         """Return a Reason as it is, and a plain text as one without facts."""
         return text if isinstance(text, Reason) else Reason(text)
+
+    def with_prefix(self, prefix: str) -> Reason:
+        """Return a reason with the same facts, whose text begins with `prefix`."""
+        return Reason(prefix + self, self.kind, self.column, self.value)
 
     def in_column(self, column: str, value: str, shown: str) -> Reason:
         """Turn the reason of a value into that of its record. The text has `shown` as the value."""

@@ -25,8 +25,15 @@ from connectors.decoding.messages import (
     ValueWarnings,
     as_structs,
     as_texts,
-    reasons_of,
     remedies_for,
+)
+from connectors.decoding.reason_arrays import (
+    merge_reasons,
+    no_reasons,
+    reason_array,
+    reason_flaws,
+    reason_texts,
+    with_role,
 )
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
 from connectors.rabbit.messages import RECORDED, SECONDS_MAX
@@ -84,10 +91,11 @@ class Decoder:
         values, reasons = self._values(recorded)
         raw = _with_times(recorded.drop_columns("why_no_id"))
         rows = raw.set_column(1, "value", values)
-        rejects = raw.append_column("reason", reasons).filter(reasons.is_valid())
+        rejects = raw.append_column("reason", reason_texts(reasons)).filter(reasons.is_valid())
         if len(rejects):
             first = numbers[reasons.is_valid().index(True).as_py()]
-            self._check(rejects, first, str(window_id))
+            flaws = reason_flaws(reasons).drop_null()[:SHOWN].to_pylist()
+            self._check(rejects, flaws, first, str(window_id))
             rows = rows.filter(reasons.is_null())
         self.counts = RecordCounts(records=len(recorded), set_aside=len(rejects))
         if (flat := self._decoding.flat) is not None:
@@ -95,9 +103,12 @@ class Decoder:
             rows = pyarrow.Table.from_arrays(columns, schema=arrow_columns(self.fields))
         return rows, rejects
 
-    def _values(self, recorded: pyarrow.Table) -> tuple[pyarrow.Array, pyarrow.ChunkedArray]:
+    def _values(self, recorded: pyarrow.Table) -> tuple[pyarrow.Array, pyarrow.Array]:
         """Return the decoded bodies, and for each message why it is rejected, or null."""
         decoding, bodies = self._decoding, recorded["value"]
+        id_reasons = no_reasons(len(recorded))
+        if recorded["why_no_id"].null_count < len(recorded):
+            id_reasons = reason_array(recorded["why_no_id"].to_pylist())
         if self._parse is not None:
             whole = bodies.combine_chunks()
             values, problems = as_structs(whole, self._parse, arrow_type(decoding.schema))
@@ -107,10 +118,10 @@ class Decoder:
         elif decoding.value == UTF8:
             values, problems = as_texts(bodies)
         else:
-            return bodies, recorded["why_no_id"]
-        return values, arrow.coalesce(recorded["why_no_id"], reasons_of("value", problems))
+            return bodies, id_reasons
+        return values, merge_reasons(id_reasons, with_role("value", problems))
 
-    def _check(self, rejects: pyarrow.Table, number: int, window_id: str) -> None:
+    def _check(self, rejects: pyarrow.Table, flaws: list[str], number: int, window_id: str) -> None:
         name, count, limit = self._name, len(rejects), self._decoding.max_rejects
         first = rejects.select(["id", "reason"]).slice(0, SHOWN).to_pylist()
         correct = ("Correct value= or schema= if they do not match the queue", "")
@@ -118,7 +129,7 @@ class Decoder:
             part = f"{PART}@{number}"
             skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
             keep = f"Set on_bad_record='set_aside' to receive such messages in {name}_rejects"
-            ways = [*remedies_for(first[0]["reason"]), correct, (keep, ""), ("Skip it", skip)]
+            ways = [*remedies_for(flaws[0]), correct, (keep, ""), ("Skip it", skip)]
             raise BadMessage(
                 input=name, number=number, window_id=window_id, choices=ways, **first[0]
             )
@@ -130,7 +141,7 @@ class Decoder:
                 window_id=window_id,
                 max_rejects=limit,
                 first="; ".join(f"id {row['id']!r}: {row['reason']}" for row in first),
-                choices=[*remedies_for(*(row["reason"] for row in first)), correct, more],
+                choices=[*remedies_for(*flaws), correct, more],
             )
 
 

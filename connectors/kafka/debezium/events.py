@@ -12,6 +12,7 @@ import pyarrow
 from connectors.decoding.connect import is_unavailable
 from connectors.decoding.connect_types import VARIABLE_SCALE_DECIMAL
 from connectors.decoding.json_values import JsonOptions, JsonParser, OtherNumber, Unfit
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.debezium.batches import MALFORMED, Rows
 from connectors.kafka.debezium.columns import Struct, from_avro, stored
 from connectors.kafka.debezium.sources import POSTGRESQL, LogPosition, position_of, transaction_of
@@ -160,7 +161,7 @@ class EventDecoder:
         header = headers.get(id_header(role)) if headers else None
         if header is not None or data.startswith(b"\0"):
             if not self._avro:
-                raise Unfit("looks like Avro, which needs a registry")
+                raise Unfit(Reason("looks like Avro, which needs a registry", Flaw.NO_REGISTRY))
             avro, payload = self._avro[role].as_written(data, self._topic, header)
             if (role, avro) not in self._structs:
                 self._structs[role, avro] = self._struct(role, from_avro(avro, avro.parts[-1]))
@@ -173,7 +174,7 @@ class EventDecoder:
             self._last[role] = head + _PAYLOAD, known
             return known, _payload(rest)
         if JsonParser()(data).keys() != {"schema", "payload"}:
-            raise Unfit("does not carry its schema")
+            raise Unfit(Reason("does not carry its schema", Flaw.NO_EMBEDDED_SCHEMA))
         document = _parse(data.decode())
         struct = self._struct(role, document["schema"])
         if rest and head.startswith(b'{"schema":'):
@@ -186,7 +187,12 @@ class EventDecoder:
         struct = Struct(schema, self._options)
         for name in struct.kinds:
             if name.lower() in RESERVED:
-                raise Unfit("has a name that frames of changes use themselves", f".{name}")
+                raise Unfit(
+                    Reason(
+                        "has a name that frames of changes use themselves", Flaw.RESERVED_COLUMN
+                    ),
+                    f".{name}",
+                )
         return struct
 
 
@@ -203,8 +209,10 @@ def _payload(rest: bytes) -> Any:
     return _parse(rest.rstrip().removesuffix(b"}").decode())
 
 
-def _problem(role: str, why: Exception) -> str:
-    return f"{role}{why}" if isinstance(why, Unfit) else f"{role} {_NOT_AN_EVENT}"
+def _problem(role: str, why: Exception) -> Reason:
+    if isinstance(why, Unfit):
+        return why.reason.with_prefix(role)
+    return Reason(f"{role} {_NOT_AN_EVENT}", Flaw.NOT_A_CHANGE_EVENT)
 
 
 def _fill(event: Event, columns: Struct, payload: Any) -> _Image | None:
@@ -224,7 +232,7 @@ def _fill(event: Event, columns: Struct, payload: Any) -> _Image | None:
         event.row = {}
         return None
     if not event.key or not event.key.keys() <= columns.kinds.keys():
-        raise Unfit("has no key among its columns")
+        raise Unfit(Reason("has no key among its columns", Flaw.NO_KEY))
     event.columns, before = columns, payload["before"]
     if event.operation != "delete":
         return _Image(event, columns, payload["after"], before is not None)

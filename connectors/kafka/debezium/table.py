@@ -9,6 +9,7 @@ from typing import Any
 import pyarrow
 
 from connectors.decoding.connect_types import BITS, DURATION, NANOS
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.debezium.columns import Struct
 from connectors.kafka.debezium.events import TOMBSTONE, Event
 from connectors.kafka.debezium.order import Progress, Seen, digest, is_move
@@ -215,11 +216,17 @@ class TableChanges:
     def _out_of_order(self, event: Event) -> str | None:
         limit_us = self.newest_us if event.operation == "truncate" else self._truncated_us
         if self.is_partitioned and 0 < event.seen_us < limit_us:
-            return "a truncation and a change in another partition have arrived in the wrong order"
+            return Reason(
+                "a truncation and a change in another partition have arrived in the wrong order",
+                Flaw.MISORDERED_TRUNCATION,
+            )
         last = self.changes[-1] if self.changes else None
         if event.operation == "insert" and event.unchanged and not is_move(last, event):
             lacking = ", ".join(event.unchanged)
-            return f"a changed key lacks {lacking}, and does not follow the delete of its old key"
+            return Reason(
+                f"a changed key lacks {lacking}, and does not follow the delete of its old key",
+                Flaw.INCOMPLETE_KEY_CHANGE,
+            )
         return None
 
     def _fit_columns(self, event: Event) -> str | None:

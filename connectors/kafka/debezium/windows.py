@@ -15,6 +15,7 @@ from itertools import chain, groupby
 from typing import TYPE_CHECKING, Any
 
 from connectors.decoding.messages import ValueUnavailable, remedies_for
+from connectors.decoding.reasons import Reason
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import (
     OffsetRange,
@@ -177,6 +178,7 @@ class ChangeWindows:
         if topic in self._tables.declared:
             return self._tables.declared[topic]
         problem = next((one.problem for one in events if one.problem), None)
+        flaw = Reason.of(problem or "").kind
         [name] = (name for name, one in self._tables.topics.items() if one == topic)
         declare = (
             f"Wait for its first change, or declare them as in schema={{{name!r}: 'id int, note"
@@ -186,7 +188,7 @@ class ChangeWindows:
             input=self._connection.name,
             topic=topic,
             reason=f"a record's {problem}" if problem else "it has no rows",
-            choices=remedies_for(problem or "", is_debezium=True) or [(declare, "")],
+            choices=remedies_for(flaw, is_debezium=True) or [(declare, "")],
         )
 
     def _last(self, decoder: EventDecoder, piece: OffsetRange) -> list[Event]:

@@ -11,7 +11,8 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.flattening import NO_FIELDS
-from connectors.decoding.messages import reasons_of
+from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons, with_role
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.cluster.order import time_ranks
 from connectors.kafka.keyed.keys import RecordKeys, Sample
 from connectors.kafka.keyed.settings import APPLY, IGNORE
@@ -24,7 +25,8 @@ if TYPE_CHECKING:
     from connectors.kafka.reading.decode import Parsed
 
 # The reasons of deletes that are neither applied nor ignored. Sinks store them.
-TOMBSTONE, FLAGGED = f"value{NO_FIELDS}", "value has __deleted, so it deletes its row"
+_TOMBSTONE = Reason(f"value{NO_FIELDS}", Flaw.NULL_VALUE)
+_FLAGGED = Reason("value has __deleted, so it deletes its row", Flaw.DELETED_FLAG)
 _PLACE = ("topic", "partition", "offset", "timestamp")
 _IS_ROW = "is_row"
 
@@ -98,21 +100,21 @@ class RecordChanges:
         is_delete = arrow.or_(parsed.is_null, self._flags(parsed))
         reasons = parsed.reasons
         if self._deletes is None:
-            unasked = arrow.if_else(parsed.is_null, TOMBSTONE, FLAGGED)
-            reasons = arrow.coalesce(reasons, arrow.if_else(is_delete, unasked, None))
+            reasons = add_reason(reasons, _TOMBSTONE, where=parsed.is_null)
+            reasons = add_reason(reasons, _FLAGGED, where=is_delete)
         is_row = arrow.and_not(reasons.is_null(), is_delete)
         # The sink refuses a NULL that the value has in the key, or sets that row aside.
         lacks = self._fill(columns, parsed, is_row)
         if layout.added:
-            reasons = arrow.coalesce(reasons, lacks)
+            reasons = merge_reasons(reasons, lacks)
         if self._deletes == APPLY:
             lacks = self._fill(columns, parsed, arrow.and_(is_delete, reasons.is_null()))
-            reasons = arrow.coalesce(reasons, lacks)
+            reasons = merge_reasons(reasons, lacks)
         for name in layout.required:
             if columns[name].null_count:
                 why = f"value.{name} is null or missing, which it may not be"
                 is_lacking = arrow.and_(is_row, columns[name].is_null())
-                reasons = arrow.coalesce(reasons, arrow.if_else(is_lacking, why, None))
+                reasons = add_reason(reasons, why, where=is_lacking)
         is_wanted = reasons.is_null()
         if self._deletes == IGNORE:
             is_wanted = arrow.and_not(is_wanted, is_delete)
@@ -138,7 +140,7 @@ class RecordChanges:
         gaps = {name: arrow.and_(among, columns[name].is_null()) for name in fields}
         names = [name for name in fields if gaps[name].true_count]
         if not names:
-            return pyarrow.nulls(len(among), pyarrow.string())
+            return no_reasons(len(among))
         has_gap = reduce(arrow.or_, gaps.values())
         keys = self._keys_of(parsed.records["topic"][0].as_py())
         records = _keys_only(parsed).filter(has_gap)
@@ -148,7 +150,7 @@ class RecordChanges:
         places = arrow.if_else(has_gap, arrow.cumulative_sum(has_gap.cast("int64"), start=-1), None)
         for name, values in zip(names, found, strict=True):
             columns[name] = arrow.coalesce(columns[name], values.take(places))
-        return reasons_of("key", why.take(places))
+        return with_role("key", why.take(places))
 
     def _samples(self, parsed: Parsed, names: Sequence[str]) -> Iterator[Sample]:
         def sample(some: Parsed) -> Sample:

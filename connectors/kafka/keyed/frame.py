@@ -28,7 +28,7 @@ from connectors.decoding.messages import JSON
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.cluster.settings import REJECTS, Decoding
+from connectors.kafka.cluster.settings import Decoding
 from connectors.kafka.errors import KeyMoved, KeyUnknown
 from connectors.kafka.keyed import changes
 from connectors.kafka.keyed.changes import Layout, RecordChanges
@@ -36,7 +36,7 @@ from connectors.kafka.keyed.expiry import Expiry, now_ms
 from connectors.kafka.keyed.keys import RecordKeys, Unclear
 from connectors.kafka.keyed.settings import IGNORE, INT, Keyed
 from connectors.kafka.reading.columns import UNREADABLE, Records, State, TopicColumns, state_at
-from connectors.kafka.reading.decode import BatchDecoder, Parsed
+from connectors.kafka.reading.decode import BatchDecoder, Parsed, select_rejects
 from connectors.kafka.reading.decoded import InOrder
 from connectors.kafka.reading.readers import Reading
 from connectors.kafka.registry.connection import connect, explaining
@@ -289,8 +289,7 @@ class KeyedFrame(TopicFrame):
                 places.add(changes.places_of(parsed.records, is_wanted), place)
                 self.ignored_count += reasons.null_count - is_wanted.true_count
                 if reasons.null_count < len(reasons):
-                    bad = parsed.records.append_column("reason", reasons).select(REJECTS.names)
-                    rejects.add(place, bad.filter(reasons.is_valid()).cast(REJECTS))
+                    rejects.add(place, select_rejects(parsed.records, reasons))
         since_ms = state.get(_PLANNED, [None])[0]
         if since_ms is not None and self._keyed.deletes != IGNORE:
             self._expiry.check(pieces, places.table() if places.row_count else _NOTHING, since_ms)

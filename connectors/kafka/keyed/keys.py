@@ -22,6 +22,7 @@ from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.connect_types import kind_of_schema
 from connectors.decoding.json_values import JsonOptions, Unfit, scalar_of
 from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
+from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons, reason_array
 from connectors.kafka.keyed.settings import INT, Keyed
 from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id_of
@@ -119,11 +120,12 @@ class RecordKeys:
             form = self._choose(records, kinds, samples)
         if form is None:
             columns = [pyarrow.nulls(len(keys), arrow_type(kind)) for kind in kinds.values()]
-            reasons = pyarrow.repeat(f" is not the {', '.join(names)} of the rows", len(keys))
+            reasons = reason_array([f" is not the {', '.join(names)} of the rows"] * len(keys))
         else:
             self._chosen[names] = form
             columns, reasons = self._decoded(form, records, kinds)
-        return columns, arrow.if_else(keys.is_null(), " is null", reasons)
+        null_reasons = add_reason(no_reasons(len(keys)), " is null", where=keys.is_null())
+        return columns, merge_reasons(null_reasons, reasons)
 
     def _choose(
         self, records: pyarrow.RecordBatch, kinds: Kinds, samples: Iterable[Sample]
@@ -175,9 +177,7 @@ class RecordKeys:
             is_plain = arrow.invert(arrow.match_substring_regex(values, r"^\{|" + _CONTROL))
             columns = [arrow.if_else(is_plain, values, None)]
         for name, column in zip(kinds, columns, strict=True):
-            if column.null_count:
-                lacks = arrow.if_else(column.is_null(), f" does not give {name}", None)
-                reasons = arrow.coalesce(reasons, lacks)
+            reasons = add_reason(reasons, f" does not give {name}", where=column.is_null())
         return columns, reasons
 
     def _parsed(self, how: str, records: pyarrow.RecordBatch, kind: Any) -> Values:
@@ -210,7 +210,7 @@ class _Text:
         try:
             return None if data is None else self._convert(self._text(data)), None
         except Unfit as why:
-            return None, str(why)
+            return None, why.reason
 
     def _text(self, data: bytes) -> str:
         try:

@@ -15,15 +15,16 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.messages import SHOWN
+from connectors.decoding.reasons import Flaw
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot
 from connectors.kafka.cluster.ranges import Chunks
 from connectors.kafka.cluster.settings import REJECTS
 from connectors.kafka.errors import DeleteFound
-from connectors.kafka.keyed.changes import FLAGGED, TOMBSTONE
 from connectors.kafka.keyed.frame import KeyedFrame, TopicFrame, frame_state_at
 from connectors.kafka.keyed.settings import APPLY, IGNORE, Keyed
 from connectors.kafka.reading.columns import State
+from connectors.kafka.reading.decode import REJECTS_WITH_FLAW
 from connectors.kafka.reading.decoded import InOrder
 from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
 from connectors.kafka.reading.readers import Reading
@@ -145,7 +146,7 @@ class TopicWindows:
         self, end: Any, pieces: Sequence[OffsetRange], window_id: str
     ) -> tuple[dict[Any, Frame], Frame]:
         """Return the frames and the rejects. Raises BadRecord, DeleteFound or TooManySetAside."""
-        rejects, tables = InOrder(pieces, REJECTS), {}
+        rejects, tables = InOrder(pieces, REJECTS_WITH_FLAW), {}
         self._handovers.clear()
         self.ignored_count = 0
         for topic, own in self._by_frame(pieces).items():
@@ -158,6 +159,7 @@ class TopicWindows:
         self.reject_count = len(bad)
         if len(bad) > (decoding.max_rejects if decoding.sets_aside else 0):
             raise self._refusal(bad, window_id)
+        bad = bad.select(REJECTS.names)
         frames = {topic: self._for_spark(rows) for topic, rows in tables.items()}
         return frames, self._for_spark(bad) if decoding.sets_aside else bad
 
@@ -170,9 +172,12 @@ class TopicWindows:
     def _refusal(self, bad: pyarrow.Table, window_id: str) -> KitError:
         name, decoding = self._connection.name, self._settings.decoding
         first, *_ = shown = bad[:SHOWN].to_pylist()
-        is_unasked = self._keyed is not None and first["reason"] in (TOMBSTONE, FLAGGED)
+        is_unasked = self._keyed is not None and first["flaw"] in (
+            Flaw.NULL_VALUE,
+            Flaw.DELETED_FLAG,
+        )
         if is_unasked:
-            is_flagged, ways = first["reason"] == FLAGGED, (_APPLYING, _IGNORING)
+            is_flagged, ways = first["flaw"] == Flaw.DELETED_FLAG, (_APPLYING, _IGNORING)
             return DeleteFound(
                 input=name,
                 **{part: first[part] for part in ("topic", "partition", "offset")},

@@ -40,6 +40,7 @@ from connectors.decoding.json_values import (
     other_type,
     scalar_of,
 )
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.reading.avro_batches import by_schema, placed, read_batch
 from connectors.kafka.reading.avro_cursors import Unproved
 from connectors.kafka.reading.avro_logical import Logical, defer_logical_types
@@ -138,7 +139,7 @@ class AvroDecoder:
         try:
             row = self._decode(bytes(data), topic, header)
         except Unfit as why:
-            return None, str(why)
+            return None, why.reason
         self._placeholders(data, row)
         return row, None
 
@@ -206,7 +207,10 @@ class AvroDecoder:
             return f"has no schema id in its header {id_header(self._role)}"
         stored = self._registry.schema(schema_id, subject, self._since_s)
         if stored is None:
-            return f"has the schema id {schema_id}, which the registry does not have"
+            return Reason(
+                f"has the schema id {schema_id}, which the registry does not have",
+                Flaw.UNKNOWN_SCHEMA_ID,
+            )
         if stored.format != "AVRO":
             return f"has the schema id {schema_id}, which is {stored.format}, not Avro"
         try:
@@ -251,7 +255,7 @@ class AvroDecoder:
             if value is None:
                 break
             if not isinstance(value, dict) or key not in value:
-                raise Unfit(f"has no {'.'.join(unwrap)} to unwrap")
+                raise Unfit(Reason(f"has no {'.'.join(unwrap)} to unwrap", Flaw.NOTHING_TO_UNWRAP))
             value = value[key]
         return None if value is None else writer.convert(value)
 
@@ -382,7 +386,7 @@ class _Converters:
         found = self._matched([name for name in names if name != BRANCH], keys, path)
         has_none = not found and lower_names(kind).isdisjoint(map(str.lower, (*keys, BRANCH)))
         if has_none and path == self.columns.path:
-            raise Unfit("has none of the expected fields")
+            raise Unfit(Reason("has none of the expected fields", Flaw.NO_EXPECTED_FIELD))
         if record and self.columns.is_declared and BRANCH not in names:
             seen = ALIKE if BRANCH in keys else FILLED
             self.note(seen, path, ", ".join(sorted(found)), record.rpartition(".")[2])

@@ -17,7 +17,6 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pyarrow
-import pyarrow.compute as arrow
 
 from connectors.decoding.connect import MessageDecoder, Watch
 from connectors.decoding.connect_types import kind_of_schema, schema_below
@@ -32,6 +31,8 @@ from connectors.decoding.message_types import (
     with_json_marks,
 )
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
+from connectors.decoding.reason_arrays import has_role
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.shaping import Shape
 from connectors.decoding.survey import OTHER, SEEN, fields_in
 from connectors.kafka.cluster.client import Client, Connection
@@ -517,7 +518,7 @@ class _Learner:
             self._heeded |= others
             types.see(parsed.records[role])
         if parsed.reasons.null_count < len(parsed.reasons):
-            is_bad = arrow.starts_with(parsed.reasons, role)
+            is_bad = has_role(parsed.reasons, role)
             types.see(parsed.records[role].filter(is_bad), are_bad=True)
 
     def _rebuild(self) -> bool:
@@ -533,7 +534,10 @@ class _Learner:
 def _why_no_columns(data: bytes, options: JsonOptions) -> str | None:
     """Return None for a record that only lacks values."""
     kind = {"type": "struct", "fields": [{"name": "_", "type": "json", "nullable": True}]}
-    why = MessageDecoder(kind, pairs=True, options=options, is_inferred=True)(data)[1]
-    if why and "schema registry" in why:
-        why += ". For Avro, give the registry's address as schema_registry"
-    return why and f"no record is a JSON object, and the first value{why}"
+    _, reason = MessageDecoder(kind, pairs=True, options=options, is_inferred=True)(data)
+    if reason is None:
+        return None
+    text = f"no record is a JSON object, and the first value{reason}"
+    if Reason.of(reason).kind == Flaw.REGISTRY_HEADER:
+        text += ". For Avro, give the registry's address as schema_registry"
+    return text

@@ -9,10 +9,22 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.flattening import NO_FIELDS, arrow_columns
-from connectors.decoding.messages import AVRO, UTF8, Parse, Values, as_structs, as_texts, reasons_of
+from connectors.decoding.messages import AVRO, UTF8, Parse, Values, as_structs, as_texts
+from connectors.decoding.reason_arrays import (
+    add_reason,
+    merge_reasons,
+    no_reasons,
+    reason_flaws,
+    reason_texts,
+    with_role,
+)
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.registry.avro_schemas import id_header
 from windowlog.rows.schema import arrow_type
+
+# Errors choose their remedies by the flaw. It is dropped before the rejects reach the transform.
+REJECTS_WITH_FLAW = REJECTS.append(pyarrow.field("flaw", pyarrow.string()))
 
 
 class Parsed(NamedTuple):
@@ -21,7 +33,7 @@ class Parsed(NamedTuple):
     Attributes:
         records: The records. The value of a good one may have been emptied.
         rows: Their columns, which are null where there is no value or a bad one.
-        reasons: Why each record is bad, or null.
+        reasons: Why each record is bad, as in `reason_arrays`.
         is_null: Whether each value is a tombstone, or has null in place of the fields.
     """
 
@@ -73,14 +85,14 @@ class BatchDecoder:
     def parse(self, records: pyarrow.RecordBatch) -> Parsed:
         """Decode each record, without leaving any out."""
         decoded = dict(zip(records.schema.names, records.columns, strict=True))
-        reasons, is_null = pyarrow.nulls(len(records), pyarrow.string()), records["value"].is_null()
+        reasons = no_reasons(len(records))
+        is_null = records["value"].is_null()
         # The key's reason comes first.
         for role in sorted((*self.decoding.roles(UTF8), *self.parsers)):
             decoded[role], why = self._values(role, records)
             if role == "value":
                 is_null = arrow.and_(decoded[role].is_null(), why.is_null())
-            if why.null_count < len(why):
-                reasons = arrow.coalesce(reasons, reasons_of(role, why))
+            reasons = merge_reasons(reasons, with_role(role, why))
         flat = self.decoding.flat
         kept = list(decoded.values())
         if flat is not None:
@@ -91,13 +103,12 @@ class BatchDecoder:
     def split(self, parsed: Parsed) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch | None]:
         """Return the good rows and the rejects. As a flat row, a null would hide a delete."""
         records, rows, reasons, is_null = parsed
-        if self.decoding.flat is not None and is_null.true_count:
-            reasons = arrow.coalesce(reasons, arrow.if_else(is_null, f"value{NO_FIELDS}", None))
+        if self.decoding.flat is not None:
+            no_fields = Reason(f"value{NO_FIELDS}", Flaw.NULL_VALUE)
+            reasons = add_reason(reasons, no_fields, where=is_null)
         if reasons.null_count == len(reasons):
             return rows, None
-        columns = [reasons if name == "reason" else records[name] for name in REJECTS.names]
-        rejects = pyarrow.RecordBatch.from_arrays(columns, schema=REJECTS)
-        return rows.filter(reasons.is_null()), rejects.filter(reasons.is_valid())
+        return rows.filter(reasons.is_null()), select_rejects(records, reasons)
 
     def _values(self, role: str, records: pyarrow.RecordBatch) -> Values:
         if role not in self.parsers:
@@ -107,6 +118,14 @@ class BatchDecoder:
             more = [records.column("topic"), last_headers(records, id_header(role))]
         values, why = as_structs(records.column(role), self.parsers[role], self._kinds[role], *more)
         return self.decoding.shape_of(role)(values, self.decoding.kind(role)), why
+
+
+def select_rejects(records: pyarrow.RecordBatch, reasons: pyarrow.Array) -> pyarrow.RecordBatch:
+    """Return the records that have a reason, with the columns of REJECTS_WITH_FLAW."""
+    added = {"reason": reason_texts(reasons), "flaw": reason_flaws(reasons)}
+    columns = [added[name] if name in added else records[name] for name in REJECTS_WITH_FLAW.names]
+    batch = pyarrow.RecordBatch.from_arrays(columns, schema=REJECTS_WITH_FLAW)
+    return batch.filter(reasons.is_valid())
 
 
 def last_headers(records: pyarrow.RecordBatch, name: str) -> pyarrow.Array:

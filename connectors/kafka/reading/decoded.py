@@ -15,7 +15,7 @@ from connectors.decoding.spark_types import spark_columns
 from connectors.kafka.cluster.ranges import Chunks, place_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.reading import in_tasks
-from connectors.kafka.reading.decode import BatchDecoder, Parsed
+from connectors.kafka.reading.decode import REJECTS_WITH_FLAW, BatchDecoder, Parsed
 from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
 from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
 from connectors.local_copy import is_copyable
@@ -133,7 +133,8 @@ class Decoded:
             return reading().batches()
 
         end = self._columns.for_replay(end, pieces, records)
-        decoder, rejects = self._begin(end), InOrder(pieces, REJECTS)
+        decoder = self._begin(end)
+        rejects = InOrder(pieces, REJECTS_WITH_FLAW)
 
         def rows() -> Generator[pyarrow.RecordBatch, None, None]:
             parsed = self._columns.read(end, pieces, records)
@@ -145,10 +146,11 @@ class Decoded:
     def _tables(
         self, decoder: BatchDecoder, parsed: _Parsed, pieces: Sequence[OffsetRange], window_id: str
     ) -> tuple[pyarrow.Table, pyarrow.Table]:
-        rows, rejects = InOrder(pieces, decoder.schema), InOrder(pieces, REJECTS)
+        rows = InOrder(pieces, decoder.schema)
+        rejects = InOrder(pieces, REJECTS_WITH_FLAW)
         for place, batch in self._arriving(decoder, parsed, rejects, window_id):
             rows.add(place, batch)
-        return rows.table(), rejects.table()
+        return rows.table(), rejects.table().select(REJECTS.names)
 
     def _arriving(
         self, decoder: BatchDecoder, parsed: _Parsed, rejects: InOrder, window_id: str

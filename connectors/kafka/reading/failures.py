@@ -11,7 +11,8 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.messages import WRONG_TEXTS, remedies_for
+from connectors.decoding.messages import remedies_for
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.errors import (
     BadRecord,
@@ -42,19 +43,30 @@ def error_marks(name: str) -> tuple[str, str]:
     return f"<undecodable record of input {name}: ", ">"
 
 
+def task_error_text(name: str, reject: Mapping[str, Any]) -> str:
+    """Return the text of the error by which a task sends a bad record's facts to the driver."""
+    start, end = error_marks(name)
+    place = f"{reject['topic']}:{reject['partition']}@{reject['offset']}"
+    return f"flaw={reject['flaw']} {start}{place} {reject['reason']}{end}"
+
+
 def first_bad_record(rejects: pyarrow.Table, name: str, window_id: str) -> BadRecord:
     """Return the error for the first rejected record."""
     row = rejects.slice(0, 1).to_pylist()[0]
-    return bad_record(name, row["topic"], row["partition"], row["offset"], row["reason"], window_id)
+    reason = Reason(row["reason"], Flaw(row["flaw"]))
+    return bad_record(name, row["topic"], row["partition"], row["offset"], reason, window_id)
 
 
 def _bad_record_in(error: BaseException, name: str, window_id: str) -> BadRecord | None:
     """Recognise a record that a task could not decode."""
     start, end = error_marks(name)
-    match = re.search(f"{re.escape(start)}{_FOUND}{end}", str(error), re.ASCII)
+    # There is no flaw if Spark itself has found that a text is not UTF-8.
+    match = re.search(rf"(?:flaw=(\w+) )?{re.escape(start)}{_FOUND}{end}", str(error), re.ASCII)
     if match is None:
         return None
-    return bad_record(name, match[1], int(match[2]), int(match[3]), match[4], window_id)
+    flaw, topic, partition, offset, text = match.groups()
+    reason = Reason(text, Flaw(flaw) if flaw else Flaw.OTHER)
+    return bad_record(name, topic, int(partition), int(offset), reason, window_id)
 
 
 def _unreadable_in(
@@ -168,7 +180,7 @@ def too_many_rejects(
         max_rejects=limit,
         first="; ".join(shown),
         choices=[
-            *remedies_for(*(row["reason"] for row in first)),
+            *remedies_for(*(row["flaw"] for row in first)),
             (f"Correct value=, key= or {words().schema} if they do not match the topic", ""),
             (f"If this many are expected, raise max_rejects= to {count} or more", ""),
         ],
@@ -191,17 +203,18 @@ def bad_record(
     skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
     correct = f"Correct value=, key= or {words().schema} if they do not match the topic"
     keep = f"Set on_bad_record='set_aside' to receive such records in the frame {name}_rejects"
-    remedies = remedies_for(reason, is_debezium=is_debezium)
+    flaw = Reason.of(reason).kind
+    remedies = remedies_for(flaw, is_debezium=is_debezium)
     may_be_kept = may_be_kept and not is_debezium
     # Where an option would read the record, setting it aside is not the first thing to try.
-    has_option = bool(remedies) and not any(phrase in reason for phrase in WRONG_TEXTS)
+    has_option = bool(remedies) and flaw != Flaw.UNCONVERTIBLE_TEXT
     aside = Fix("keep such records in a table of their own", source={"on_bad_record": "set_aside"})
     return BadRecord(
         input=name,
         topic=topic,
         partition=partition,
         offset=offset,
-        reason=reason,
+        reason=str(reason),
         window_id=window_id,
         choices=[
             *remedies,

@@ -21,11 +21,12 @@ import pyarrow
 from connectors.decoding.flattening import Fields, arrow_columns, fields_of
 from connectors.decoding.json_values import Note
 from connectors.decoding.messages import NOT_UTF8, UTF8
+from connectors.decoding.reasons import Flaw
 from connectors.decoding.spark_types import spark_columns
 from connectors.kafka.cluster.fetch import SCHEMA
 from connectors.kafka.cluster.settings import REJECTS, Decoding
-from connectors.kafka.reading.decode import BatchDecoder
-from connectors.kafka.reading.failures import error_marks
+from connectors.kafka.reading.decode import REJECTS_WITH_FLAW, BatchDecoder
+from connectors.kafka.reading.failures import error_marks, task_error_text
 from windowlog.errors import tell
 from windowlog.rows.schema import schema_of
 from windowlog.spark.shipping import pickled
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-# A record that was set aside, with the columns of REJECTS.
+# A record that was set aside, with the columns of REJECTS_WITH_FLAW.
 _REJECT = "reject"
 # A decoder's note as JSON. Only on Spark Connect, which returns no accumulators to its client.
 _NOTE = "note"
@@ -63,9 +64,8 @@ def _decode(
         rows, rejects = decoder(records if records.schema == SCHEMA else records.cast(SCHEMA))
         if rejects is not None:
             if not decoder.decoding.sets_aside:
-                first, (start, end) = rejects.slice(0, 1).to_pylist()[0], error_marks(name)
-                place = f"{first['topic']}:{first['partition']}@{first['offset']}"
-                raise ValueError(f"{start}{place} {first['reason']}{end}")
+                first = rejects.slice(0, 1).to_pylist()[0]
+                raise ValueError(task_error_text(name, first))
             yield _only(schema, _REJECT, rejects.to_struct_array())
         others = [pyarrow.nulls(len(rows), kind) for kind in schema.types[rows.num_columns :]]
         yield pyarrow.RecordBatch.from_arrays([*rows.columns, *others], schema=schema)
@@ -165,7 +165,9 @@ class Tasks:
         return self._last[1]
 
     def _fields(self, decoding: Decoding) -> Fields:
-        others: dict[str, Any] = {_REJECT: schema_of(REJECTS)} if decoding.sets_aside else {}
+        others: dict[str, Any] = (
+            {_REJECT: schema_of(REJECTS_WITH_FLAW)} if decoding.sets_aside else {}
+        )
         others |= {_NOTE: "string"} if self.needs_cache else {}
         own = (one | {"name": f"_{number}"} for number, one in enumerate(decoding.fields))
         return [*own, *fields_of(others)]
@@ -194,7 +196,8 @@ def decode_texts(records: DataFrame, decoding: Decoding, name: str) -> DataFrame
     own = [texts.get(one, f.col(one)).alias(f"_{at}") for at, one in enumerate(SCHEMA.names)]
     reason = f.col("reason")
     if decoding.sets_aside:
-        reject = f.when(reason.isNotNull(), f.struct(*REJECTS.names))
+        flaw = f.lit(Flaw.OTHER.value).alias("flaw")
+        reject = f.when(reason.isNotNull(), f.struct(*REJECTS.names, flaw))
         return checked.select(*own, reject.alias(_REJECT))
     start, end = error_marks(name)
     place = f.concat("topic", f.lit(":"), "partition", f.lit("@"), "offset", f.lit(" "), reason)
@@ -227,13 +230,17 @@ def good_rows(frame: DataFrame, names: list[str]) -> DataFrame:
 
 def rejected_rows(frame: DataFrame) -> DataFrame:
     """Return the records that were set aside."""
+    return _rejects_with_flaw(frame).select(*REJECTS.names)
+
+
+def _rejects_with_flaw(frame: DataFrame) -> DataFrame:
     from pyspark.sql import functions as f
 
     return frame.where(f.col(_REJECT).isNotNull()).select(f"{_REJECT}.*")
 
 
 def first_rejects(frame: DataFrame, limit: int) -> list[dict[str, Any]]:
-    """Return the topic, partition, offset and reason of the first rejects."""
+    """Return the topic, partition, offset, reason and flaw of the first rejects."""
     location = ["topic", "partition", "offset"]
-    found = rejected_rows(frame).select(*location, "reason").orderBy(*location).limit(limit)
-    return [row.asDict() for row in found.collect()]
+    rejects = _rejects_with_flaw(frame).select(*location, "reason", "flaw")
+    return [row.asDict() for row in rejects.orderBy(*location).limit(limit).collect()]

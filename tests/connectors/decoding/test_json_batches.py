@@ -16,6 +16,7 @@ from connectors.decoding import json_batches, messages
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.messages import as_structs
+from connectors.decoding.reason_arrays import reason_texts
 from tests.connectors.decoding import json_cases
 from windowlog.rows.schema import arrow_type, schema_of
 from windowlog.spark.shipping import pickled
@@ -191,7 +192,7 @@ def check(ddl, records, options=PLAIN, *, is_key=False):
         values, problems = as_structs(column, batch, kind)
     values.validate(full=True)
     assert values.type == kind
-    assert problems.to_pylist() == list(reasons)
+    assert reason_texts(problems).to_pylist() == list(reasons)
     # The text tells -0.0 from 0.0, and makes NaN equal to itself.
     expected = pyarrow.array(rows, kind).to_pylist()
     assert list(map(repr, values.to_pylist())) == list(map(repr, expected))

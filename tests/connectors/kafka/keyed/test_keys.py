@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from connectors.decoding.json_values import JsonOptions
+from connectors.decoding.reason_arrays import reason_texts
 from connectors.kafka.keyed.keys import RecordKeys, Unclear
 from connectors.kafka.keyed.settings import Keyed
 
@@ -58,7 +59,10 @@ def test_a_record_with_a_value_shows_how_keys_are_written(write, kind, known, de
     value = pyarrow.array([known], pyarrow.int32() if kind == "integer" else None)
     sample = records([write(known)]), [value]
     [found], why = reader(declared).read(records([write(deleted), None]), {"id": kind}, [sample])
-    assert (found.to_pylist(), why.to_pylist()) == ([deleted, None], [None, " is null"])
+    assert (found.to_pylist(), reason_texts(why).to_pylist()) == (
+        [deleted, None],
+        [None, " is null"],
+    )
 
 
 @pytest.mark.parametrize(

@@ -19,6 +19,7 @@ from hypothesis import strategies as st
 
 from connectors.decoding.json_values import JsonOptions, path_of
 from connectors.decoding.messages import as_structs
+from connectors.decoding.reason_arrays import reason_texts
 from connectors.kafka.reading import avro_batches
 from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns
@@ -84,7 +85,7 @@ class Topic:
         values, reasons = as_structs(column, whole, self.kind, *more)
         values.validate(full=True)
         assert values.type == self.kind
-        assert reasons.to_pylist() == [why for _, why in expected]
+        assert reason_texts(reasons).to_pylist() == [why for _, why in expected]
         rows = pyarrow.array([row for row, _ in expected], self.kind)
         # As text, NaN equals NaN, and -0.0 differs from 0.0.
         assert list(map(repr, values.to_pylist())) == list(map(repr, rows.to_pylist()))
