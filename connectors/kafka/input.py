@@ -56,8 +56,8 @@ from connectors.kafka.errors import (
     TopicMissing,
 )
 from connectors.kafka.input_warnings import InputWarnings
-from connectors.kafka.keyed.settings import Keyed, checked_keyed, for_changes, value_formats
-from connectors.kafka.keyed.windows import TopicWindows, frames_at, without_waiting
+from connectors.kafka.keyed.settings import Keyed, adapt_to_changes, checked_keyed, value_formats
+from connectors.kafka.keyed.windows import TopicWindows, frames_at, rewind_unready_ranges
 from connectors.kafka.reading.columns import TopicColumns
 from connectors.kafka.reading.decoded import Decoded
 from connectors.kafka.reading.failures import explain_read_error
@@ -263,7 +263,7 @@ class KafkaInput(
         shape = flatten or keyed is not None, metadata, rename, columns
         decoding, tables = _checked_formats(formats, evolve, shape, topics, pattern)
         if keyed is not None:
-            keyed, decoding = for_changes(keyed, decoding)
+            keyed, decoding = adapt_to_changes(keyed, decoding)
         ranges = tables.names if tables else topics, pattern, start, fallback, stop_at
         rest = group_id, reader, stall_timeout_s, client, decoding, max_bytes_per_window
         given = *ranges, max_records_per_window, *rest, max_rows_per_window
@@ -382,7 +382,7 @@ class KafkaInput(
                 return Plan((), after, records=0)
             if after is None and not self._windows.knows_columns(frames):
                 self._refuse_moving_start(position)
-            logged = self._end(without_waiting(end, pieces, ready), frames)
+            logged = self._end(rewind_unready_ranges(end, pieces, ready), frames)
             count = sum(piece.length for piece in ready)
             size = size if len(ready) == len(pieces) else None
             return Plan(tuple(map(to_part, ready)), logged, bytes=size, records=count)

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from functools import cached_property, reduce
-from typing import TYPE_CHECKING, Any
+from collections.abc import Callable, Iterator, Sequence
+from functools import reduce
+from typing import TYPE_CHECKING, NamedTuple
 
 import pyarrow
 import pyarrow.compute as arrow
@@ -15,183 +14,200 @@ from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reas
 from connectors.decoding.reasons import Flaw, Reason
 from connectors.kafka.cluster.order import time_ranks
 from connectors.kafka.keyed.keys import RecordKeys, Sample
+from connectors.kafka.keyed.layout import Layout
 from connectors.kafka.keyed.settings import APPLY, IGNORE
-from windowlog.rows.changes import KEY_BYTES, POSITION, as_records, with_change_columns
+from windowlog.rows.changes import KEY_BYTES, POSITION
 from windowlog.rows.pieces import by_key
 from windowlog.rows.row_numbers import filtered
-from windowlog.rows.schema import arrow_type
 
 if TYPE_CHECKING:
     from connectors.kafka.reading.decode import Parsed
 
-# The reasons of deletes that are neither applied nor ignored. Sinks store them.
+# A delete that is neither applied nor ignored is a bad record. Sinks store these texts.
 _TOMBSTONE = Reason(f"value{NO_FIELDS}", Flaw.NULL_VALUE)
 _FLAGGED = Reason("value has __deleted, so it deletes its row", Flaw.DELETED_FLAG)
-_PLACE = ("topic", "partition", "offset", "timestamp")
-_IS_ROW = "is_row"
+_IS_CHANGE = "is_change"
 
 
-@dataclass(frozen=True)
-class Layout:
-    """How the columns of decoded values become those of the changes.
+class ConvertedBatch(NamedTuple):
+    """Each attribute has one entry for each record of a batch.
 
     Attributes:
-        values: The columns of the decoded values, with any metadata.
-        key: The primary key.
-        fields: For each of its columns but metadata, the field in a record's key and its type.
-        flag: The column of Debezium's `__deleted`, if there is one.
-        keeps_flag: Whether the changes have that column too.
-        required: The columns that were declared NOT NULL, which only a delete may lack.
+        changes: The record as an upsert or a delete.
+        reasons: Why the record is bad, or null.
+        is_wanted: False for a bad record and for an ignored delete.
     """
 
-    values: pyarrow.Schema
-    key: Sequence[str]
-    fields: Mapping[str, tuple[str, Any]]
-    flag: str | None
-    keeps_flag: bool
-    required: Sequence[str]
-
-    @cached_property
-    def added(self) -> list[str]:
-        """The columns that only the records' keys have."""
-        return [name for name in self.key if name not in self.values.names]
-
-    @cached_property
-    def columns(self) -> pyarrow.Schema:
-        """The row's own columns."""
-        own = (one for one in self.values if self.keeps_flag or one.name != self.flag)
-        added = ((name, arrow_type(self.fields[name][1])) for name in self.added)
-        return pyarrow.schema([*added, *(one.with_nullable(True) for one in own)])
-
-    def changes(self, rows: pyarrow.Table, operations: Any, times: Any) -> pyarrow.Table:
-        """Add the columns of changes. The positions are not known yet."""
-        return as_records(with_change_columns(rows, self.key, operations, None, times, None))
+    changes: pyarrow.Table
+    reasons: pyarrow.Array
+    is_wanted: pyarrow.Array
 
 
-class RecordChanges:
+class ChangeConverter:
     """Converts the batches of one window.
 
     Args:
         layout: The window's columns.
-        deletes: The input's argument.
-        keys_of: Returns the reader of a topic's keys.
-        earlier: Yields some records that come before a batch in its partition.
+        deletes: "apply", "ignore", or None if a delete is a bad record.
+        key_reader: Returns the reader of a topic's keys.
+        read_earlier: Yields some older records of the topic of a batch.
     """
 
     def __init__(
         self,
         layout: Layout,
         deletes: str | None,
-        keys_of: Callable[[str], RecordKeys],
-        earlier: Callable[[pyarrow.RecordBatch], Iterator[Parsed]],
+        key_reader: Callable[[str], RecordKeys],
+        read_earlier: Callable[[pyarrow.RecordBatch], Iterator[Parsed]],
     ) -> None:
         self._layout = layout
         self._deletes = deletes
-        self._keys_of = keys_of
-        self._earlier = earlier
+        self._key_reader = key_reader
+        self._read_earlier = read_earlier
 
-    def __call__(self, parsed: Parsed) -> tuple[pyarrow.Table, pyarrow.Array, pyarrow.Array]:
-        """Return a change for each record, why a record is bad, and which changes are wanted."""
-        layout, count = self._layout, len(parsed.records)
+    def convert_batch(self, parsed: Parsed) -> ConvertedBatch:
+        """Make a change of each record, and find the records that are bad or ignored."""
+        layout = self._layout
+        schema = layout.row_schema
         columns = dict(zip(parsed.rows.schema.names, parsed.rows.columns, strict=True))
-        columns |= {
-            name: pyarrow.nulls(count, layout.columns.field(name).type) for name in layout.added
-        }
-        is_delete = arrow.or_(parsed.is_null, self._flags(parsed))
+        for name in layout.key_only_columns:
+            columns[name] = pyarrow.nulls(len(parsed.records), schema.field(name).type)
+
+        is_delete = self._find_deletes(parsed)
         reasons = parsed.reasons
         if self._deletes is None:
             reasons = add_reason(reasons, _TOMBSTONE, where=parsed.is_null)
             reasons = add_reason(reasons, _FLAGGED, where=is_delete)
-        is_row = arrow.and_not(reasons.is_null(), is_delete)
-        # The sink refuses a NULL that the value has in the key, or sets that row aside.
-        lacks = self._fill(columns, parsed, is_row)
-        if layout.added:
-            reasons = merge_reasons(reasons, lacks)
+        is_upsert = arrow.and_not(reasons.is_null(), is_delete)
+
+        key_reasons = self._fill_primary_key(columns, parsed, where=is_upsert)
+        # If the values have all columns of the primary key, the sink deals with a NULL in them.
+        if layout.key_only_columns:
+            reasons = merge_reasons(reasons, key_reasons)
         if self._deletes == APPLY:
-            lacks = self._fill(columns, parsed, arrow.and_(is_delete, reasons.is_null()))
-            reasons = merge_reasons(reasons, lacks)
-        for name in layout.required:
+            is_good_delete = arrow.and_(is_delete, reasons.is_null())
+            key_reasons = self._fill_primary_key(columns, parsed, where=is_good_delete)
+            reasons = merge_reasons(reasons, key_reasons)
+
+        for name in layout.required_columns:
             if columns[name].null_count:
-                why = f"value.{name} is null or missing, which it may not be"
-                is_lacking = arrow.and_(is_row, columns[name].is_null())
-                reasons = add_reason(reasons, why, where=is_lacking)
+                reason = f"value.{name} is null or missing, which it may not be"
+                lacks_value = arrow.and_(is_upsert, columns[name].is_null())
+                reasons = add_reason(reasons, reason, where=lacks_value)
+
         is_wanted = reasons.is_null()
         if self._deletes == IGNORE:
             is_wanted = arrow.and_not(is_wanted, is_delete)
-        rows = pyarrow.table(
-            [columns[name] for name in layout.columns.names], schema=layout.columns
+        changes = layout.add_change_columns(
+            rows=pyarrow.table([columns[name] for name in schema.names], schema=schema),
+            operations=arrow.if_else(is_delete, "delete", "upsert"),
+            times=parsed.records["timestamp"],
         )
-        operations = arrow.if_else(is_delete, "delete", "upsert")
-        return layout.changes(rows, operations, parsed.records["timestamp"]), reasons, is_wanted
+        return ConvertedBatch(changes, reasons, is_wanted)
 
-    def _flags(self, parsed: Parsed) -> pyarrow.Array:
-        """A job that keeps the column marks its deleted rows, unless it asks to delete them."""
+    def _find_deletes(self, parsed: Parsed) -> pyarrow.Array:
+        """Return a mask of the tombstones, and of the records whose `__deleted` deletes a row."""
         layout = self._layout
-        if layout.flag is None or (layout.keeps_flag and self._deletes != APPLY):
+        # A job that keeps the column only marks its deleted rows, unless it asks to delete them.
+        only_marks_rows = layout.keeps_deleted_column and self._deletes != APPLY
+        if layout.deleted_column is None or only_marks_rows:
             return parsed.is_null
-        texts = arrow.ascii_lower(parsed.rows[layout.flag].cast(pyarrow.string()))
-        return arrow.is_in(texts, pyarrow.array(["true", "1"]))
+        flags = arrow.ascii_lower(parsed.rows[layout.deleted_column].cast(pyarrow.string()))
+        return arrow.or_(parsed.is_null, arrow.is_in(flags, pyarrow.array(["true", "1"])))
 
-    def _fill(
-        self, columns: dict[str, pyarrow.Array], parsed: Parsed, among: pyarrow.Array
+    def _fill_primary_key(
+        self, columns: dict[str, pyarrow.Array], parsed: Parsed, *, where: pyarrow.Array
     ) -> pyarrow.Array:
-        """Take what some rows lack of the primary key from their records' keys. Return why not."""
-        fields = self._layout.fields
-        gaps = {name: arrow.and_(among, columns[name].is_null()) for name in fields}
-        names = [name for name in fields if gaps[name].true_count]
+        """Replace NULLs in the primary key with the fields of the records' keys.
+
+        This updates `columns`, for the rows in the mask `where`. It returns a reason for each
+        record whose key was needed but could not be read.
+        """
+        fields = self._layout.key_fields
+        null_masks = {name: arrow.and_(where, columns[name].is_null()) for name in fields}
+        names = [name for name in fields if null_masks[name].true_count]
         if not names:
-            return no_reasons(len(among))
-        has_gap = reduce(arrow.or_, gaps.values())
-        keys = self._keys_of(parsed.records["topic"][0].as_py())
-        records = _keys_only(parsed).filter(has_gap)
-        found, why = keys.read(
-            records, dict(map(fields.__getitem__, names)), self._samples(parsed, names)
+            return no_reasons(len(parsed.records))
+        needs_key = reduce(arrow.or_, null_masks.values())
+        topic = parsed.records["topic"][0].as_py()
+        key_columns, reasons = self._key_reader(topic).read_fields(
+            records=_select_keys(parsed).filter(needs_key),
+            kinds={fields[name].name: fields[name].kind for name in names},
+            samples=self._generate_samples(parsed, names),
         )
-        places = arrow.if_else(has_gap, arrow.cumulative_sum(has_gap.cast("int64"), start=-1), None)
-        for name, values in zip(names, found, strict=True):
-            columns[name] = arrow.coalesce(columns[name], values.take(places))
-        return with_role("key", why.take(places))
+        # Each record gets the index of its key among those that were read, or null.
+        running_index = arrow.cumulative_sum(needs_key.cast("int64"), start=-1)
+        key_indices = arrow.if_else(needs_key, running_index, None)
+        for name, key_column in zip(names, key_columns, strict=True):
+            columns[name] = arrow.coalesce(columns[name], key_column.take(key_indices))
+        return with_role("key", reasons.take(key_indices))
 
-    def _samples(self, parsed: Parsed, names: Sequence[str]) -> Iterator[Sample]:
-        def sample(some: Parsed) -> Sample:
-            """A column that the values lack is all NULL."""
-            rows, nothing = some.rows, pyarrow.nulls(len(some.records))
-            return _keys_only(some), [rows[n] if n in rows.schema.names else nothing for n in names]
-
-        yield sample(parsed)
-        yield from map(sample, self._earlier(parsed.records))
+    def _generate_samples(self, parsed: Parsed, names: Sequence[str]) -> Iterator[Sample]:
+        """Yield a sample of this batch, and then of older records, which are fetched on demand."""
+        yield _make_sample(parsed, names)
+        for earlier_batch in self._read_earlier(parsed.records):
+            yield _make_sample(earlier_batch, names)
 
 
-def _keys_only(parsed: Parsed) -> pyarrow.RecordBatch:
+def _make_sample(parsed: Parsed, names: Sequence[str]) -> Sample:
+    """Pair the records' keys with these columns of their values. A missing column is all NULL."""
+    rows = parsed.rows
+    nulls = pyarrow.nulls(len(parsed.records))
+    value_columns = [rows[name] if name in rows.schema.names else nulls for name in names]
+    return _select_keys(parsed), value_columns
+
+
+def _select_keys(parsed: Parsed) -> pyarrow.RecordBatch:
+    """Return the records' keys, with the topic and the headers that lead to their Avro schema."""
     return parsed.records.select(["key", "topic", "headers"])
 
 
-def places_of(records: pyarrow.RecordBatch, is_row: pyarrow.Array) -> pyarrow.Table:
-    """Return what orders the records, and which of them have become rows."""
-    return pyarrow.Table.from_batches([records.select(_PLACE)]).append_column(_IS_ROW, is_row)
+# ----------------------------------------------------------------------------
+# The order of a window's changes
+#
+# `places` has the result of `record_places` for all records of the window. `changes` has a row for
+# each of those that became a change, in the same order.
 
 
-def positioned(changes: pyarrow.Table, places: pyarrow.Table) -> pyarrow.Table:
-    """Number a window's changes in the order of their records."""
-    ranks = pyarrow.table({POSITION: time_ranks(places), _IS_ROW: places[_IS_ROW]})
-    own = filtered(ranks, lambda some: some[_IS_ROW])[POSITION]
-    return changes.set_column(changes.column_names.index(POSITION), POSITION, own)
+def record_places(records: pyarrow.RecordBatch, is_change: pyarrow.Array) -> pyarrow.Table:
+    """Return the columns that order the records, and whether each record has become a change."""
+    places = records.select(["topic", "partition", "offset", "timestamp"])
+    return pyarrow.Table.from_batches([places]).append_column(_IS_CHANGE, is_change)
 
 
-def shared_partitions(
-    changes: pyarrow.Table, places: pyarrow.Table, key: Sequence[str]
-) -> tuple[str, int, int] | None:
-    """Return a topic and two of its partitions that have the same key, if there are any."""
-    own = filtered(places.select([*_PLACE[:2], _IS_ROW]), lambda some: some[_IS_ROW])
-    if len(own["partition"].unique()) < 2:
+def set_positions(changes: pyarrow.Table, places: pyarrow.Table) -> pyarrow.Table:
+    """Return the changes, with the rank of each one's record in the window as its position."""
+    ranks = pyarrow.table({POSITION: time_ranks(places), _IS_CHANGE: places[_IS_CHANGE]})
+    positions = filtered(ranks, lambda rows: rows[_IS_CHANGE])[POSITION]
+    return changes.set_column(changes.column_names.index(POSITION), POSITION, positions)
+
+
+class MovedKey(NamedTuple):
+    """Two partitions of a topic that have changes of the same row."""
+
+    topic: str
+    lowest_partition: int
+    highest_partition: int
+
+
+def find_moved_key(
+    changes: pyarrow.Table, places: pyarrow.Table, primary_key: Sequence[str]
+) -> MovedKey | None:
+    """Return where one value of the primary key occurs in two partitions, if any value does."""
+    origins = places.select(["topic", "partition", _IS_CHANGE])
+    origins = filtered(origins, lambda rows: rows[_IS_CHANGE])
+    if len(origins["partition"].unique()) < 2:
         return None
-    # Users' names could clash with ours, or be taken for paths.
-    keys = {str(at): changes[name] for at, name in enumerate(key)}
-    both = pyarrow.table({**keys, "topic": own["topic"], "partition": own["partition"]})
-    for (piece,) in by_key(list(keys), both, row_bytes=KEY_BYTES // 4):
-        groups = piece.drop_null().group_by([*keys, "topic"], use_threads=False)
-        ends = groups.aggregate([("partition", "min"), ("partition", "max")])
-        found = ends.filter(arrow.not_equal(ends["partition_min"], ends["partition_max"]))
-        for row in found[:1].to_pylist():
-            return row["topic"], row["partition_min"], row["partition_max"]
+    # The columns are numbered, because a user's name could be "topic", or be taken for a path.
+    key_columns = {str(number): changes[name] for number, name in enumerate(primary_key)}
+    keys_with_origins = pyarrow.table(
+        {**key_columns, "topic": origins["topic"], "partition": origins["partition"]}
+    )
+    for (piece,) in by_key(list(key_columns), keys_with_origins, row_bytes=KEY_BYTES // 4):
+        groups = piece.drop_null().group_by([*key_columns, "topic"], use_threads=False)
+        spans = groups.aggregate([("partition", "min"), ("partition", "max")])
+        moved_keys = spans.filter(arrow.not_equal(spans["partition_min"], spans["partition_max"]))
+        if len(moved_keys):
+            [row] = moved_keys[:1].to_pylist()
+            return MovedKey(row["topic"], row["partition_min"], row["partition_max"])
     return None

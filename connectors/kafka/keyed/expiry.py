@@ -19,52 +19,72 @@ from connectors.kafka.errors import DeletesExpired
 from windowlog.errors import warn
 
 # Kafka's default, for a user who may not see a topic's settings.
-_RETENTION_MS = 86_400_000
+_DEFAULT_RETENTION_MS = 86_400_000
+_HOUR_MS = 3_600_000
 
 
 def now_ms() -> int:
-    """Return the driver's time."""
+    """Return the driver's time in milliseconds since 1970."""
     return int(time.time() * 1000)
 
 
-class Expiry:
-    """Warns once for each topic."""
+class TombstoneExpiry:
+    """Warns of tombstones that may have expired, once for each topic."""
 
     def __init__(self, connection: Connection) -> None:
-        self._name = connection.name
-        self._config = cache(Client(connection).config)
-        self._warned: set[str] = set()
+        self._input_name = connection.name
+        self._topic_config = cache(Client(connection).config)
+        self._warned_topics: set[str] = set()
 
-    def check(self, pieces: Sequence[OffsetRange], places: pyarrow.Table, since_ms: int) -> None:
-        """Look at a window's records. The previous window was planned at `since_ms`."""
+    def warn_of_gaps(
+        self, pieces: Sequence[OffsetRange], places: pyarrow.Table, previous_plan_ms: int
+    ) -> None:
+        """Warn if a window of a compacted topic lacks offsets that may have been tombstones.
+
+        Args:
+            pieces: The planned ranges.
+            places: The topic, partition, offset and timestamp of each record that was read.
+            previous_plan_ms: When the previous window was planned.
+        """
         if len(places) == sum(piece.length for piece in pieces):
             return
-        for topic in sorted({piece.topic for piece in pieces} - self._warned):
-            config = self._config(topic)
-            kept_ms = int(config.get("delete.retention.ms", _RETENTION_MS))
-            limit_ms = now_ms() - kept_ms
-            if "compact" not in config.get("cleanup.policy", "compact") or since_ms > limit_ms:
+        for topic in sorted({piece.topic for piece in pieces} - self._warned_topics):
+            config = self._topic_config(topic)
+            retention_ms = int(config.get("delete.retention.ms", _DEFAULT_RETENTION_MS))
+            cutoff_ms = now_ms() - retention_ms
+            is_compacted = "compact" in config.get("cleanup.policy", "compact")
+            if not is_compacted or previous_plan_ms > cutoff_ms:
                 continue
-            if any(_has_old_gap(one, places, limit_ms) for one in pieces if one.topic == topic):
-                text = (
-                    f"Input {self._name}: compaction may have removed deletes of topic {topic}"
-                    f" before they were read, since it keeps them for only {kept_ms / 3.6e6:g}"
-                    " hours and the last read is longer ago. Their rows would stay in the target."
-                    " To be sure, read the topic from its beginning into a new table. From now on,"
-                    " run more often or raise the topic's delete.retention.ms."
-                )
-                warn(DeletesExpired(text))
-                self._warned.add(topic)
+            topic_pieces = [piece for piece in pieces if piece.topic == topic]
+            if any(_has_old_gap(piece, places, cutoff_ms) for piece in topic_pieces):
+                self._warn_of_topic(topic, retention_ms)
+
+    def _warn_of_topic(self, topic: str, retention_ms: int) -> None:
+        text = (
+            f"Input {self._input_name}: compaction may have removed deletes of topic {topic}"
+            f" before they were read, since it keeps them for only {retention_ms / _HOUR_MS:g}"
+            " hours and the last read is longer ago. Their rows would stay in the target."
+            " To be sure, read the topic from its beginning into a new table. From now on,"
+            " run more often or raise the topic's delete.retention.ms."
+        )
+        warn(DeletesExpired(text))
+        self._warned_topics.add(topic)
 
 
-def _has_old_gap(piece: OffsetRange, places: pyarrow.Table, limit_ms: int) -> bool:
-    """Tell whether an offset lacks its record before the first one that is newer than the limit."""
+def _has_old_gap(piece: OffsetRange, places: pyarrow.Table, cutoff_ms: int) -> bool:
+    """Tell whether the range lacks an offset before its first record newer than `cutoff_ms`."""
     if not len(places):
         return True
     offset = arrow.field("offset")
-    is_own = (arrow.field("topic") == piece.topic) & (arrow.field("partition") == piece.partition)
-    own = places.filter(is_own & (offset >= piece.start) & (offset < piece.end))
-    limit = pyarrow.scalar(limit_ms, pyarrow.timestamp("ms", "UTC"))
-    first_new = arrow.min(own.filter(arrow.field("timestamp") > limit)["offset"]).as_py()
-    end = piece.end if first_new is None else first_new
-    return bool(len(own.filter(offset < end)) < end - piece.start)
+    records = places.filter(
+        (arrow.field("topic") == piece.topic)
+        & (arrow.field("partition") == piece.partition)
+        & (offset >= piece.start)
+        & (offset < piece.end)
+    )
+    cutoff = pyarrow.scalar(cutoff_ms, pyarrow.timestamp("ms", "UTC"))
+    new_records = records.filter(arrow.field("timestamp") > cutoff)
+    first_new_offset = arrow.min(new_records["offset"]).as_py()
+    end_of_old: int = piece.end if first_new_offset is None else first_new_offset
+    old_records = records.filter(offset < end_of_old)
+    return len(old_records) < end_of_old - piece.start

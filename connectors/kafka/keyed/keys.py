@@ -12,7 +12,6 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import partial, reduce
 from typing import Any, TypeAlias
 
 import pyarrow
@@ -22,7 +21,7 @@ from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.connect_types import kind_of_schema
 from connectors.decoding.json_values import JsonOptions, Unfit, scalar_of
 from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
-from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons, reason_array
+from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons
 from connectors.kafka.keyed.settings import INT, Keyed
 from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id_of
@@ -31,264 +30,348 @@ from connectors.kafka.registry.avro_schemas import HEADER_BYTES, id_header
 from connectors.kafka.registry.client import Registry
 from windowlog.rows.schema import arrow_type
 
-# The type of each field, in the form of `windowlog.rows.schema`.
+# The kind of each field. A kind is a type in the form of `windowlog.rows.schema`, such as "long".
 Kinds: TypeAlias = Mapping[str, Any]
-# Records, and what their values have in the fields of the key.
+# Some records, and the columns of their values that their keys should equal.
 Sample: TypeAlias = tuple[pyarrow.RecordBatch, list[pyarrow.Array]]
 
 _SAMPLE_RECORDS = 100
-# At most so many consecutive binary integers look like digits.
+# At most this many consecutive binary integers look like digits.
 _LOOKALIKES_MAX = 10
-_CONTROL = r"[\x00-\x08\x0e-\x1f]"
-_DIGITS = r"^(0|-?[1-9][0-9]{0,17})$"
-_TEXT = pyarrow.string()
+_CONTROL_CHARACTER = r"[\x00-\x08\x0e-\x1f]"
+_PLAIN_INTEGER = r"^(0|-?[1-9][0-9]{0,17})$"
 
 
-class Unclear(Exception):
-    """The keys can be read in several ways. The arguments are the reason and these forms."""
+class UnclearKeyForm(Exception):
+    """The keys do not show their form. `forms` are the values of `key` that the user might pass."""
+
+    def __init__(self, reason: str, forms: list[str]) -> None:
+        super().__init__(reason, forms)
+        self.reason = reason
+        self.forms = forms
 
 
 @dataclass(frozen=True, slots=True)
 class _Form:
-    """`name` is a value of the argument `key`. With `has_fields`, a key is an object."""
+    """A way to write keys. `name` is a value of `key`. With `has_fields`, a key is an object."""
 
     name: str
     has_fields: bool = False
 
 
-# On a tie the first wins, since a key with quotes or a schema's id is hardly meant as it stands.
+# On a tie the first form wins, because quotes or a schema id are hardly part of the key itself.
 _FORMS = (
-    *(_Form(name, has_fields) for name in (AVRO, JSON) for has_fields in (True, False)),
+    _Form(AVRO, has_fields=True),
+    _Form(AVRO),
+    _Form(JSON, has_fields=True),
+    _Form(JSON),
     _Form(UTF8),
     _Form(INT),
 )
 
 
 class RecordKeys:
-    """The keys of one topic."""
+    """Reads the keys of one topic."""
 
     def __init__(self, keyed: Keyed, options: JsonOptions, registry: Registry | None) -> None:
         self._keyed = keyed
         self._options = replace(options, unwrap=())
         self._registry = registry
-        self._chosen: dict[tuple[str, ...], _Form] = {}
+        self._form_by_fields: dict[tuple[str, ...], _Form] = {}
 
     # ------------------------------------------------------------------------
     # Types
 
-    def kind_in(self, records: pyarrow.RecordBatch) -> Any:
-        """Return the type of these records' keys, or None if they have none. Raises Unclear."""
-        form, records = self._keyed.form, _first(records, records["key"].is_valid())
-        if declared := self._keyed.key_schema or {UTF8: "string", INT: "long"}.get(form or ""):
-            return declared
+    def infer_kind(self, records: pyarrow.RecordBatch) -> Any:
+        """Return the declared type of the keys, or else the type that these records show.
+
+        The result is None if no record has a key. Raises UnclearKeyForm for unknown binary keys.
+        """
+        declared_form = self._keyed.form
+        if self._keyed.key_schema:
+            return self._keyed.key_schema
+        if declared_form == UTF8:
+            return "string"
+        if declared_form == INT:
+            return "long"
+        records = _first_records_with_keys(records)
         if not len(records):
             return None
-        if texts := self._avro_schema(records):
-            return columns_of(texts, ()).kind
-        if form is None and _are_integers(records["key"].to_pylist()):
+        if schema_texts := self._look_up_avro_schema(records):
+            return columns_of(schema_texts, unwrap=()).kind
+        keys = records["key"].to_pylist()
+        if declared_form is None and _must_be_binary_integers(keys):
             return "long"
         with suppress(ValueError, LookupError, TypeError, RecursionError):
-            return _json_kind(records["key"].to_pylist(), is_declared=form == JSON)
-        if _printable(records["key"]).null_count:
-            raise Unclear("the records' keys are neither text, JSON nor Avro", INT)
+            return _infer_json_kind(keys, is_declared_json=declared_form == JSON)
+        if not _are_printable(records["key"]):
+            raise UnclearKeyForm("the records' keys are neither text, JSON nor Avro", [INT])
         return "string"
 
-    def _avro_schema(self, records: pyarrow.RecordBatch) -> tuple[str, ...] | None:
-        """Return the first key's schema. An unknown id is not waited for: it may be no id."""
+    def _look_up_avro_schema(self, records: pyarrow.RecordBatch) -> tuple[str, ...] | None:
+        """Return the registry's texts of the first key's schema, or None if it is not Avro."""
         if self._registry is None or self._keyed.form not in (None, AVRO):
             return None
         header = last_headers(records[:1], id_header("key"))[0].as_py()
         schema_id = schema_id_of(header or records["key"][0].as_py()[:HEADER_BYTES])
+        if schema_id is None:
+            return None
         subject = f"{records['topic'][0]}-key"
-        since_s = None if self._keyed.form else -math.inf
-        found = None if schema_id is None else self._registry.schema(schema_id, subject, since_s)
-        return found.texts if found and found.format == "AVRO" else None
+        # Unless Avro was declared, the bytes may be no id, so an unknown id is not waited for.
+        waiting_since_s = None if self._keyed.form else -math.inf
+        schema = self._registry.schema(schema_id, subject, waiting_since_s)
+        return schema.texts if schema and schema.format == "AVRO" else None
 
     # ------------------------------------------------------------------------
     # Values
 
-    def read(
+    def read_fields(
         self, records: pyarrow.RecordBatch, kinds: Kinds, samples: Iterable[Sample]
     ) -> tuple[list[pyarrow.Array], pyarrow.Array]:
-        """Return these fields of each record's key, and for each record why it lacks them, or null.
+        """Return a column for each field in `kinds`, and a reason for each key that lacks one.
 
-        `samples` are used only until the keys' form is known. Raises Unclear.
+        `samples` are used only until the form of the keys is known. Raises UnclearKeyForm.
         """
-        names, keys = tuple(kinds), records["key"]
-        form = self._chosen.get(names)
+        names = tuple(kinds)
+        keys = records["key"]
+        form = self._form_by_fields.get(names)
         if form is None and keys.null_count < len(keys):
-            form = self._choose(records, kinds, samples)
+            form = self._choose_form(records, kinds, samples)
+        reasons = add_reason(no_reasons(len(keys)), " is null", where=keys.is_null())
         if form is None:
             columns = [pyarrow.nulls(len(keys), arrow_type(kind)) for kind in kinds.values()]
-            reasons = reason_array([f" is not the {', '.join(names)} of the rows"] * len(keys))
-        else:
-            self._chosen[names] = form
-            columns, reasons = self._decoded(form, records, kinds)
-        null_reasons = add_reason(no_reasons(len(keys)), " is null", where=keys.is_null())
-        return columns, merge_reasons(null_reasons, reasons)
+            mismatch = f" is not the {', '.join(names)} of the rows"
+            return columns, add_reason(reasons, mismatch, where=keys.is_valid())
+        self._form_by_fields[names] = form
+        columns, decoding_reasons = self._decode_fields(form, records, kinds)
+        return columns, merge_reasons(reasons, decoding_reasons)
 
-    def _choose(
+    def _choose_form(
         self, records: pyarrow.RecordBatch, kinds: Kinds, samples: Iterable[Sample]
     ) -> _Form | None:
-        """Return the form in which most keys equal their values, or else in which most are read."""
-        seen, values = _evidence(records, samples)
-        scores = {}
-        for form in self._forms(seen, kinds, has_values=bool(values)):
-            columns, reasons = self._decoded(form, seen, kinds)
-            equal = (arrow.equal(*pair) for pair in zip(columns, values, strict=bool(values)))
-            is_right = reduce(arrow.and_, equal, reasons.is_null())
-            scores[form] = is_right.true_count
-        best = max(scores, key=scores.__getitem__, default=None)
-        if best is None or scores[best] <= (len(seen) // 2 if values else 0):
-            return None
-        is_guess = not (values or self._keyed.form)
-        if is_guess and best.name == INT and not _printable(seen["key"]).null_count:
-            raise Unclear("the records' keys look like text, but not like numbers", INT)
-        is_tied = is_guess and best.name == UTF8 and scores.get(_Form(INT)) == scores[best]
-        if is_tied and len(seen["key"].unique()) <= _LOOKALIKES_MAX:
-            raise Unclear("the records' keys can be digits or binary integers", UTF8, INT)
-        return best
+        """Return the form that reads the most sampled keys correctly, or None if none fits.
 
-    def _forms(
+        If the values have the same fields, over half of the keys must equal them. Otherwise one
+        readable key is enough.
+        """
+        sampled, value_columns = _choose_sample(records, samples)
+        scores = {
+            form: self._count_correct_keys(form, sampled, kinds, value_columns)
+            for form in self._candidate_forms(sampled, kinds, has_values=bool(value_columns))
+        }
+        best_form = max(scores, key=lambda form: scores[form], default=None)
+        needed_score = len(sampled) // 2 + 1 if value_columns else 1
+        if best_form is None or scores[best_form] < needed_score:
+            return None
+        if not value_columns and self._keyed.form is None:
+            _refuse_doubtful_guess(best_form, scores, sampled["key"])
+        return best_form
+
+    def _count_correct_keys(
+        self,
+        form: _Form,
+        records: pyarrow.RecordBatch,
+        kinds: Kinds,
+        value_columns: list[pyarrow.Array],
+    ) -> int:
+        """Count the keys that can be read in this form, and that equal any `value_columns`."""
+        key_columns, reasons = self._decode_fields(form, records, kinds)
+        is_correct = reasons.is_null()
+        if value_columns:
+            for key_column, value_column in zip(key_columns, value_columns, strict=True):
+                is_correct = arrow.and_(is_correct, arrow.equal(key_column, value_column))
+        return int(is_correct.true_count)
+
+    def _candidate_forms(
         self, records: pyarrow.RecordBatch, kinds: Kinds, *, has_values: bool
     ) -> Iterator[_Form]:
-        """`key` is given for all topics at once, so the values of one may prove another form."""
-        asked = self._keyed.form
-        is_possible = {
-            AVRO: self._avro_schema(records) is not None,
-            # A bare number is the same as text, which is quicker to read.
+        """Yield the forms that are worth trying on these keys, beginning with the declared one."""
+        declared_name = self._keyed.form
+        # `key` is given for all topics at once, so the values of one topic may prove another form.
+        tries_others = declared_name is None or has_values
+        is_plausible = {
+            AVRO: self._look_up_avro_schema(records) is not None,
+            # A bare number means the same in JSON as in text, which is quicker to read.
             JSON: arrow.match_substring_regex(records["key"], '["{]').true_count > 0,
-            INT: all(pyarrow.types.is_integer(arrow_type(one)) for one in kinds.values()),
+            UTF8: True,
+            INT: all(pyarrow.types.is_integer(arrow_type(kind)) for kind in kinds.values()),
         }
-        for form in sorted(_FORMS, key=lambda one: one.name != asked):
-            may_be = (asked is None or has_values) and is_possible.get(form.name, True)
-            if (form.name == asked or may_be) and (form.has_fields or len(kinds) == 1):
+        for form in sorted(_FORMS, key=lambda form: form.name != declared_name):
+            if not form.has_fields and len(kinds) != 1:
+                continue
+            if form.name == declared_name or (tries_others and is_plausible[form.name]):
                 yield form
 
-    def _decoded(
+    def _decode_fields(
         self, form: _Form, records: pyarrow.RecordBatch, kinds: Kinds
     ) -> tuple[list[pyarrow.Array], pyarrow.Array]:
-        fields = [{"name": name, "type": one, "nullable": True} for name, one in kinds.items()]
-        kind = {"type": "struct", "fields": fields} if form.has_fields else fields[0]["type"]
-        values, reasons = self._parsed(form.name, records, kind)
-        columns = values.flatten() if form.has_fields else [values]
-        if kind == "string" and self._keyed.form != UTF8:
-            # Any key can pass for a string, but these are meant otherwise.
-            is_plain = arrow.invert(arrow.match_substring_regex(values, r"^\{|" + _CONTROL))
-            columns = [arrow.if_else(is_plain, values, None)]
+        """Read the keys in this form. Return a column for each field, and why keys are bad."""
+        fields = [{"name": name, "type": kind, "nullable": True} for name, kind in kinds.items()]
+        key_kind = {"type": "struct", "fields": fields} if form.has_fields else fields[0]["type"]
+        keys, reasons = self._parse_keys(form.name, records, key_kind)
+        if key_kind == "string" and self._keyed.form != UTF8:
+            # JSON objects and binary data can pass for strings, but are not meant as strings.
+            has_other_form = arrow.match_substring_regex(keys, r"^\{|" + _CONTROL_CHARACTER)
+            keys = arrow.if_else(arrow.invert(has_other_form), keys, None)
+        columns = keys.flatten() if form.has_fields else [keys]
         for name, column in zip(kinds, columns, strict=True):
             reasons = add_reason(reasons, f" does not give {name}", where=column.is_null())
         return columns, reasons
 
-    def _parsed(self, how: str, records: pyarrow.RecordBatch, kind: Any) -> Values:
-        keys, wanted, options = records["key"], arrow_type(kind), self._options
-        if how == UTF8 and kind == "string":
+    def _parse_keys(self, form_name: str, records: pyarrow.RecordBatch, kind: Any) -> Values:
+        """Return each whole key as a value of this kind, and a reason for each key that fails."""
+        keys = records["key"]
+        options = self._options
+        if form_name == UTF8 and kind == "string":
             return as_texts(keys)
-        if how == AVRO:
+        if form_name == AVRO:
             assert self._registry is not None, "checked on construction"
             columns = Columns(kind, "", is_declared=True)
-            avro = AvroDecoder(self._registry, "key", columns, options, pairs=True)
+            decoder = AvroDecoder(self._registry, "key", columns, options, pairs=True)
             headers = last_headers(records, id_header("key"))
-            return as_structs(keys, avro, wanted, records["topic"], headers)
-        parse: Parse
-        if how == JSON:
-            parse = MessageDecoder(kind, pairs=True, options=options, is_key=True, is_inferred=True)
+            return as_structs(keys, decoder, arrow_type(kind), records["topic"], headers)
+        parser: Parse
+        if form_name == JSON:
+            parser = MessageDecoder(
+                kind, pairs=True, options=options, is_key=True, is_inferred=True
+            )
+        elif form_name == UTF8:
+            parser = _TextKeyParser(kind, options)
         else:
-            parse = (_Text if how == UTF8 else _Integer)(kind, options)
-        return as_structs(keys, parse, wanted)
+            parser = _IntegerKeyParser(kind, options)
+        return as_structs(keys, parser, arrow_type(kind))
 
 
-class _Text:
-    """Converts text as a string in JSON would be. See `Parse`."""
+class _TextKeyParser:
+    """Converts a key in UTF-8 by the rules for a string in JSON. It implements `Parse`."""
 
     def __init__(self, kind: Any, options: JsonOptions) -> None:
         self.notes: set[Any] = set()
-        self._wanted = arrow_type(kind)
+        self._arrow_type = arrow_type(kind)
         self._convert: Callable[[Any], Any] = scalar_of(kind, options)
 
-    def __call__(self, data: bytes | None) -> tuple[Any, str | None]:
+    def __call__(self, key: bytes | None) -> tuple[Any, str | None]:
+        """Return one key's value, or the reason why it is bad. A null key has neither."""
+        if key is None:
+            return None, None
         try:
-            return None if data is None else self._convert(self._text(data)), None
-        except Unfit as why:
-            return None, why.reason
+            return self._convert(self._key_as_text(key)), None
+        except Unfit as error:
+            return None, error.reason
 
-    def _text(self, data: bytes) -> str:
+    def _key_as_text(self, key: bytes) -> str:
         try:
-            return data.decode()
+            return key.decode()
         except UnicodeDecodeError:
             raise Unfit("is not UTF-8") from None
 
-    def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
-        """Convert the integers of a batch."""
-        if not pyarrow.types.is_integer(self._wanted):
-            return pyarrow.nulls(len(column), self._wanted)
-        with suppress(pyarrow.ArrowInvalid):
-            return self._numbers(column).cast(self._wanted)
-        return None
+    def natively(self, keys: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
+        """Convert a batch of integer keys in Arrow, with null for each key that needs `__call__`.
 
-    def _numbers(self, column: pyarrow.Array) -> pyarrow.Array:
-        return arrow.if_else(arrow.match_substring_regex(column, _DIGITS), column, None).cast(_TEXT)
+        The result is None if a number does not fit the type.
+        """
+        if not pyarrow.types.is_integer(self._arrow_type):
+            return pyarrow.nulls(len(keys), self._arrow_type)
+        try:
+            return self._extract_integers(keys).cast(self._arrow_type)
+        except pyarrow.ArrowInvalid:
+            return None
+
+    def _extract_integers(self, keys: pyarrow.Array) -> pyarrow.Array:
+        """Return the text of each key that is a plain integer, and null for the other keys."""
+        is_integer = arrow.match_substring_regex(keys, _PLAIN_INTEGER)
+        return arrow.if_else(is_integer, keys, None).cast(pyarrow.string())
 
 
-class _Integer(_Text):
-    """Converts what Kafka's IntegerSerializer and LongSerializer write."""
+class _IntegerKeyParser(_TextKeyParser):
+    """Converts the big-endian integers that Kafka's IntegerSerializer and LongSerializer write."""
 
-    def _text(self, data: bytes) -> str:
-        if len(data) not in (4, 8):
+    def _key_as_text(self, key: bytes) -> str:
+        if len(key) not in (4, 8):
             raise Unfit("is not an integer of 4 or 8 bytes")
-        return str(int.from_bytes(data, signed=True))
+        return str(int.from_bytes(key, signed=True))
 
-    def _numbers(self, column: pyarrow.Array) -> pyarrow.Array:
-        width = len(column[0].as_py() or b"")
+    def _extract_integers(self, keys: pyarrow.Array) -> pyarrow.Array:
+        """Return the number in each key that is as long as the first, and null for the others."""
+        width = len(keys[0].as_py() or b"")
         if width not in (4, 8):
-            return pyarrow.nulls(len(column), self._wanted)
-        fits = arrow.equal(arrow.binary_length(column), width)
-        fixed = arrow.binary_reverse(arrow.if_else(fits, column, None)).cast(pyarrow.binary(width))
-        return fixed.view(pyarrow.int32() if width == 4 else pyarrow.int64())
+            return pyarrow.nulls(len(keys), self._arrow_type)
+        has_width = arrow.equal(arrow.binary_length(keys), width)
+        little_endian = arrow.binary_reverse(arrow.if_else(has_width, keys, None))
+        integer_type = pyarrow.int32() if width == 4 else pyarrow.int64()
+        return little_endian.cast(pyarrow.binary(width)).view(integer_type)
 
 
-def _first(records: pyarrow.RecordBatch, mask: pyarrow.Array) -> pyarrow.RecordBatch:
-    return records.take(arrow.indices_nonzero(mask)[:_SAMPLE_RECORDS])
+def _first_records_with_keys(records: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
+    return records.take(arrow.indices_nonzero(records["key"].is_valid())[:_SAMPLE_RECORDS])
 
 
-def _evidence(records: pyarrow.RecordBatch, samples: Iterable[Sample]) -> Sample:
-    """Return some records whose values have the key too. Without any, return only records."""
-    others = [_first(records, records["key"].is_valid())]
-    for some, values in samples:
-        has_both = reduce(arrow.and_, (one.is_valid() for one in (some["key"], *values)))
-        if has_both.true_count:
-            at = arrow.indices_nonzero(has_both)[:_SAMPLE_RECORDS]
-            return some.take(at), [one.take(at) for one in values]
-        others.append(_first(some, some["key"].is_valid()))
-    return pyarrow.Table.from_batches(others).combine_chunks().to_batches()[0], []
+def _choose_sample(records: pyarrow.RecordBatch, samples: Iterable[Sample]) -> Sample:
+    """Return the first sampled records that have a key and also its fields in their values.
+
+    If there are none, return some records with keys from every batch, and no columns of values.
+    """
+    batches_with_keys = [_first_records_with_keys(records)]
+    for batch, value_columns in samples:
+        is_comparable = batch["key"].is_valid()
+        for column in value_columns:
+            is_comparable = arrow.and_(is_comparable, column.is_valid())
+        if is_comparable.true_count:
+            indices = arrow.indices_nonzero(is_comparable)[:_SAMPLE_RECORDS]
+            return batch.take(indices), [column.take(indices) for column in value_columns]
+        batches_with_keys.append(_first_records_with_keys(batch))
+    combined = pyarrow.Table.from_batches(batches_with_keys).combine_chunks()
+    return combined.to_batches()[0], []
 
 
-def _printable(keys: pyarrow.Array) -> pyarrow.Array:
+def _refuse_doubtful_guess(guess: _Form, scores: Mapping[_Form, int], keys: pyarrow.Array) -> None:
+    """Raise UnclearKeyForm if the keys could be text as well as binary integers."""
+    if guess.name == INT and _are_printable(keys):
+        raise UnclearKeyForm("the records' keys look like text, but not like numbers", [INT])
+    is_tied = guess.name == UTF8 and scores.get(_Form(INT)) == scores[guess]
+    if is_tied and len(keys.unique()) <= _LOOKALIKES_MAX:
+        raise UnclearKeyForm("the records' keys can be digits or binary integers", [UTF8, INT])
+
+
+def _are_printable(keys: pyarrow.Array) -> bool:
+    """Tell whether all keys are UTF-8 without control characters."""
     texts, _ = as_texts(keys)
-    return arrow.if_else(arrow.match_substring_regex(texts, _CONTROL), None, texts)
+    if texts.null_count:
+        return False
+    return not arrow.match_substring_regex(texts, _CONTROL_CHARACTER).true_count
 
 
-def _are_integers(keys: list[bytes]) -> bool:
-    """Tell whether these can only be binary integers: no text, float or Avro is this small."""
+def _must_be_binary_integers(keys: list[bytes]) -> bool:
+    """Tell whether all keys have 4 bytes or all have 8, and one is a small positive number."""
     has_one_width = {len(key) for key in keys} in ({4}, {8})
+    # The bytes of a text, a float or Avro would give a larger number.
     return has_one_width and any(0 < int.from_bytes(key) < 2**24 for key in keys)
 
 
-def _json_kind(keys: list[bytes], *, is_declared: bool) -> Any:
-    """Return the type of keys in JSON. Only integers are not read as text, which keeps any value.
-
-    Raises ValueError for other keys. A bare number may be text, unless JSON `is_declared`.
-    """
-    read = partial(json.loads, parse_float=str)
-    first, *_ = found = [read(key[HEADER_BYTES:] if key[:1] == b"\0" else key) for key in keys]
+def _infer_json_kind(keys: list[bytes], *, is_declared_json: bool) -> Any:
+    """Return the type of keys in JSON. Raises an error if they are not JSON or lack a field."""
+    documents = [_parse_json_key(key) for key in keys]
+    first = documents[0]
     if not isinstance(first, dict):
-        return _plain_kind(found) if is_declared else "string"
+        # A bare number may also be a text that consists of digits.
+        return _infer_scalar_kind(documents) if is_declared_json else "string"
     if first.keys() == {"schema", "payload"} and first["schema"]:
         return kind_of_schema(first["schema"])
-    kinds = {name: _plain_kind([one[name] for one in found]) for name in first}
-    return {"type": "struct", "fields": [{"name": n, "type": one} for n, one in kinds.items()]}
+    fields = [
+        {"name": name, "type": _infer_scalar_kind([document[name] for document in documents])}
+        for name in first
+    ]
+    return {"type": "struct", "fields": fields}
 
 
-def _plain_kind(values: list[Any]) -> str:
-    is_long = all(type(one) is int and -(2**63) <= one < 2**63 for one in values)
-    return "long" if is_long else "string"
+def _parse_json_key(key: bytes) -> Any:
+    """Parse the JSON that follows any header of a schema registry. Fractions stay text."""
+    if key.startswith(b"\0"):
+        key = key[HEADER_BYTES:]
+    return json.loads(key, parse_float=str)
+
+
+def _infer_scalar_kind(values: list[Any]) -> str:
+    """Return "long" if all values are 64-bit integers, or else "string", which holds any value."""
+    are_longs = all(type(value) is int and -(2**63) <= value < 2**63 for value in values)
+    return "long" if are_longs else "string"

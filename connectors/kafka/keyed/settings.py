@@ -16,7 +16,10 @@ from windowlog.arguments import check_choice
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import column_names
 
-APPLY, IGNORE = "apply", "ignore"
+# The values of the argument `deletes`.
+APPLY = "apply"
+IGNORE = "ignore"
+# The value of the argument `key` for binary integers.
 INT = "int"
 
 
@@ -25,8 +28,11 @@ class Keyed:
     """How records become changes.
 
     Attributes:
+        primary_key: The columns that identify a row.
+        deletes: APPLY, IGNORE, or None if a delete is a bad record.
         form: How the records' keys are written, or None if that is to be found out.
-        key_schema: Their declared type.
+        key_schema: The declared type of the keys, or None.
+        registry: The schema registry for keys in Avro.
         required: The columns that `schema` declares NOT NULL.
         keeps_deleted: Whether the arguments make `__deleted` a column, or None if they do not say.
     """
@@ -40,6 +46,11 @@ class Keyed:
     keeps_deleted: bool | None = None
 
     @property
+    def describes_keys(self) -> bool:
+        """Whether the user has declared the form or the type of the records' keys."""
+        return bool(self.form or self.key_schema)
+
+    @property
     def checksum(self) -> int:
         """A number that changes with the arguments that decide what a record becomes."""
         arguments = self.primary_key, self.deletes, self.form, self.key_schema, self.required
@@ -49,25 +60,31 @@ class Keyed:
 def checked_keyed(
     primary_key: Any, deletes: Any, key: Any, key_schema: Any, value: Any, registry: Any
 ) -> Keyed | None:
-    """Return None without a primary key. Raises BadArgument."""
+    """Check these arguments of KafkaInput, and return None if there is no primary key.
+
+    Raises BadArgument.
+    """
     if primary_key is None:
-        if deletes is not None or key == INT:
-            argument, given = ("key", key) if deletes is None else ("deletes", deletes)
-            allowed = "Also pass primary_key=, with the columns that identify a row"
-            raise BadArgument(argument=argument, value=given, allowed=allowed)
+        allowed = "Also pass primary_key=, with the columns that identify a row"
+        if deletes is not None:
+            raise BadArgument(argument="deletes", value=deletes, allowed=allowed)
+        if key == INT:
+            raise BadArgument(argument="key", value=key, allowed=allowed)
         return None
-    if not (names := column_names("primary_key", primary_key)):
+    names = column_names("primary_key", primary_key)
+    if not names:
         raise BadArgument(argument="primary_key", value=primary_key, allowed="Name a column")
     if value not in (JSON, AVRO):
         allowed = "Only records with fields have a primary key. Pass value='json' or value='avro'"
         raise BadArgument(argument="primary_key", value=primary_key, allowed=allowed)
     form = check_choice("key", key, (BYTES, UTF8, INT, JSON, AVRO))
+    uses_registry = AVRO in (form, value) or registry is not None
     return Keyed(
-        names,
-        None if deletes is None else check_choice("deletes", deletes, (APPLY, IGNORE)),
-        None if form == BYTES else form,
-        any_kind("key_schema", key_schema),
-        checked_registry(registry, AVRO in (form, value) or registry is not None),
+        primary_key=names,
+        deletes=None if deletes is None else check_choice("deletes", deletes, (APPLY, IGNORE)),
+        form=None if form == BYTES else form,
+        key_schema=any_kind("key_schema", key_schema),
+        registry=checked_registry(registry, uses_registry),
     )
 
 
@@ -78,28 +95,44 @@ def value_formats(
 
     The whole key is decoded with them only if `metadata` makes it a column.
     """
-    asked = metadata if isinstance(metadata, list | tuple | Mapping) else [metadata]
-    if "key" not in asked or keyed.form in (None, INT):
-        return BYTES, None, registry if value == AVRO else None
-    return keyed.form, key_schema, registry if AVRO in (value, keyed.form) else None
+    metadata_names = metadata if isinstance(metadata, list | tuple | Mapping) else [metadata]
+    decodes_key = "key" in metadata_names and keyed.form not in (None, INT)
+    key_format = keyed.form if decodes_key else BYTES
+    if not decodes_key:
+        key_schema = None
+    if AVRO not in (value, key_format):
+        registry = None
+    return key_format, key_schema, registry
 
 
-def for_changes(keyed: Keyed, decoding: Decoding) -> tuple[Keyed, Decoding]:
-    """Have the values decoded with all that a change needs, and without what a delete lacks."""
-    shape, schema = decoding.shape, decoding.schema
-    keeps: bool | None = None
-    required: tuple[str, ...] = ()
+def adapt_to_changes(keyed: Keyed, decoding: Decoding) -> tuple[Keyed, Decoding]:
+    """Return both settings, adapted so that upserts and deletes can be decoded.
+
+    A delete may lack any field, so all fields become nullable and `Keyed` notes the required ones.
+    The primary key and `__deleted` are decoded even if `columns` does not list them.
+    """
+    keyed = replace(keyed, keeps_deleted=_keeps_deleted_column(decoding))
+    shape = decoding.shape
+    schema = decoding.schema
     if schema is not None:
-        keeps = True
-        required = tuple(f["name"] for f in shape.kind(schema)["fields"] if not f["nullable"])
-        schema = schema | {"fields": [one | {"nullable": True} for one in schema["fields"]]}
-    elif DELETED in shape.rename:
-        keeps = True
+        columns = shape.kind(schema)["fields"]
+        required = tuple(column["name"] for column in columns if not column["nullable"])
+        keyed = replace(keyed, required=required)
+        schema = schema | {"fields": [field | {"nullable": True} for field in schema["fields"]]}
     if shape.columns:
-        flag, listed = shape.renamed(DELETED), {name.lower() for name in shape.columns}
-        keeps = flag.lower() in listed
-        listed |= {name.lower() for name in (decoding.flat or {}).values()}
-        more = [name for name in (*keyed.primary_key, flag) if name.lower() not in listed]
-        shape = replace(shape, columns=(*shape.columns, *more))
-    keyed = replace(keyed, required=required, keeps_deleted=keeps)
+        metadata_columns = (decoding.flat or {}).values()
+        listed = {name.lower() for name in (*shape.columns, *metadata_columns)}
+        needed = (*keyed.primary_key, shape.renamed(DELETED))
+        unlisted = [name for name in needed if name.lower() not in listed]
+        shape = replace(shape, columns=(*shape.columns, *unlisted))
     return keyed, replace(decoding, schema=schema, shape=shape)
+
+
+def _keeps_deleted_column(decoding: Decoding) -> bool | None:
+    """Tell whether the arguments keep a field `__deleted` as a column. None leaves that open."""
+    shape = decoding.shape
+    if shape.columns:
+        return shape.renamed(DELETED).lower() in {name.lower() for name in shape.columns}
+    if decoding.schema is not None or DELETED in shape.rename:
+        return True
+    return None

@@ -39,14 +39,26 @@ if TYPE_CHECKING:
 
 # The key of a position that has the state of each topic's frame.
 _FRAMES = "frames"
-_APPLYING = Fix("delete such rows", {"deletes": APPLY})
-_IGNORING = Fix("keep such rows", {"deletes": IGNORE})
+_APPLY_DELETES = Fix("delete such rows", {"deletes": APPLY})
+_IGNORE_DELETES = Fix("keep such rows", {"deletes": IGNORE})
 
 
 def frames_at(position: Any) -> State:
-    """Return all that a position says of the frames, which a reset keeps."""
-    own = {_FRAMES: position[_FRAMES]} if _FRAMES in (position or {}) else {}
-    return frame_state_at(position) | own
+    """Return the entries of a position that hold the frames' states. A reset keeps them."""
+    entries = frame_state_at(position)
+    if position and _FRAMES in position:
+        entries[_FRAMES] = position[_FRAMES]
+    return entries
+
+
+def _logged_state(position: Any, topic: str | None) -> State | None:
+    """Return the state of a topic's frame at a position, or without a topic the shared frame's."""
+    if position is None:
+        return None
+    if topic is None:
+        return frame_state_at(position)
+    states: dict[str, State] = position.get(_FRAMES, {})
+    return states.get(topic)
 
 
 class TopicWindows:
@@ -59,47 +71,51 @@ class TopicWindows:
 
     def __init__(self, connection: Connection, context: InputContext, keyed: Keyed | None) -> None:
         self._connection = connection
-        self._settings = settings = connection.settings
+        self._settings = connection.settings
         self._context = context
         self._keyed = keyed
-        self._needed: Sequence[str | None] = [None]
-        if settings.by_topic:
-            self._needed = settings.topics if context.needs_idle_frames else ()
+        # Every window must have the frames of these topics, even if they have no records.
+        self._required_topics: Sequence[str | None] = [None]
+        if self._settings.by_topic:
+            self._required_topics = self._settings.topics if context.needs_idle_frames else ()
         self._frames: dict[str | None, TopicFrame] = {}
-        self._active: list[TopicFrame] = []
+        # These frames were planned or read since the last `release`.
+        self._active_frames: list[TopicFrame] = []
+        # The rows behind each DataFrame of the last read, by the DataFrame's id.
         self._handovers: dict[int, Handover] = {}
         # The ranges that planning has fetched whole, and their records.
-        self._fetched: tuple[set[OffsetRange], pyarrow.Table] | None = None
-        self.reject_count = self.ignored_count = 0
+        self._fetched_pieces: set[OffsetRange] = set()
+        self._fetched_records: pyarrow.Table | None = None
+        self.reject_count = 0
+        self.ignored_count = 0
 
     @property
     def has_schemas(self) -> bool:
         """Whether the values of all frames of the last read have declared their own types."""
-        return all(frame.columns.has_schemas for frame in self._active)
+        return all(frame.columns.has_schemas for frame in self._active_frames)
 
-    def _frame(self, topic: str | None) -> TopicFrame:
+    def _get_or_create_frame(self, topic: str | None) -> TopicFrame:
         if topic not in self._frames:
-            given = self._connection, self._context, topic
-            self._frames[topic] = (
-                KeyedFrame(*given, self._keyed) if self._keyed else TopicFrame(*given)
-            )
+            if self._keyed is None:
+                frame = TopicFrame(self._connection, self._context, topic)
+            else:
+                frame = KeyedFrame(self._connection, self._context, topic, self._keyed)
+            self._frames[topic] = frame
         return self._frames[topic]
 
-    def _state(self, position: Any, topic: str | None) -> State | None:
-        if position is None:
-            return None
-        return frame_state_at(position) if topic is None else position.get(_FRAMES, {}).get(topic)
-
-    def _by_frame(self, pieces: Sequence[OffsetRange]) -> dict[str | None, list[OffsetRange]]:
-        found: dict[str | None, list[OffsetRange]] = {topic: [] for topic in self._needed}
+    def _group_by_frame(self, pieces: Sequence[OffsetRange]) -> dict[str | None, list[OffsetRange]]:
+        """Return the ranges of each frame. A required frame is included even without ranges."""
+        groups: dict[str | None, list[OffsetRange]] = {topic: [] for topic in self._required_topics}
         for piece in pieces:
-            found.setdefault(piece.topic if self._settings.by_topic else None, []).append(piece)
-        return found
+            topic = piece.topic if self._settings.by_topic else None
+            groups.setdefault(topic, []).append(piece)
+        return groups
 
-    def _records(self, pieces: Sequence[OffsetRange], window_id: str) -> Chunks:
+    def _read_records(self, pieces: Sequence[OffsetRange], window_id: str) -> Chunks:
+        """Return the batches of one frame's ranges, without a fetch if planning has made it."""
         fetched = None
-        if self._fetched is not None and pieces and self._fetched[0].issuperset(pieces):
-            fetched = self._fetched[1]
+        if self._fetched_records is not None and pieces and self._fetched_pieces.issuperset(pieces):
+            fetched = self._fetched_records
             if self._settings.by_topic:
                 fetched = fetched.filter(arrow.equal(fetched["topic"], pieces[0].topic))
         return Reading(self._connection, pieces, window_id, None, fetched).batches()
@@ -114,30 +130,43 @@ class TopicWindows:
         snapshot: Snapshot,
         fetched: pyarrow.Table | None,
     ) -> tuple[list[OffsetRange], State]:
-        """Return the ranges of the frames whose columns are known, and the frames' states."""
+        """Return the ranges of the frames whose columns are known, and the states to log.
+
+        No range is returned while the columns of a required frame are unknown. `fetched` has the
+        records of `pieces`, if they were fetched already.
+        """
         self.release()
-        self._fetched = None if fetched is None else (set(pieces), fetched)
-        ready: list[OffsetRange] = []
-        states: dict[Any, State] = {}
+        self._fetched_pieces = set(pieces)
+        self._fetched_records = fetched
+        ready_pieces: list[OffsetRange] = []
+        new_states: dict[Any, State] = {}
         logged = frames_at(after)
-        # An empty topic that the others must wait for is found before their records are fetched.
-        for topic, own in sorted(self._by_frame(pieces).items(), key=lambda pair: bool(pair[1])):
-            frame, before = self._frame(topic), self._state(after, topic)
-            if own or before is None or not frame.knows(before):
-                self._active.append(frame)
-                state = frame.plan(before, own, snapshot, partial(self._records, own, "1"))
-                if state is not None:
-                    states[topic] = state
-                    ready += own
-                elif topic in self._needed:
-                    return [], logged
-        if not self._settings.by_topic:
-            return ready, logged | states.get(None, {})
-        return ready, logged | {_FRAMES: logged.get(_FRAMES, {}) | states}
+        pieces_by_frame = self._group_by_frame(pieces)
+        # Frames without ranges come first. If the others must wait for one, they are not fetched.
+        for topic in sorted(pieces_by_frame, key=lambda topic: bool(pieces_by_frame[topic])):
+            frame = self._get_or_create_frame(topic)
+            frame_pieces = pieces_by_frame[topic]
+            old_state = _logged_state(after, topic)
+            if not frame_pieces and old_state is not None and frame.knows_columns(old_state):
+                continue
+            self._active_frames.append(frame)
+            records = partial(self._read_records, frame_pieces, window_id="1")
+            new_state = frame.plan(old_state, frame_pieces, snapshot, records)
+            if new_state is not None:
+                new_states[topic] = new_state
+                ready_pieces += frame_pieces
+            elif topic in self._required_topics:
+                return [], logged
+        if self._settings.by_topic:
+            return ready_pieces, logged | {_FRAMES: logged.get(_FRAMES, {}) | new_states}
+        return ready_pieces, logged | new_states.get(None, {})
 
     def knows_columns(self, end: Any) -> bool:
         """Tell whether a position has the columns of the frames that every window must have."""
-        return all(self._frame(topic).knows(self._state(end, topic)) for topic in self._needed)
+        return all(
+            self._get_or_create_frame(topic).knows_columns(_logged_state(end, topic))
+            for topic in self._required_topics
+        )
 
     # ------------------------------------------------------------------------
     # Reading
@@ -146,64 +175,84 @@ class TopicWindows:
         self, end: Any, pieces: Sequence[OffsetRange], window_id: str
     ) -> tuple[dict[Any, Frame], Frame]:
         """Return the frames and the rejects. Raises BadRecord, DeleteFound or TooManySetAside."""
-        rejects, tables = InOrder(pieces, REJECTS_WITH_FLAW), {}
+        collected_rejects = InOrder(pieces, REJECTS_WITH_FLAW)
+        tables = {}
         self._handovers.clear()
         self.ignored_count = 0
-        for topic, own in self._by_frame(pieces).items():
-            frame, records = self._frame(topic), partial(self._records, own, window_id)
-            self._active.append(frame)
-            tables[topic] = frame.read(self._state(end, topic) or {}, own, records, rejects)
+        for topic, frame_pieces in self._group_by_frame(pieces).items():
+            frame = self._get_or_create_frame(topic)
+            self._active_frames.append(frame)
+            state = _logged_state(end, topic) or {}
+            records = partial(self._read_records, frame_pieces, window_id)
+            tables[topic] = frame.read(state, frame_pieces, records, collected_rejects)
             frame.columns.report(window_id)
             self.ignored_count += frame.ignored_count
-        bad, decoding = rejects.table(), self._settings.decoding
-        self.reject_count = len(bad)
-        if len(bad) > (decoding.max_rejects if decoding.sets_aside else 0):
-            raise self._refusal(bad, window_id)
-        bad = bad.select(REJECTS.names)
-        frames = {topic: self._for_spark(rows) for topic, rows in tables.items()}
-        return frames, self._for_spark(bad) if decoding.sets_aside else bad
 
-    def _for_spark(self, rows: pyarrow.Table) -> Frame:
-        if (spark := self._context.spark) is None:
+        decoding = self._settings.decoding
+        rejects = collected_rejects.table()
+        self.reject_count = len(rejects)
+        allowed_count = decoding.max_rejects if decoding.sets_aside else 0
+        if self.reject_count > allowed_count:
+            raise self._error_for_rejects(rejects, window_id)
+        frames = {topic: self._frame_for_transform(rows) for topic, rows in tables.items()}
+        rejects = rejects.select(REJECTS.names)
+        if decoding.sets_aside:
+            return frames, self._frame_for_transform(rejects)
+        return frames, rejects
+
+    def _frame_for_transform(self, rows: pyarrow.Table) -> Frame:
+        """With Spark, return a DataFrame and keep its rows for `take_rows`. Else return `rows`."""
+        spark = self._context.spark
+        if spark is None:
             return rows
         frame = as_dataframe(spark, rows, spark_schema(rows.schema))
-        return self._handovers.setdefault(id(frame), Handover()).keep(frame, rows)
+        handover = self._handovers.setdefault(id(frame), Handover())
+        return handover.keep(frame, rows)
 
-    def _refusal(self, bad: pyarrow.Table, window_id: str) -> KitError:
-        name, decoding = self._connection.name, self._settings.decoding
-        first, *_ = shown = bad[:SHOWN].to_pylist()
-        is_unasked = self._keyed is not None and first["flaw"] in (
-            Flaw.NULL_VALUE,
-            Flaw.DELETED_FLAG,
-        )
-        if is_unasked:
-            is_flagged, ways = first["flaw"] == Flaw.DELETED_FLAG, (_APPLYING, _IGNORING)
-            return DeleteFound(
-                input=name,
-                **{part: first[part] for part in ("topic", "partition", "offset")},
-                finding="has true in __deleted" if is_flagged else "is a tombstone",
-                window_id=window_id,
-                choices=[(f"Pass {words().passing(fix)} to {fix.why}", "") for fix in ways],
-            ).fixed_by(*ways)
+    def _error_for_rejects(self, rejects: pyarrow.Table, window_id: str) -> KitError:
+        """Return the error for a window that has more bad records than it may set aside."""
+        name = self._connection.name
+        decoding = self._settings.decoding
+        examples = rejects[:SHOWN].to_pylist()
+        first = examples[0]
+        if self._keyed is not None and first["flaw"] in (Flaw.NULL_VALUE, Flaw.DELETED_FLAG):
+            return self._unexpected_delete_error(first, window_id)
         if decoding.sets_aside:
-            return too_many_rejects(len(bad), shown, decoding.max_rejects, name, window_id)
-        error = first_bad_record(bad, name, window_id)
-        is_tombstone = self._keyed is not None and first["value"] is None
-        return error.fixed_by(*error.fixes, *[_IGNORING] * is_tombstone)
+            return too_many_rejects(len(rejects), examples, decoding.max_rejects, name, window_id)
+        error = first_bad_record(rejects, name, window_id)
+        if self._keyed is not None and first["value"] is None:
+            # This is a tombstone with a bad key. An ignored delete would not need its key.
+            return error.fixed_by(*error.fixes, _IGNORE_DELETES)
+        return error
+
+    def _unexpected_delete_error(self, reject: dict[str, Any], window_id: str) -> DeleteFound:
+        """Return the error that asks the user whether deletes are to be applied or ignored."""
+        is_flagged = reject["flaw"] == Flaw.DELETED_FLAG
+        fixes = [_APPLY_DELETES, _IGNORE_DELETES]
+        return DeleteFound(
+            input=self._connection.name,
+            topic=reject["topic"],
+            partition=reject["partition"],
+            offset=reject["offset"],
+            finding="has true in __deleted" if is_flagged else "is a tombstone",
+            window_id=window_id,
+            choices=[(f"Pass {words().passing(fix)} to {fix.why}", "") for fix in fixes],
+        ).fixed_by(*fixes)
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame was made from."""
-        return self._handovers.pop(id(frame), Handover()).take(frame)
+        handover = self._handovers.pop(id(frame), None)
+        return handover.take(frame) if handover is not None else None
 
     def release(self) -> None:
         """Forget the last window's rows."""
-        self._fetched = None
+        self._fetched_records = None
         self._handovers.clear()
-        while self._active:
-            self._active.pop().columns.release()
+        while self._active_frames:
+            self._active_frames.pop().columns.release()
 
 
-def without_waiting(
+def rewind_unready_ranges(
     end: Position, planned: Sequence[OffsetRange], ready: Sequence[OffsetRange]
 ) -> Position:
     """Move a position back to the start of those planned ranges that are not ready."""

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.reason_arrays import reason_texts
-from connectors.kafka.keyed.keys import RecordKeys, Unclear
+from connectors.kafka.keyed.keys import RecordKeys, UnclearKeyForm
 from connectors.kafka.keyed.settings import Keyed
 
 DAY = {"type": "int32", "name": "org.apache.kafka.connect.data.Date"}
@@ -58,7 +58,9 @@ def test_a_record_with_a_value_shows_how_keys_are_written(write, kind, known, de
     """`key` may have been declared for another topic."""
     value = pyarrow.array([known], pyarrow.int32() if kind == "integer" else None)
     sample = records([write(known)]), [value]
-    [found], why = reader(declared).read(records([write(deleted), None]), {"id": kind}, [sample])
+    [found], why = reader(declared).read_fields(
+        records([write(deleted), None]), {"id": kind}, [sample]
+    )
     assert (found.to_pylist(), reason_texts(why).to_pylist()) == (
         [deleted, None],
         [None, " is null"],
@@ -77,7 +79,7 @@ def test_a_record_with_a_value_shows_how_keys_are_written(write, kind, known, de
     ],
 )
 def test_without_values_only_plain_keys_are_read(keys, kind, expected):
-    [found], why = reader().read(records(keys), {"id": kind}, [])
+    [found], why = reader().read_fields(records(keys), {"id": kind}, [])
     assert found.to_pylist() == expected
     assert why.is_valid().to_pylist() == [one is None for one in expected]
 
@@ -97,14 +99,14 @@ def test_without_values_only_plain_keys_are_read(keys, kind, expected):
     ],
 )
 def test_the_type_of_a_key_keeps_its_value(key, expected):
-    kind = reader().kind_in(records([None, key]))
+    kind = reader().infer_kind(records([None, key]))
     assert (kind if isinstance(kind, str) else kind["fields"][0]["type"]) == expected
 
 
 @pytest.mark.parametrize("key", [struct.pack(">f", 2), struct.pack(">d", 2), b"\0\0\0\0\1\4ab"])
 def test_floats_and_avro_are_not_taken_for_integers(key):
-    with pytest.raises(Unclear):
-        reader().kind_in(records([key]))
+    with pytest.raises(UnclearKeyForm):
+        reader().infer_kind(records([key]))
 
 
 def integer_in(key, form):
@@ -126,7 +128,9 @@ KEYS = st.one_of(
 @given(st.lists(KEYS, min_size=1, max_size=5), st.sampled_from(["int", "utf8"]), st.booleans())
 def test_a_batch_of_integers_is_read_like_each_alone(keys, form, is_long):
     keys = [*keys, b"1234"] * 40
-    [found], _ = reader(form).read(records(keys), {"id": "long" if is_long else "integer"}, [])
+    [found], _ = reader(form).read_fields(
+        records(keys), {"id": "long" if is_long else "integer"}, []
+    )
     most = 2 ** (63 if is_long else 31)
     numbers = (integer_in(key, form) for key in keys)
     assert found.to_pylist() == [n if n is None or -most <= n < most else None for n in numbers]
