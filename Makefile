@@ -141,7 +141,8 @@ server-versions: .venv/ready
 
 # `make test-all` has MariaDB, which accepts statements that MySQL refuses.
 mysql: .venv/ready
-	$(PYTHON_WITH_JAVA) -m tests.server_versions --run mysql-server=8.4 tests/connectors/table
+	$(PYTHON_WITH_JAVA) -m tests.server_versions --run mysql-server=8.4 tests/connectors/table \
+		--ignore tests/connectors/table/changes
 
 soak: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.soak $(PARTS)

@@ -27,7 +27,6 @@ PACKAGES = {
 }
 # These test the code that sends SQL or reads a server's log. Other tests only use that code.
 FOLDERS = (
-    "connectors/changes",
     "connectors/table",
     "jdbc_sink",
     "windowed/jobs",
@@ -41,7 +40,7 @@ FILES = {
     "kill": ["tests/kill/test_server_kills.py", "tests/docs/test_database_log.py"],
 }
 # These use ChangeInput, whose oldest PostgreSQL is 14.
-NEED_14 = ("connectors/changes", "debezium")
+NEED_14 = ("connectors/table/changes", "debezium")
 
 
 def from_conda_forge(package, folder):

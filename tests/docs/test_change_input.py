@@ -1,6 +1,6 @@
 """The example in docs/change_input.md runs."""
 
-from tests.connectors.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
+from tests.connectors.table.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
 from tests.connectors.table.gear import ask
 from tests.docs.blocks import module_of
 

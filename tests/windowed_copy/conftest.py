@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from tests.connectors.changes.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.connectors.kafka.broker import Broker
+from tests.connectors.table.changes.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.windowed_copy.gear import Terminal, put
 
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.changes.catalog import oid_array
-from connectors.table.changes.position import Followed
-from connectors.table.changes.server import Server
-from connectors.table.changes.shape import Snapshot
+from connectors.table.changes.catalog.reader import oid_array
+from connectors.table.changes.position.coverage import Snapshot
+from connectors.table.changes.position.state import Followed
+from connectors.table.changes.slot.server import Server
 from connectors.table.databases.base import Column, Expression, schema_of
 from connectors.table.databases.postgresql import PostgreSql, sent_encoding
 from connectors.table.settings import Limit, Settings, Value

@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from connectors.table.aside import Aside
-from connectors.table.changes.frames import Frames
-from connectors.table.changes.news import news_json, news_of, warning_of
-from connectors.table.changes.position import Position
-from connectors.table.changes.selection import Selection
-from connectors.table.changes.stored import Positions, frames_at, standing
+from connectors.table.changes.catalog.selection import Selection
+from connectors.table.changes.position.state import Position
+from connectors.table.changes.position.stored import Positions, frames_at, standing
+from connectors.table.changes.window.frames import Frames
+from connectors.table.changes.window.news import news_json, news_of, warning_of
 from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable, UnchangedValues
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
@@ -45,9 +45,9 @@ from windowlog.wiring import InputIdentity
 if TYPE_CHECKING:
     from sqlalchemy import Engine
 
-    from connectors.table.changes.planner import Planner
-    from connectors.table.changes.rows import TableRows
     from connectors.table.changes.tables import Tables
+    from connectors.table.changes.window.planner import Planner
+    from connectors.table.changes.window.rows import TableRows
     from windowlog.access.sql.servers import Password
     from windowlog.contracts import Frame, FrameNews, InputContext, Original, ProposedChange
 
@@ -129,7 +129,7 @@ class ChangeInput(
         lock_wait_s: float = 30.0,
         on_bad_record: str = "fail",
     ) -> None:
-        from connectors.table.changes.server import Server
+        from connectors.table.changes.slot.server import Server
 
         self._selection = Selection(tables, exclude, exclude_columns)
         self.frames_vary = bool(self._selection.patterns)
@@ -245,7 +245,7 @@ class ChangeInput(
 
         The first plan of a run also creates the publication and the slot if they are missing.
         """
-        from connectors.table.changes.server import MIGRATING
+        from connectors.table.changes.slot.server import MIGRATING
 
         before = self._position(after)
         for attempts_left in reversed(range(_ATTEMPTS)):
@@ -268,8 +268,8 @@ class ChangeInput(
 
     def _fetched(self, before: Position, bounds: Bounds) -> Planner | None:
         """Fetch the rows of a window. Return None if a migration has come meanwhile."""
-        from connectors.table.changes.planner import Planner
-        from connectors.table.changes.server import visibility
+        from connectors.table.changes.slot.server import visibility
+        from connectors.table.changes.window.planner import Planner
 
         tables, in_run = self._tables, self._opened.in_run
         # Changes are read only as far as the catalog has been compared.
@@ -454,7 +454,7 @@ class ChangeInput(
     @contextmanager
     def original(self, frame: str, position: Json) -> Iterator[Original]:
         """Offer a table to `compare`. This takes a free replication slot meanwhile."""
-        from connectors.table.changes.original import original_of
+        from connectors.table.changes.compare import original_of
 
         held = self._position(position)
         tables = self._tables.followed(held, publishes=False).tables

@@ -12,16 +12,8 @@ from functools import partial
 
 import sqlalchemy as sql
 
-from connectors.table.changes.catalog import Catalog, Reading, Table
-from connectors.table.changes.copier import Copier
-from connectors.table.changes.definitions import Definitions
-from connectors.table.changes.notices import Notices, is_called
-from connectors.table.changes.position import Followed, Position
-from connectors.table.changes.publication import Publication
-from connectors.table.changes.selection import Selection, fits_column
-from connectors.table.changes.server import Server
-from connectors.table.changes.shape_changes import known_partitions, reshaped
-from connectors.table.changes.suitability import (
+from connectors.table.changes.catalog.notices import Notices, is_called
+from connectors.table.changes.catalog.obstacles import (
     MISSING,
     Obstacle,
     missing_grants,
@@ -29,6 +21,14 @@ from connectors.table.changes.suitability import (
     of_lookalike,
     of_partition,
 )
+from connectors.table.changes.catalog.publication import Publication
+from connectors.table.changes.catalog.reader import Catalog, Reading, Table
+from connectors.table.changes.catalog.selection import Selection, fits_column
+from connectors.table.changes.copier import Copier
+from connectors.table.changes.migrations.detection import Definitions
+from connectors.table.changes.migrations.partitioned_and_keyless import known_partitions, reshaped
+from connectors.table.changes.position.state import Followed, Position
+from connectors.table.changes.slot.server import Server
 from connectors.table.settings import Settings
 from windowlog.rows.declared import has_declarations
 from windowlog.templates import plain_name

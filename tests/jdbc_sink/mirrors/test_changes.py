@@ -1,4 +1,4 @@
-"""apply_changes on frames that are made by hand. tests/connectors/changes has a real source."""
+"""apply_changes on frames that are made by hand. ChangeInput's tests have a real source."""
 
 import sqlite3
 from contextlib import closing

@@ -1,4 +1,4 @@
-"""Tables follow the migrations that are announced. tests/connectors/changes has a real source."""
+"""Tables follow the migrations that are announced. ChangeInput's tests have a real source."""
 
 from contextlib import closing, contextmanager, suppress
 from datetime import UTC, datetime

@@ -7,9 +7,9 @@ from deltalake import DeltaTable
 
 from benchmarks.lakes import lake_spark
 from lake_sink import IcebergSink, apply_changes, history
-from tests.connectors.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
-from tests.connectors.changes.gear import Mirror
-from tests.connectors.changes.test_mirror import insert
+from tests.connectors.table.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
+from tests.connectors.table.changes.gear import Mirror
+from tests.connectors.table.changes.test_mirror import insert
 from tests.lake_sink.lakes import DeltaLake, mirrored
 from tests.lake_sink.test_mirror import CHANGES, add_all_types, check, current, run
 from tests.lake_sink.test_stored_rows import versions

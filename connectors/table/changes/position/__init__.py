@@ -1,0 +1,1 @@
+"""What a ChangeInput remembers between windows, and how the log stores it."""

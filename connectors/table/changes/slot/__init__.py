@@ -1,0 +1,1 @@
+"""Connects to the server, reads the replication slot, and parses its messages."""

@@ -1,0 +1,1 @@
+"""Builds a window from changes and copied rows, and turns it into frames."""

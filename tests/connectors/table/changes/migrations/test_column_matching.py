@@ -1,0 +1,114 @@
+"""A change's columns get their true numbers or none, whatever migrations surround it."""
+
+import random
+from itertools import count
+
+import pytest
+
+from connectors.table.changes.migrations.column_matching import numbers_of
+from connectors.table.changes.position.columns import Definition, Numbered, Type
+from connectors.table.changes.slot.pgoutput import Relation
+
+INT, TEXT, VARCHAR, NUMERIC = 23, 25, 1043, 1700
+
+
+class Model:
+    """A table in PostgreSQL's catalog."""
+
+    def __init__(self, **types):
+        self.columns, self.last, self.file, self.versions = {}, 0, 0, count()
+        for name, oid in types.items():
+            self.add(name, oid)
+
+    def add(self, name, oid):
+        self.last += 1
+        self.columns[name] = Numbered(self.last, name, next(self.versions), Type(oid, -1))
+
+    def drop(self, name):
+        del self.columns[name]
+
+    def rename(self, name, to):
+        self.columns[to] = self.columns.pop(name)._replace(name=to, version=next(self.versions))
+
+    def retype(self, name, oid):
+        was = self.columns[name]
+        self.file += {oid, was.type.oid} != {TEXT, VARCHAR}
+        self.columns[name] = was._replace(type=Type(oid, -1), version=next(self.versions))
+
+    def definition(self):
+        return Definition(
+            1, self.file, tuple(sorted(self.columns.values())), self.last, (), "", 0, {}
+        )
+
+    def relation(self):
+        columns = self.definition().columns
+        names, types = [each.name for each in columns], [each.type for each in columns]
+        return Relation(1, names, types, [False] * len(names), False), [c.number for c in columns]
+
+
+def test_no_number_is_ever_wrong():
+    proven = unproven = 0
+    for seed in range(1500):
+        rng, table = random.Random(seed), Model(a=INT, b=TEXT, c=TEXT, d=INT)
+        oldest, seen = table.definition(), [table.relation()]
+        for _ in range(rng.randint(1, 6)):
+            name, oid = rng.choice("abcdef"), rng.choice([INT, TEXT, VARCHAR])
+            free = [each for each in "abcdefghijk" if each not in table.columns]
+            if name not in table.columns:
+                table.add(name, oid)
+            else:
+                steps = [("drop",), ("drop",), ("rename", rng.choice(free)), ("retype", oid)]
+                verb, *more = rng.choice(steps)
+                getattr(table, verb)(name, *more)
+            seen.append(table.relation())
+        newest = table.definition()
+        for relation, true in seen:
+            found = numbers_of(relation, oldest, newest)
+            proven, unproven = proven + (found is not None), unproven + (found is None)
+            for number, right in zip(found or true, true, strict=True):
+                assert number == right or (number is None and right not in newest.numbered), seed
+    assert proven > 2 * unproven > 0
+
+
+@pytest.mark.parametrize(
+    ("steps", "is_proven"),
+    [
+        ([("rename", "b", "x"), ("rename", "c", "b"), ("rename", "x", "c")], True),
+        ([("drop", "b"), ("add", "b", TEXT)], True),
+        ([("add", "x", TEXT), ("drop", "b"), ("rename", "x", "b")], True),
+        ([("drop", "b"), ("drop", "c")], True),
+        ([("drop", "d"), ("add", "d", TEXT)], True),
+        ([("drop", "d"), ("add", "d", INT)], False),
+        ([("add", "x", INT), ("drop", "x"), ("add", "y", INT)], False),
+    ],
+)
+def test_what_can_be_proven(steps, is_proven):
+    table = Model(a=INT, b=TEXT, c=TEXT, d=INT)
+    oldest, seen = table.definition(), [table.relation()[0]]
+    for verb, *arguments in steps:
+        getattr(table, verb)(*arguments)
+        seen.append(table.relation()[0])
+    assert all(numbers_of(each, oldest, table.definition()) for each in seen) == is_proven
+
+
+def numeric(precision, scale):
+    return Type(NUMERIC, (precision << 16 | scale & 0x7FF) + 4)
+
+
+@pytest.mark.parametrize(
+    ("wide", "narrow"),
+    [
+        (Type(20, -1), Type(21, -1)),
+        (Type(TEXT, -1), Type(VARCHAR, 24)),
+        (Type(VARCHAR, 25), Type(VARCHAR, 24)),
+        (numeric(14, 4), numeric(8, 2)),
+        (numeric(5, 0), numeric(3, -2)),
+        (Type(NUMERIC, -1), numeric(8, 2)),
+    ],
+)
+def test_a_wider_type_holds_the_narrower_one(wide, narrow):
+    assert (wide.holds(narrow), narrow.holds(wide)) == (True, False)
+
+
+def test_more_places_at_the_cost_of_digits_are_not_wider():
+    assert not numeric(9, 4).holds(numeric(8, 2))
