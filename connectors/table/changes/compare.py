@@ -16,10 +16,10 @@ import pyarrow
 import sqlalchemy as sql
 
 from connectors.table.changes.copier import Copier
-from connectors.table.changes.position.state import Followed, Position
-from connectors.table.changes.slot.pgoutput import parsed
+from connectors.table.changes.position.state import Position, TableState
+from connectors.table.changes.slot.pgoutput import parse_messages
 from connectors.table.changes.slot.server import Server, peek
-from connectors.table.changes.window.routing import Reshaping
+from connectors.table.changes.window.routing import Router
 from connectors.table.changes.window.rows import WindowRows
 from windowlog.contracts import Original
 from windowlog.rows.changes import ROW_KEY
@@ -32,7 +32,11 @@ _AGAIN = "Run the command again when the job has caught up."
 
 @contextmanager
 def original_of(
-    server: Server, copier: Copier, table: Followed, held: Position, is_altered: Callable[[], bool]
+    server: Server,
+    copier: Copier,
+    table: TableState,
+    held: Position,
+    is_altered: Callable[[], bool],
 ) -> Iterator[Original]:
     """Offer a table, as the catalog has it now, for a mirror that has reached `held`.
 
@@ -71,7 +75,11 @@ def _numbered(copier: Copier) -> Iterator[pyarrow.Table]:
 
 
 def _changed(
-    server: Server, copier: Copier, table: Followed, start: Position, is_altered: Callable[[], bool]
+    server: Server,
+    copier: Copier,
+    table: TableState,
+    start: Position,
+    is_altered: Callable[[], bool],
 ) -> Iterator[pyarrow.Table]:
     # Without a key, all columns make a row's digest.
     schema = pyarrow.schema(map(table.schema.field, table.key or table.schema.names))
@@ -81,10 +89,10 @@ def _changed(
         if server.slot(connection, start.slot) is None:
             raise server.refused("the connection was lost meanwhile", _AGAIN)
         window = WindowRows(states, {_FRAME: copier}, lsn, 0, bytes_left=2**63)
-        reshaping = Reshaping({_FRAME: table}, lsn)
+        router = Router({_FRAME: table}, lsn)
         messages = window.counted(peek(connection, start.slot, start.publication, up_to, None))
-        window.take(parsed(reshaping.messages(messages)), lambda _: True, connection)
-        if reshaping.outdated or window.states[_FRAME].copying or window.migration_lsn:
+        window.take(parse_messages(router.route(messages)), lambda _: True, connection)
+        if router.outdated or window.states[_FRAME].copying or window.migration_lsn:
             # Any row may have changed, as in a truncation.
             window.of(_FRAME).add([None] * len(schema), "truncate", 0, 0)
         window.flush()

@@ -9,7 +9,7 @@ import sqlalchemy as sql
 
 from connectors.table.changes.catalog.reader import oid_array
 from connectors.table.changes.position.coverage import Snapshot
-from connectors.table.changes.position.state import Followed
+from connectors.table.changes.position.state import TableState
 from connectors.table.changes.slot.server import Server
 from connectors.table.databases.base import Column, Expression, schema_of
 from connectors.table.databases.postgresql import PostgreSql, sent_encoding
@@ -51,11 +51,11 @@ class Copier(PostgreSql):
         schema = schema_of(self._read(lambda connection: self.describe(connection, names)))
         return schema if self.link.declares else without_declarations(schema)
 
-    def use(self, table: Followed) -> None:
+    def use(self, table: TableState) -> None:
         """Read with these columns from now on."""
         assert table.definition is not None
-        self._followed, shape = table, table.shape
-        written = set(shape.new) if table.awaits_partitions else set(shape.partitions or ())
+        self._followed, coverage = table, table.coverage
+        written = set(coverage.new) if table.awaits_partitions else set(coverage.partitions or ())
         if (written := written or {table.definition.oid}) != self._written:
             self._written, self._awaited = written, None
         self._columns = {
@@ -64,19 +64,19 @@ class Copier(PostgreSql):
         }
         self._order = self._primary_key = list(table.definition.key)
         self._relation = self._whole = self.relation(table.schema.names)
-        if shape.partitions is None:
+        if coverage.partitions is None:
             # A table that inherits from this one has changes of its own.
             own = sql.select(self._whole).with_hint(self._whole, "ONLY", "postgresql")
             self._relation = self._whole = own.subquery("own")
 
     def _keep_to_partitions(self) -> None:
         """Have a copy read only its partitions, whatever has been attached since."""
-        shape = self._followed.shape
-        if shape.partitions is None or self._followed.copying is None:
+        coverage = self._followed.coverage
+        if coverage.partitions is None or self._followed.copying is None:
             return
-        oids = oid_array(shape.copied)
+        oids = oid_array(coverage.copied)
         rows = sql.select(self._whole).where(sql.literal_column(f"tableoid = ANY ('{oids}')"))
-        if shape.part is not None:
+        if coverage.part is not None:
             # Unlike the ids, the bounds let the server skip the other partitions.
             bounds = self._read(lambda each: each.scalars(_BOUNDS, {"oids": oids}).all())
             within: list[Expression] = [sql.literal_column(f"({each})") for each in bounds]

@@ -22,12 +22,12 @@ from connectors.table.changes.catalog.obstacles import (
     of_partition,
 )
 from connectors.table.changes.catalog.publication import Publication
-from connectors.table.changes.catalog.reader import Catalog, Reading, Table
+from connectors.table.changes.catalog.reader import Catalog, CatalogSnapshot, Table
 from connectors.table.changes.catalog.selection import Selection, fits_column
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.migrations.detection import Definitions
 from connectors.table.changes.migrations.partitioned_and_keyless import known_partitions, reshaped
-from connectors.table.changes.position.state import Followed, Position
+from connectors.table.changes.position.state import Position, TableState
 from connectors.table.changes.slot.server import Server
 from connectors.table.settings import Settings
 from windowlog.rows.declared import has_declarations
@@ -59,11 +59,11 @@ class Tables:
         self._catalog = Catalog(server, selection, log_id)
         self._definitions = Definitions(server)
         self._notices = Notices(server, selection)
-        self._reading: Reading | None = None
+        self._reading: CatalogSnapshot | None = None
         self._wanted: dict[str, Table] = {}
         self._left_out: dict[int, Obstacle] = {}
         # The state that each table had when it last agreed with the catalog.
-        self._agreed: dict[str, Followed] = {}
+        self._agreed: dict[str, TableState] = {}
         self.copiers: dict[str, Copier] = {}
         self.leaving: dict[str, int] = {}
         self.waiting: list[str] = []
@@ -95,7 +95,7 @@ class Tables:
             self.copiers[frame] = _Gone(self._server, replace(self._limits, table=frame))
         return replace(position, tables=tables, excluded=self._reading.excluded)
 
-    def _compared(self, tables: Mapping[str, Followed]) -> dict[str, Followed]:
+    def _compared(self, tables: Mapping[str, TableState]) -> dict[str, TableState]:
         """Return the states of the tables that may differ from the catalog."""
         # A renamed table joins under its new name once its changes under the old one are read.
         busy = {_oid(tables[frame]) for frame in self.leaving}
@@ -109,7 +109,7 @@ class Tables:
                 found[frame] = self._agreed[frame] = self._followed(old, table, copier)
         return found
 
-    def _followed(self, old: Followed | None, table: Table, copier: Copier) -> Followed:
+    def _followed(self, old: TableState | None, table: Table, copier: Copier) -> TableState:
         return reshaped(old, table, partial(self._definitions.followed, old, copier=copier))
 
     def _copier(self, frame: str, name: str) -> Copier:
@@ -136,7 +136,7 @@ class Tables:
         """Raise ChangesRefused if a run would have to publish tables, and may not."""
         self._look_up(position, publishes=False).check(list(self._wanted.values()))
 
-    def unread(self, frame: str, position: Position) -> Followed:
+    def unread(self, frame: str, position: Position) -> TableState:
         """Return the state that a table has before its copy, for its columns."""
         if self._catalog.has_changed():
             self._look_up(position, publishes=False)
@@ -275,7 +275,7 @@ class Tables:
     # ------------------------------------------------------------------------
     # Tables that leave
 
-    def _has_left(self, frame: str, old: Followed) -> bool:
+    def _has_left(self, frame: str, old: TableState) -> bool:
         table, was = self._wanted.get(frame), old.definition
         if was is None:
             return False
@@ -284,7 +284,7 @@ class Tables:
         # Earlier releases stored 0 for a table of a published schema.
         return (table.member or 0) != was.member if was.member else (table.member or 0) > 0
 
-    def _has_last_changes(self, frame: str, old: Followed) -> bool:
+    def _has_last_changes(self, frame: str, old: TableState) -> bool:
         """Tell whether a migration has taken the table, and its changes can be read without it."""
         assert self._reading is not None
         selection, oid = self._selection, _oid(old)
@@ -295,7 +295,7 @@ class Tables:
             return False
         return bool(selection.patterns or frame in selection.named)
 
-    def _forgotten(self, frame: str, old: Followed) -> Followed:
+    def _forgotten(self, frame: str, old: TableState) -> TableState:
         assert self._reading is not None
         oid, successor = _oid(old), self._wanted.get(frame)
         now = next((each for each in self._reading.relations if each.oid == oid), None)
@@ -304,7 +304,7 @@ class Tables:
         return old.forgotten()
 
 
-def _oid(table: Followed) -> int:
+def _oid(table: TableState) -> int:
     return table.definition.oid if table.definition else 0
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from difflib import get_close_matches
 
 from connectors.table.changes.catalog.obstacles import Obstacle
-from connectors.table.changes.catalog.reader import Reading, Table
+from connectors.table.changes.catalog.reader import CatalogSnapshot, Table
 from connectors.table.changes.catalog.selection import Relation, Selection, fits_column, fits_table
 from connectors.table.changes.slot.server import Server
 from connectors.table.errors import ColumnLeftOut, CopiedAgain, NothingExcluded, TableLeftOut
@@ -42,7 +42,7 @@ class Notices:
             warn(TableLeftOut(text))
         self._left_out = obstacles
 
-    def heirs(self, reading: Reading) -> None:
+    def heirs(self, reading: CatalogSnapshot) -> None:
         """Name the tables whose rows a SELECT of a named table has, but its frame has not."""
         read = {each.oid for each in reading.tables}
         for table in (each for each in reading.tables if each.is_named and each.heirs):
@@ -72,7 +72,7 @@ class Notices:
             text = f"table {now} is not among its tables any more. The sinks keep its rows."
             self._once(TableLeftOut, text, (oid, frame))
 
-    def idle_arguments(self, reading: Reading, *, is_first: bool) -> None:
+    def idle_arguments(self, reading: CatalogSnapshot, *, is_first: bool) -> None:
         """Name the patterns that match nothing. Before a first copy, a column's must match."""
         selection, relations = self._selection, reading.relations
         for pattern in selection.idle_patterns(relations):
@@ -93,7 +93,7 @@ class Notices:
                 if not selection.excluding(table.relation, column.name):
                     self._renamed_column(f"{table.name}.{column.name}")
 
-    def _idle_column(self, reading: Reading, pattern: str, *, is_first: bool) -> None:
+    def _idle_column(self, reading: CatalogSnapshot, pattern: str, *, is_first: bool) -> None:
         tables = [each for each in reading.tables if fits_table(each.relation, pattern)]
         columns = [f"{t.name}.{c.name}" for t in tables or reading.tables for c in t.columns]
         reason = f"no column is excluded by {pattern!r}"
@@ -116,7 +116,7 @@ class Notices:
         self._once(ColumnLeftOut, text)
 
 
-def _is_covered(reading: Reading, pattern: str) -> bool:
+def _is_covered(reading: CatalogSnapshot, pattern: str) -> bool:
     """Tell whether it matches a column that another entry has excluded first."""
     return any(
         fits_column(column.name, pattern)

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Sequence
 import sqlalchemy as sql
 
 from connectors.table.changes.catalog.obstacles import GENERATED_FROM
-from connectors.table.changes.catalog.reader import Published, Table
+from connectors.table.changes.catalog.reader import PublicationInfo, Table
 from connectors.table.changes.slot.server import Server
 
 # The other tables wait meanwhile. After one second, autovacuum gives up its lock.
@@ -18,7 +18,7 @@ _LOCK_NOT_AVAILABLE = "55P03"
 class Publication:
     """A publication as the catalog has it. `owns` says that tables may be added to it."""
 
-    def __init__(self, server: Server, found: Published, *, owns: bool) -> None:
+    def __init__(self, server: Server, found: PublicationInfo, *, owns: bool) -> None:
         self._server, self._found, self._owns = server, found, owns
         self._name, self.exists = found.name, found.version is not None
 

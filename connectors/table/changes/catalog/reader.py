@@ -223,7 +223,7 @@ class Table:
 
 
 @dataclass(frozen=True, slots=True)
-class Published:
+class PublicationInfo:
     """A publication.
 
     Attributes:
@@ -239,7 +239,7 @@ class Published:
 
 
 @dataclass(frozen=True, slots=True)
-class Reading:
+class CatalogSnapshot:
     """The catalog at one moment.
 
     Attributes:
@@ -251,7 +251,7 @@ class Reading:
     relations: Sequence[Relation]
     tables: Sequence[Table]
     missing: Mapping[str, str]
-    publication: Published
+    publication: PublicationInfo
     excluded: Excluded
 
 
@@ -279,10 +279,10 @@ class Catalog:
     def _version_now(self, connection: sql.Connection) -> Any:
         return connection.execute(_VERSION, self._asked).one()
 
-    def read(self, publication: str, excluded: Excluded) -> Reading:
+    def read(self, publication: str, excluded: Excluded) -> CatalogSnapshot:
         """Read the tables and the publication. The `excluded` columns stay so under any name."""
 
-        def work(connection: sql.Connection) -> tuple[Reading, object]:
+        def work(connection: sql.Connection) -> tuple[CatalogSnapshot, object]:
             # The version must be that of the rows that were read.
             connection.rollback()
             connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
@@ -298,7 +298,9 @@ class Catalog:
         reading, self._version = self._server.run("read the catalog", work)
         return reading
 
-    def _read(self, connection: sql.Connection, publication: str, excluded: Excluded) -> Reading:
+    def _read(
+        self, connection: sql.Connection, publication: str, excluded: Excluded
+    ) -> CatalogSnapshot:
         relations = [Relation(*row) for row in connection.execute(_RELATIONS)]
         choices = list(self._selection.choices(relations))
         if self._selection.patterns:
@@ -319,11 +321,11 @@ class Catalog:
             _PUBLICATION, {"publication": publication}
         ).one()
         listed = {int(oid): name for oid, name in (members or {}).items()}
-        return Reading(
+        return CatalogSnapshot(
             relations,
             tables,
             {each.frame: each.name for each in choices if each.relation is None},
-            Published(publication, version, may_alter, listed),
+            PublicationInfo(publication, version, may_alter, listed),
             {oid: columns for oid, columns in kept.items() if columns},
         )
 

@@ -12,9 +12,9 @@ from typing import NamedTuple
 
 import pyarrow
 
-from connectors.table.changes.migrations.column_matching import numbers_of
-from connectors.table.changes.position.columns import Layout, Type, Typed
-from connectors.table.changes.position.state import Followed, Note
+from connectors.table.changes.migrations.column_matching import match_column_numbers
+from connectors.table.changes.position.columns import ColumnType, FrameColumn, Layout
+from connectors.table.changes.position.state import Note, TableState
 from connectors.table.changes.slot.pgoutput import Relation
 from windowlog.contracts import Migration
 from windowlog.rows.postgresql_texts import decoded, is_special
@@ -23,7 +23,7 @@ from windowlog.rows.unfit import is_mixed
 REPLACED = Note("gap", "lacks the versions of the changes that the copy replaces")
 
 
-class Reading(NamedTuple):
+class ColumnMapping(NamedTuple):
     """How the changes after a Relation message are read.
 
     Attributes:
@@ -32,7 +32,7 @@ class Reading(NamedTuple):
         unread: The names of their columns that were dropped later, and are not in the frame.
     """
 
-    table: Followed
+    table: TableState
     places: list[int | None]
     unread: list[str]
 
@@ -58,7 +58,7 @@ def migration(old: Layout, new: Layout) -> Migration:
     )
 
 
-def constant(typed: Typed) -> pyarrow.Scalar | None:
+def constant(typed: FrameColumn) -> pyarrow.Scalar | None:
     """Return a column's value in the rows that are older than it, if every sink can store it."""
     if (text := typed.column.constant) is None or is_special(text):
         return None
@@ -66,13 +66,13 @@ def constant(typed: Typed) -> pyarrow.Scalar | None:
     return None if is_mixed(found.type) else found[0]
 
 
-def prepared(table: Followed, *, is_followed: bool) -> Followed:
+def prepared(table: TableState, *, is_followed: bool) -> TableState:
     """Return a table that has a backlog with what its frame can have before a change is read.
 
     Unless the sinks are sure to follow, a copy brings them what a migration would have done.
     """
     assert table.definition is not None
-    layout, latest, now = table.layout, table.latest, table.definition.numbered
+    layout, latest, now = table.layout, table.latest_layout, table.definition.columns_by_number
     names = {
         number: each.field.name
         for number, each in layout.columns.items()
@@ -83,20 +83,20 @@ def prepared(table: Followed, *, is_followed: bool) -> Followed:
         # A sink may still have a dropped column under a new one's name.
         has_dropped = (table.definition.last_number or 0) > len(now)
         if ahead.renamed or any(has_dropped or each is not None for each in ahead.added.values()):
-            table = table.copied_again("a transform or a sink may not follow that")
+            table = table.with_new_copy("a transform or a sink may not follow that")
         # A transform that was changed with the source expects the new columns.
         every = {number: each.field.name for number, each in latest.columns.items()} | names
         names = every if _are_unique(_newest_names(every, latest)) else names
     return _laid_out(table, names) if table.takes_changes else table
 
 
-def reading(table: Followed, relation: Relation, commit_lsn: int) -> Reading:
+def reading(table: TableState, relation: Relation, commit_lsn: int) -> ColumnMapping:
     """Return how to read the changes of a transaction that have these columns."""
     assert table.definition is not None
     backlog, newest = table.backlog, table.definition
     is_old = backlog is not None and commit_lsn < (backlog.until_lsn or 0)
     oldest = (backlog.oldest if backlog and is_old else None) or newest
-    numbers = numbers_of(relation, oldest, newest)
+    numbers = match_column_numbers(relation, oldest, newest)
     if numbers is None:
         return _unreadable(table, "the change log does not prove which column is which")
     places = {number: at for at, number in enumerate(numbers) if number is not None}
@@ -108,24 +108,26 @@ def reading(table: Followed, relation: Relation, commit_lsn: int) -> Reading:
     if reason := _misfit(table, relation, places, is_old=is_old):
         return _unreadable(table, reason)
     left_out = {each.number for each in oldest.columns if each.kind != "read"}
-    known = {*layout.columns, *newest.numbered, *left_out}
+    known = {*layout.columns, *newest.columns_by_number, *left_out}
     unread = [name for name, n in zip(relation.columns, numbers, strict=True) if n not in known]
-    return Reading(table, [places.get(number) for number in layout.columns], unread)
+    return ColumnMapping(table, [places.get(number) for number in layout.columns], unread)
 
 
-def settled(table: Followed, lsn: int, *, has_rows: bool, is_copied: bool = False) -> Followed:
+def settled(table: TableState, lsn: int, *, has_rows: bool, is_copied: bool = False) -> TableState:
     """End a backlog that is read at `lsn`, unless the frame cannot change in this window."""
     if table.backlog is None or lsn < (table.backlog.until_lsn or 0):
         return table
-    ahead = migration(table.layout, table.latest)
+    ahead = migration(table.layout, table.latest_layout)
     needs_copy = ahead.rewritten or ahead.has_new_key or not table.takes_changes
     may_change = not has_rows and (is_copied or not needs_copy)
-    return replace(table, backlog=None) if may_change or table.layout == table.latest else table
+    return (
+        replace(table, backlog=None) if may_change or table.layout == table.latest_layout else table
+    )
 
 
-def _advanced(table: Followed, relation: Relation, places: Mapping[int, int]) -> Followed:
+def _advanced(table: TableState, relation: Relation, places: Mapping[int, int]) -> TableState:
     """Give the frame the columns that have come, and take those that have gone. Never go back."""
-    layout, latest = table.layout, table.latest
+    layout, latest = table.layout, table.latest_layout
     names = {
         number: relation.columns[at] for number, at in places.items() if number in latest.columns
     }
@@ -137,10 +139,10 @@ def _advanced(table: Followed, relation: Relation, places: Mapping[int, int]) ->
     return table if names.keys() == layout.columns.keys() else _laid_out(table, names)
 
 
-def _laid_out(table: Followed, names: Mapping[int, str]) -> Followed:
+def _laid_out(table: TableState, names: Mapping[int, str]) -> TableState:
     """Give the frame these columns. They keep these names while a dropped one is in the way."""
     assert table.backlog is not None
-    layout, latest = table.layout, table.latest
+    layout, latest = table.layout, table.latest_layout
     newest = _newest_names(names, latest)
     left = {n: name for n, name in newest.items() if n in latest.columns or n in layout.key}
     chosen = next((each for each in (newest, names, left) if _are_unique(each)), left)
@@ -169,13 +171,15 @@ def _are_unique(names: Mapping[int, str]) -> bool:
     return len({name.lower() for name in names.values()}) == len(names)
 
 
-def _can_read(typed: Typed, given: tuple[int, int]) -> bool:
-    return typed.column.type is not None and typed.column.type.holds(Type(*given))
+def _can_read(typed: FrameColumn, given: tuple[int, int]) -> bool:
+    return typed.column.type is not None and typed.column.type.holds(ColumnType(*given))
 
 
-def _misfit(table: Followed, relation: Relation, places: Mapping[int, int], *, is_old: bool) -> str:
+def _misfit(
+    table: TableState, relation: Relation, places: Mapping[int, int], *, is_old: bool
+) -> str:
     """Say why the frame cannot take these changes, if it cannot."""
-    layout, latest = table.layout, table.latest
+    layout, latest = table.layout, table.latest_layout
     for number, each in layout.columns.items():
         if number in places and not _can_read(each, relation.types[places[number]]):
             return f"some changes have another type in column {each.field.name}"
@@ -189,5 +193,5 @@ def _misfit(table: Followed, relation: Relation, places: Mapping[int, int], *, i
     return "" if is_old or layout == latest else "its changes have the new columns"
 
 
-def _unreadable(table: Followed, reason: str) -> Reading:
-    return Reading(table.copied_again(reason, skips=True).noting(REPLACED), [], [])
+def _unreadable(table: TableState, reason: str) -> ColumnMapping:
+    return ColumnMapping(table.with_new_copy(reason, skips=True).with_notes(REPLACED), [], [])

@@ -40,7 +40,7 @@ class _Candidate(NamedTuple):
         return is_alike and self.name in (None, name)
 
 
-def numbers_of(
+def match_column_numbers(
     relation: Relation, oldest: Definition, newest: Definition
 ) -> list[int | None] | None:
     """Return the number of each of the relation's columns, or None if they cannot be proven.
@@ -59,14 +59,14 @@ def numbers_of(
         after = possible[place + 1]
         possible[place] = {at for at in possible[place] if after & {*_following(candidates, at)}}
     found = [{candidates[at].number for at in each} for each in possible[1:]]
-    left = newest.numbered.keys()
+    left = newest.columns_by_number.keys()
     if not possible[0] or any(len(numbers) > 1 and numbers & left for numbers in found):
         return None
     return [min(numbers) if len(numbers) == 1 else None for numbers in found]
 
 
 def _candidates(oldest: Definition, newest: Definition) -> Iterator[_Candidate]:
-    old, new = oldest.numbered, newest.numbered
+    old, new = oldest.columns_by_number, newest.columns_by_number
     added = range((oldest.last_number or 0) + 1, (newest.last_number or 0) + 1)
     for number in sorted({*old, *added, *new}):
         was, now = old.get(number), new.get(number)

@@ -10,8 +10,14 @@ import pyarrow
 from connectors.table.changes.catalog.reader import Attribute, Table
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.migrations.backlog import REPLACED, constant, migration
-from connectors.table.changes.position.columns import Definition, Layout, Numbered, Type, Typed
-from connectors.table.changes.position.state import Backlog, Copying, Followed, Note
+from connectors.table.changes.position.columns import (
+    ColumnType,
+    Definition,
+    FrameColumn,
+    Layout,
+    SourceColumn,
+)
+from connectors.table.changes.position.state import Backlog, Copying, Note, TableState
 from connectors.table.changes.slot.server import Server
 from connectors.table.errors import ColumnLeftOut
 from windowlog.errors import warn
@@ -25,7 +31,7 @@ class Definitions:
         self._server = server
         self._warned: set[str] = set()
 
-    def followed(self, old: Followed | None, row: Table, copier: Copier) -> Followed:
+    def followed(self, old: TableState | None, row: Table, copier: Copier) -> TableState:
         """Return the state of a table that is now as in the catalog. Its frame stays as it was."""
         now = _definition(row)
         for column in (each.name for each in row.columns if each.generated):
@@ -38,7 +44,7 @@ class Definitions:
         with self._server.needing(lambda: f"GRANT SELECT ON {row.sql_name} TO {self._server.role}"):
             schema = copier.schema_now([each.name for each in now.columns if each.kind == "read"])
         if old is None:
-            return Followed(schema, now, Copying("first", skips=True))
+            return TableState(schema, now, Copying("first", skips=True))
         if old.definition is None:
             return _returned(old, schema, now)
         return _changed(replace(old, definition=_completed(old.definition, now)), schema, now)
@@ -59,9 +65,9 @@ def _definition(row: Table) -> Definition:
     return Definition(row.oid, row.file, *found, row.publication, member, row.labels, row.key_id)
 
 
-def _numbered(each: Attribute, *, is_excluded: bool) -> Numbered:
-    kind = Type(each.type_oid, each.modifier)
-    column = Numbered(each.number, each.name, each.version, kind, each.is_required)
+def _numbered(each: Attribute, *, is_excluded: bool) -> SourceColumn:
+    kind = ColumnType(each.type_oid, each.modifier)
+    column = SourceColumn(each.number, each.name, each.version, kind, each.is_required)
     if each.generated or is_excluded:
         return column._replace(kind="generated" if each.generated else "excluded")
     return column._replace(constant=each.constant)
@@ -71,49 +77,51 @@ def _completed(was: Definition, now: Definition) -> Definition:
     """Add to the definition of an earlier release what has not changed since."""
     if was.last_number is not None:
         return was
-    columns, last = was.numbered, max(was.numbered)
+    columns, last = was.columns_by_number, max(was.columns_by_number)
     for each in now.columns:
         old = columns.get(each.number)
         if old is not None and old.version == each.version:
             columns[each.number] = each._replace(kind="read")
         elif old is None and (each.number < last or each.kind == "generated"):
             columns[each.number] = each._replace(kind="generated")
-    last_number = max(columns) if now.numbered.keys() - columns.keys() else now.last_number
+    last_number = max(columns) if now.columns_by_number.keys() - columns.keys() else now.last_number
     found = tuple(sorted(columns.values()))
     return replace(was, columns=found, last_number=last_number, key_id=now.key_id)
 
 
-def _changed(old: Followed, schema: pyarrow.Schema, now: Definition) -> Followed:
+def _changed(old: TableState, schema: pyarrow.Schema, now: Definition) -> TableState:
     was = old.definition
     assert was is not None
-    new = replace(old, schema=_as_before(old.latest, schema, now), definition=now)
+    new = replace(old, schema=_as_before(old.latest_layout, schema, now), definition=now)
     has_same_key = (was.key, was.key_id) == (now.key, now.key_id)
     if not has_same_key or (was.columns, was.last_number) != (now.columns, now.last_number):
         backlog = Backlog(old.layout, old.backlog.oldest if old.backlog else was)
-        new = replace(new, backlog=backlog).noting(*_described(old.latest, new.latest, now))
+        new = replace(new, backlog=backlog).with_notes(
+            *_described(old.latest_layout, new.latest_layout, now)
+        )
     if (reason := next(_reasons_to_copy(old, new), None)) is None:
         return new
-    new = new.copied_again(reason)
+    new = new.with_new_copy(reason)
     # A copy that was due already must not be overwritten by the changes before this migration.
     return replace(new, copying=new.copying and replace(new.copying, start_lsn=None))
 
 
-def _returned(old: Followed, schema: pyarrow.Schema, now: Definition) -> Followed:
+def _returned(old: TableState, schema: pyarrow.Schema, now: Definition) -> TableState:
     """Return the state of a forgotten table. If it is another one, its columns count by name."""
     was, layout = old.backlog and old.backlog.oldest, old.layout
     if not was or (was.oid, was.publication) != (now.oid, now.publication):
         numbers = {each.name: each.number for each in now.columns}
         new = {n: numbers.get(each.field.name, -abs(n)) for n, each in layout.columns.items()}
         columns = {
-            new[n]: Typed(each.column._replace(number=new[n]), each.field)
+            new[n]: FrameColumn(each.column._replace(number=new[n]), each.field)
             for n, each in layout.columns.items()
         }
         # Earlier releases did not keep the key of a forgotten table.
         key = [new[n] for n in layout.key] if was else [numbers[name] for name in now.key]
         layout = Layout(columns, tuple(number for number in key if number in columns))
     copying = old.copying or Copying("source", skips=True)
-    table = Followed(_as_before(layout, schema, now), now, copying, backlog=Backlog(layout, None))
-    return table.noting(REPLACED) if copying.cause == "source" else table
+    table = TableState(_as_before(layout, schema, now), now, copying, backlog=Backlog(layout, None))
+    return table.with_notes(REPLACED) if copying.cause == "source" else table
 
 
 def _as_before(old: Layout, schema: pyarrow.Schema, now: Definition) -> pyarrow.Schema:
@@ -126,13 +134,13 @@ def _as_before(old: Layout, schema: pyarrow.Schema, now: Definition) -> pyarrow.
     return pyarrow.schema(fields)
 
 
-def _reasons_to_copy(old: Followed, new: Followed) -> Iterator[str]:
+def _reasons_to_copy(old: TableState, new: TableState) -> Iterator[str]:
     """Yield what may have changed rows without sending changes."""
     was, now = old.definition, new.definition
     assert was is not None
     assert now is not None
-    before, after = old.latest.columns, new.latest.columns
-    found = migration(old.latest, new.latest)
+    before, after = old.latest_layout.columns, new.latest_layout.columns
+    found = migration(old.latest_layout, new.latest_layout)
     if found.has_new_key:
         yield "it has another key"
     if was.key_id != now.key_id and old.copying and old.copying.after is not None:
@@ -140,7 +148,7 @@ def _reasons_to_copy(old: Followed, new: Followed) -> Iterator[str]:
     for name in found.rewritten:
         yield f"column {name} has another type"
     for number, each in after.items():
-        name, column = each.field.name, was.numbered.get(number)
+        name, column = each.field.name, was.columns_by_number.get(number)
         if column is not None and number not in before:
             yield f"column {name} was left out so far"
         # The catalog does not say whether ALTER TYPE had a USING clause, or which columns it took.
@@ -158,7 +166,7 @@ def _described(old: Layout, new: Layout, now: Definition) -> Iterator[Note]:
         yield Note("followed", f"column {was} is now called {name}")
     for number, each in old.columns.items():
         if number not in new.columns:
-            what = "is left out now" if number in now.numbered else "was dropped"
+            what = "is left out now" if number in now.columns_by_number else "was dropped"
             yield Note(
                 "dropped", f"column {each.field.name} {what}, and a sink keeps its old values"
             )

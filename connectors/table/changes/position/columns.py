@@ -18,13 +18,13 @@ _NUMERICS, _INTERVALS = (1700, 1231), (1186, 1187)
 _UNLIMITED = -1
 
 
-class Type(NamedTuple):
+class ColumnType(NamedTuple):
     """A type's id, and the number that holds its length or precision."""
 
     oid: int
     modifier: int
 
-    def holds(self, other: Type) -> bool:
+    def holds(self, other: ColumnType) -> bool:
         """Tell whether each value of the other type is one of this type too."""
         if self.oid in INTEGERS and other.oid in INTEGERS:
             return INTEGERS.index(self.oid) >= INTEGERS.index(other.oid)
@@ -48,7 +48,7 @@ class Type(NamedTuple):
         return precision - scale, scale
 
 
-class Numbered(NamedTuple):
+class SourceColumn(NamedTuple):
     """A column. It keeps its number for life, and no other column of the table ever gets it.
 
     Attributes:
@@ -61,7 +61,7 @@ class Numbered(NamedTuple):
     number: int
     name: str
     version: int
-    type: Type | None = None
+    type: ColumnType | None = None
     is_required: bool = False
     constant: str | None = None
     kind: Literal["read", "excluded", "generated"] = "read"
@@ -85,7 +85,7 @@ class Definition:
 
     oid: int
     file: int
-    columns: tuple[Numbered, ...]
+    columns: tuple[SourceColumn, ...]
     last_number: int | None
     key: tuple[str, ...]
     publication: str | None
@@ -94,22 +94,22 @@ class Definition:
     key_id: int | None = None
 
     @property
-    def numbered(self) -> dict[int, Numbered]:
+    def columns_by_number(self) -> dict[int, SourceColumn]:
         """The columns by their numbers."""
         return {column.number: column for column in self.columns}
 
 
-class Typed(NamedTuple):
+class FrameColumn(NamedTuple):
     """A column of a frame."""
 
-    column: Numbered
+    column: SourceColumn
     field: pyarrow.Field
 
-    def named(self, name: str) -> Typed:
+    def named(self, name: str) -> FrameColumn:
         """Return it under this name."""
-        return Typed(self.column._replace(name=name), self.field.with_name(name))
+        return FrameColumn(self.column._replace(name=name), self.field.with_name(name))
 
-    def has_type_of(self, other: Typed) -> bool:
+    def has_type_of(self, other: FrameColumn) -> bool:
         """Tell whether a sink needs no other type. A user's type has another id after a restore."""
         ours, theirs = self.column.type, other.column.type
         declared = declared_type(self.field)
@@ -117,7 +117,7 @@ class Typed(NamedTuple):
             return False
         return ours == theirs or declared is not None or None in (ours, theirs)
 
-    def holds(self, other: Typed) -> bool:
+    def holds(self, other: FrameColumn) -> bool:
         """Tell whether it has the other's type or a wider one, in the source and in a frame."""
         if self.has_type_of(other):
             return True
@@ -135,17 +135,19 @@ class Typed(NamedTuple):
 class Layout:
     """The columns of a frame by their numbers, in the frame's order, and the numbers of its key."""
 
-    columns: Mapping[int, Typed]
+    columns: Mapping[int, FrameColumn]
     key: tuple[int, ...]
 
     @classmethod
     def of(cls, schema: pyarrow.Schema, definition: Definition | None) -> Layout:
         """Number a schema's columns. Without a definition, their numbers match no column."""
         if definition is None:
-            named = {name: Numbered(-at, name, 0) for at, name in enumerate(schema.names, 1)}
+            named = {name: SourceColumn(-at, name, 0) for at, name in enumerate(schema.names, 1)}
         else:
             named = {column.name: column for column in definition.columns}
-        columns = {named[field.name].number: Typed(named[field.name], field) for field in schema}
+        columns = {
+            named[field.name].number: FrameColumn(named[field.name], field) for field in schema
+        }
         return cls(
             columns, tuple(named[name].number for name in definition.key) if definition else ()
         )

@@ -31,7 +31,7 @@ class Snapshot(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Shape:
+class Coverage:
     """For an ordinary table, all of this is empty.
 
     Attributes:
@@ -59,8 +59,8 @@ class Shape:
         """The partitions that the last copy was to read."""
         return self.joined if self.part is None else self.joined & self.part
 
-    def begun(self, *, is_whole: bool) -> Shape:
-        """Return the shape once a copy of the table, or of its new partitions, has begun."""
+    def begun(self, *, is_whole: bool) -> Coverage:
+        """Return the coverage once a copy of the table, or of its new partitions, has begun."""
         return replace(self, new=frozenset(), part=None if is_whole else self.new)
 
     def to_json(self) -> dict[str, Any]:
@@ -74,8 +74,8 @@ class Shape:
         }
 
     @classmethod
-    def from_json(cls, stored: Any) -> Shape:
-        """Undo `to_json`. None gives the shape of an ordinary table."""
+    def from_json(cls, stored: Any) -> Coverage:
+        """Undo `to_json`. None gives the coverage of an ordinary table."""
         if stored is None:
             return cls()
         listed, snapshot = stored["partitions"], stored["snapshot"]
@@ -84,11 +84,11 @@ class Shape:
         return cls(partitions, frozenset(stored["new"]), part, snapshot and Snapshot(*snapshot))
 
 
-def seen_by(snapshot: str) -> Callable[[int], bool]:
+def visibility_test(snapshot: str) -> Callable[[int], bool]:
     """Return a test of whether a snapshot sees a committed transaction.
 
     Example:
-        >>> [seen_by("10:14:10,12")(xid) for xid in range(9, 15)]
+        >>> [visibility_test("10:14:10,12")(xid) for xid in range(9, 15)]
         [True, False, True, False, True, False]
     """
     _, upper, listed = snapshot.split(":")

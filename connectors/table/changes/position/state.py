@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple
 import pyarrow
 
 from connectors.table.changes.position.columns import Definition, Layout
-from connectors.table.changes.position.coverage import Shape
+from connectors.table.changes.position.coverage import Coverage
 from connectors.table.settings import Value
 from windowlog.rows.keyless import as_changes
 
@@ -64,7 +64,7 @@ class Note(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Followed:
+class TableState:
     """One table. Without a `definition`, it is to be copied again.
 
     Attributes:
@@ -72,7 +72,7 @@ class Followed:
         settled_lsn: Changes before it may be older than the rows that were copied.
         reread_lsn: A key that changes before it may carry a value that was read too late.
         is_read_late: The user knows that large values were read late during the last copy.
-        untold: What the planner has yet to warn of. It is not stored.
+        pending_notes: What the planner has yet to warn of. It is not stored.
     """
 
     schema: pyarrow.Schema
@@ -82,18 +82,18 @@ class Followed:
     reread_lsn: int = 0
     backlog: Backlog | None = None
     is_read_late: bool = False
-    shape: Shape = field(default_factory=Shape)
-    untold: tuple[Note, ...] = ()
+    coverage: Coverage = field(default_factory=Coverage)
+    pending_notes: tuple[Note, ...] = ()
 
     @property
-    def latest(self) -> Layout:
+    def latest_layout(self) -> Layout:
         """The columns that the frame has once the backlog is read."""
         return Layout.of(self.schema, self.definition)
 
     @property
     def layout(self) -> Layout:
         """The columns that the frame has now."""
-        return self.backlog.layout if self.backlog else self.latest
+        return self.backlog.layout if self.backlog else self.latest_layout
 
     @property
     def key(self) -> tuple[str, ...]:
@@ -126,30 +126,30 @@ class Followed:
         layout = self.layout
         return as_changes(layout.schema.empty_table(), layout.key_names, [], [], [], [])
 
-    def noting(self, *notes: Note) -> Followed:
+    def with_notes(self, *notes: Note) -> TableState:
         """Return it with more to warn of."""
-        return replace(self, untold=tuple(dict.fromkeys((*self.untold, *notes))))
+        return replace(self, pending_notes=tuple(dict.fromkeys((*self.pending_notes, *notes))))
 
-    def copied_again(self, reason: str, *, skips: bool = False) -> Followed:
+    def with_new_copy(self, reason: str, *, skips: bool = False) -> TableState:
         """Return it with a copy that has yet to begin. One that is under way is given up."""
         if self.copying is not None and self.is_copy_due and not self.awaits_partitions:
             return replace(self, copying=replace(self.copying, skips=skips or self.copying.skips))
         again = replace(self, copying=Copying("source", skips), is_read_late=False)
-        return again.noting(Note("copy", reason))
+        return again.with_notes(Note("copy", reason))
 
-    def with_new_partitions(self) -> Followed:
+    def with_partition_copy_if_due(self) -> TableState:
         """Return it with a copy of its new partitions, if it has any and no other copy."""
-        is_due = self.shape.new and self.copying is None
+        is_due = self.coverage.new and self.copying is None
         return replace(self, copying=Copying("source", is_part=True)) if is_due else self
 
-    def forgotten(self, *, is_asked: bool = False) -> Followed:
+    def forgotten(self, *, is_asked: bool = False) -> TableState:
         """Return the state from which it is copied again, in place of its unread changes."""
         if self.definition is None and not is_asked:
             return self
         due = self.copying.cause if self.copying and self.is_copy_due else "source"
         oldest = self.definition or (self.backlog.oldest if self.backlog else None)
         layout, copying = self.layout, Copying("reset" if is_asked else due, skips=True)
-        return Followed(layout.schema, None, copying, backlog=Backlog(layout, oldest))
+        return TableState(layout.schema, None, copying, backlog=Backlog(layout, oldest))
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,7 +171,7 @@ class Position:
     publication: str
     lsn: int | None = None
     sequence: int = 0
-    tables: Mapping[str, Followed] = field(default_factory=dict)
+    tables: Mapping[str, TableState] = field(default_factory=dict)
     timeline: int | None = None
     excluded: Mapping[str, Any] = field(default_factory=dict)
     printed: Mapping[str, Any] = field(default_factory=dict)

@@ -15,9 +15,15 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.table.changes.position.columns import Definition, Layout, Numbered, Type, Typed
-from connectors.table.changes.position.coverage import Shape
-from connectors.table.changes.position.state import Backlog, Copying, Followed, Position, lsn_text
+from connectors.table.changes.position.columns import (
+    ColumnType,
+    Definition,
+    FrameColumn,
+    Layout,
+    SourceColumn,
+)
+from connectors.table.changes.position.coverage import Coverage
+from connectors.table.changes.position.state import Backlog, Copying, Position, TableState, lsn_text
 from connectors.table.settings import frame_name
 
 if TYPE_CHECKING:
@@ -39,7 +45,7 @@ class Positions:
         self._saved: dict[str, _Tables] = {}
         self._window_id: int | None = None
         self._saved_frames = ""
-        self._known: dict[str, tuple[Any, Followed]] = {}
+        self._known: dict[str, tuple[Any, TableState]] = {}
         self._last: tuple[Any, Position] | None = None
 
     def read(self, stored: Any) -> Position:
@@ -102,14 +108,14 @@ class Positions:
         found = {name: each for name, each in (self._saved.get(digest, {}) | own).items() if each}
         return found, digest is None or digest in self._saved
 
-    def _parsed(self, name: str, stored: Any) -> Followed:
+    def _parsed(self, name: str, stored: Any) -> TableState:
         known, table = self._known.get(name, (None, None))
         if table is None or (known is not stored and known != stored):
             table = _followed(stored)
         self._known[name] = stored, table
         return table
 
-    def _encoded(self, name: str, table: Followed) -> Any:
+    def _encoded(self, name: str, table: TableState) -> Any:
         if name not in self._known or self._known[name][1] is not table:
             self._known[name] = _followed_json(table), table
         return self._known[name][0]
@@ -141,7 +147,7 @@ def unpacked(text: str) -> pyarrow.Buffer:
     return pyarrow.py_buffer(zlib.decompress(base64.b64decode(text)))
 
 
-def _followed_json(table: Followed) -> Any:
+def _followed_json(table: TableState) -> Any:
     backlog = table.backlog
     found: dict[str, Any] = {
         "columns": packed(table.schema.serialize()),
@@ -151,8 +157,8 @@ def _followed_json(table: Followed) -> Any:
         "reread_lsn": table.reread_lsn,
         "is_read_late": table.is_read_late,
     }
-    if table.shape:
-        found["shape"] = table.shape.to_json()
+    if table.coverage:
+        found["shape"] = table.coverage.to_json()
     if backlog is not None:
         found["backlog"] = {
             "columns": packed(backlog.layout.schema.serialize()),
@@ -165,11 +171,11 @@ def _followed_json(table: Followed) -> Any:
     return json.loads(json.dumps(found))
 
 
-def _followed(stored: Any) -> Followed:
+def _followed(stored: Any) -> TableState:
     definition, copying, backlog = stored["definition"], stored["copying"], stored.get("backlog")
     if definition is None and backlog is None:
         copying = {"kind": "again", "after": None}
-    return Followed(
+    return TableState(
         pyarrow.ipc.read_schema(unpacked(stored["columns"])),
         definition and _definition(definition),
         copying and _copying(**copying),
@@ -177,20 +183,20 @@ def _followed(stored: Any) -> Followed:
         stored["reread_lsn"],
         backlog and _backlog(backlog),
         stored.get("is_read_late", False),
-        Shape.from_json(stored.get("shape")),
+        Coverage.from_json(stored.get("shape")),
     )
 
 
 def _backlog(stored: Any) -> Backlog:
     schema = pyarrow.ipc.read_schema(unpacked(stored["columns"]))
-    columns = map(Typed, map(_numbered, stored["numbered"]), schema)
+    columns = map(FrameColumn, map(_numbered, stored["numbered"]), schema)
     layout = Layout({each.column.number: each for each in columns}, tuple(stored["key"]))
     return Backlog(layout, stored["oldest"] and _definition(stored["oldest"]), stored["until_lsn"])
 
 
-def _numbered(stored: Any) -> Numbered:
-    column = Numbered(*stored)
-    return column._replace(type=column.type and Type(*column.type))
+def _numbered(stored: Any) -> SourceColumn:
+    column = SourceColumn(*stored)
+    return column._replace(type=column.type and ColumnType(*column.type))
 
 
 def _definition(stored: Any) -> Definition:
@@ -200,7 +206,7 @@ def _definition(stored: Any) -> Definition:
     else:
         # Earlier releases stored each name's number and version, and generated columns by name.
         columns = sorted(
-            Numbered(at, name, version) for name, (at, version) in rest["columns"].items()
+            SourceColumn(at, name, version) for name, (at, version) in rest["columns"].items()
         )
         rest["last_number"] = None
     return Definition(**rest | {"columns": tuple(columns), "key": tuple(stored["key"])})

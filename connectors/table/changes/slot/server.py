@@ -13,7 +13,7 @@ from uuid import uuid4
 
 import sqlalchemy as sql
 
-from connectors.table.changes.position.coverage import seen_by
+from connectors.table.changes.position.coverage import visibility_test
 from connectors.table.changes.position.state import Position, lsn_text
 from connectors.table.changes.slot.stream import NoReplication, Session, Stream
 from connectors.table.databases.postgresql import fix_settings, sent_encoding
@@ -540,7 +540,9 @@ def visibility(connection: sql.Connection) -> Callable[[int], bool]:
 
     A commit is in the log before it is visible, and for long if it waits for a standby.
     """
-    return seen_by(connection.exec_driver_sql("SELECT pg_current_snapshot()::text").scalar_one())
+    return visibility_test(
+        connection.exec_driver_sql("SELECT pg_current_snapshot()::text").scalar_one()
+    )
 
 
 def peek(

@@ -7,7 +7,6 @@ because it confirms places by itself that the window log has not recorded.
 from __future__ import annotations
 
 import selectors
-import struct
 import threading
 import time
 from collections import deque
@@ -18,7 +17,19 @@ from typing import Any, cast
 import sqlalchemy as sql
 
 from connectors.table.changes.position.state import lsn_text
-from connectors.table.changes.slot.pgoutput import EPOCH_US
+from connectors.table.changes.slot import pgoutput
+from connectors.table.changes.slot.pgoutput import (
+    BEGIN,
+    COMMIT,
+    KEEPALIVE,
+    RELATION,
+    ROW_CHANGES,
+    TRUNCATE,
+    kind_of,
+    lsn_of,
+    table_id_of,
+    unwrap_packet,
+)
 from windowlog.access.urls import redacted
 
 _START = (
@@ -34,21 +45,20 @@ _WOULD_BE_STANDBY = r"""
 _FLUSH = (
     "SELECT pg_current_xact_id() WHERE pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()"
 )
-_HOLDS = "SELECT true FROM pg_replication_slots WHERE active_pid = {pid}"
-_STATUS, _LSN = struct.Struct(">cQQQq?"), struct.Struct(">Q").unpack_from
-_DATA, _KEEPALIVE, _BEGIN, _COMMIT, _RELATION, _TRUNCATE = b"wkBCRT"
-_CHANGES = b"IUD"
-_HEADER_BYTES, _END_LSN_AT, _TRUNCATED_AT = 25, 10, 6
+_HOLDS_SLOT = "SELECT true FROM pg_replication_slots WHERE active_pid = {pid}"
 # The session of a driver that has vanished frees the slot before the default lock_wait_s is over.
 _TIMEOUT = "20s"
 _HEARTBEAT_S = 1.0
 # Waking up for each message of a backlog would cost both sides more than the message does.
 _GATHER_S = 0.002
 # A server that is busy with other tables says how far it is only if it is asked.
-_ASK_S, _FLUSH_S = 0.05, 0.3
+_ASK_S = 0.05
+# After this long without a message, a read makes the server flush its log.
+_FLUSH_S = 0.3
 # After this long without a transaction, a read ends early, so that the run can report or stop.
 _PATIENCE_S = 5.0
-_CLOSE_S, _CLOSE_POLL_S = 2.0, 0.002
+_CLOSE_S = 2.0
+_CLOSE_POLL_S = 0.002
 
 
 class NoReplication(Exception):
@@ -72,24 +82,26 @@ class Session:
                 # Only a new connection has the present password, and what listeners have added.
                 self._pooled = engine.pool.recreate().connect()
                 opened.callback(self._pooled.invalidate)
-                self._plain = cast("Any", self._pooled.driver_connection)
-                self._plain.rollback()
-                self._plain.autocommit = True
-                options: Any = _options(self._plain) | {"replication": "database"}
-                self._line = psycopg.connect(**options, autocommit=True, prepare_threshold=None)
-                opened.callback(self._line.close)
+                self._ordinary = cast("Any", self._pooled.driver_connection)
+                self._ordinary.rollback()
+                self._ordinary.autocommit = True
+                options: Any = _connection_options(self._ordinary) | {"replication": "database"}
+                self._replication = psycopg.connect(
+                    **options, autocommit=True, prepare_threshold=None
+                )
+                opened.callback(self._replication.close)
                 # A pooler may have ignored the option.
-                self._line.execute("IDENTIFY_SYSTEM")
+                self._replication.execute("IDENTIFY_SYSTEM")
                 opened.pop_all()
         except (psycopg.Error, engine.dialect.loaded_dbapi.Error, OSError) as error:
             raise NoReplication(
                 f"a replication connection failed ({' '.join(redacted(error).split())}). Connect"
                 " without a pooler, as a role with REPLICATION, and leave room in max_wal_senders"
             ) from None
-        self._errors = psycopg.Error, self._plain.Error
+        self._errors = psycopg.Error, self._ordinary.Error
 
     @contextmanager
-    def _failing(self) -> Iterator[None]:
+    def _close_on_error(self) -> Iterator[None]:
         """Close after an error, and raise it as one of the engine, whatever its driver is."""
         try:
             yield
@@ -97,28 +109,35 @@ class Session:
             self.close()
             raise sql.exc.DBAPIError(None, None, error) from None
 
-    def _ask(self, statement: str) -> bool:
-        with self._plain.cursor() as cursor:
+    def _query_is_true(self, statement: str) -> bool:
+        """Run a query on the ordinary connection, and tell whether it returns a true value."""
+        with self._ordinary.cursor() as cursor:
             cursor.execute(statement)
             return any(row[0] for row in cursor.fetchall())
 
-    def _command(self, command: str) -> Any:
-        result = self._line.pgconn.exec_(command.encode())
+    def _run_command(self, command: str) -> Any:
+        """Run a command on the replication connection, and return libpq's result."""
+        result = self._replication.pgconn.exec_(command.encode())
         if result.error_message:
             raise _error_of(result)
         return result
 
     def timeline_ends(self, timeline: int) -> dict[int, int]:
-        """Return the places at which the server's log has left each timeline before this one."""
-        with self._failing():
-            history = bytes(self._command(f"TIMELINE_HISTORY {timeline}").get_value(0, 1))
-        lines = (line.split() for line in history.splitlines())
-        entries = ((words[0], *words[1].split(b"/")) for words in lines if _is_entry(words))
-        return {int(each): int(high, 16) << 32 | int(low, 16) for each, high, low in entries}
+        """Return the LSN at which the server's log has left each timeline before this one."""
+        with self._close_on_error():
+            history = bytes(self._run_command(f"TIMELINE_HISTORY {timeline}").get_value(0, 1))
+        end_lsns = {}
+        for line in history.splitlines():
+            # An entry looks like "1  0/3000158  no recovery target specified".
+            words = line.split()
+            if words and words[0].isdigit():
+                high, low = words[1].split(b"/")
+                end_lsns[int(words[0])] = int(high, 16) << 32 | int(low, 16)
+        return end_lsns
 
     def close(self) -> None:
         """Close both connections."""
-        self._line.close()
+        self._replication.close()
         if self._pooled.is_valid:
             self._pooled.invalidate()
 
@@ -137,13 +156,21 @@ class Stream(Session):
 
     def __init__(self, engine: sql.Engine) -> None:
         super().__init__(engine)
-        self.pid = self.reached_lsn = self._taken_lsn = self._confirmed_lsn = 0
-        self.is_late = self._is_in_transaction = False
+        self.pid = 0
+        self.reached_lsn = 0
+        self.is_late = False
+        # A read that starts before this LSN would miss transactions that are consumed already.
+        self._taken_lsn = 0
+        self._confirmed_lsn = 0
+        self._is_in_transaction = False
         self._received: deque[bytes] = deque()
+        # The last Relation message of each table, by its table id.
         self._relations: dict[bytes, bytes] = {}
-        self._lock, self._closing = threading.Lock(), threading.Event()
+        # Both threads use the replication connection.
+        self._lock = threading.Lock()
+        self._closing = threading.Event()
         self._thread = threading.Thread(target=self._keep_alive, name="windowed-slot", daemon=True)
-        self._socket = selectors.DefaultSelector()
+        self._selector = selectors.DefaultSelector()
 
     def start(
         self,
@@ -154,11 +181,14 @@ class Stream(Session):
         *,
         fails_over: bool,
     ) -> None:
-        """Take the slot. `fails_over` first makes it one that standbys synchronise."""
+        """Apply the settings to the session, and start to stream the slot from `lsn`.
+
+        With `fails_over`, the slot is first altered so that standbys synchronise it.
+        """
         from psycopg import ClientCursor
 
-        with self._failing():
-            if self._ask(_WOULD_BE_STANDBY):
+        with self._close_on_error():
+            if self._query_is_true(_WOULD_BE_STANDBY):
                 self.close()
                 raise NoReplication(
                     "synchronous_standby_names would make commits wait for a replication"
@@ -167,14 +197,15 @@ class Stream(Session):
             settings = {**settings, "wal_sender_timeout": _TIMEOUT}
             calls = ", ".join(["set_config(%s, %s, false)"] * len(settings))
             # A replication connection takes no parameters.
-            cursor: Any = ClientCursor(self._line)
+            cursor: Any = ClientCursor(self._replication)
             words = [word for pair in settings.items() for word in pair]
             self.pid = cursor.execute(f"SELECT pg_backend_pid(), {calls}", words).fetchone()[0]
             if fails_over:
-                self._command(f'ALTER_REPLICATION_SLOT "{slot}" (FAILOVER true)')
-            self._command(_START.format(slot=slot, publication=publication, lsn=lsn_text(lsn)))
-        self.reached_lsn = self._taken_lsn = lsn
-        self._socket.register(self._line.pgconn.socket, selectors.EVENT_READ)
+                self._run_command(f'ALTER_REPLICATION_SLOT "{slot}" (FAILOVER true)')
+            self._run_command(_START.format(slot=slot, publication=publication, lsn=lsn_text(lsn)))
+        self.reached_lsn = lsn
+        self._taken_lsn = lsn
+        self._selector.register(self._replication.pgconn.socket, selectors.EVENT_READ)
         # Python 3.12 starts no thread while it exits. A slow window then costs a new session.
         with suppress(RuntimeError):
             self._thread.start()
@@ -184,93 +215,110 @@ class Stream(Session):
 
     def continues_at(self, lsn: int) -> bool:
         """Tell whether the next read would have every transaction from this place on."""
-        return not (self._line.closed or self._is_in_transaction) and lsn >= self._taken_lsn
+        return not (self._replication.closed or self._is_in_transaction) and lsn >= self._taken_lsn
 
     def pass_over(self, start_lsn: int, end_lsn: int) -> None:
-        """Let a read from the first place go on at the second, since nothing between is needed."""
+        """Let a read from `start_lsn` go on at `end_lsn`, since nothing between them is needed."""
         if end_lsn >= self._taken_lsn:
             self._taken_lsn = min(self._taken_lsn, start_lsn)
 
     def read(self, up_to: int, count_max: int) -> Iterator[bytes]:
-        """Yield the transactions before `up_to`, until they have so many messages.
+        """Yield the messages of whole transactions before `up_to`, about `count_max` at most.
 
-        One is handed out again if the caller stops at its first message. The server describes a
-        table once in a session, so that message is repeated before its first change in each read.
+        If the caller stops at a Begin, the next read has that transaction again. The server sends
+        a table's Relation once in a session, so each read repeats it before the first change.
         """
-        received, undescribed, count = self._received, dict(self._relations), 0
+        received = self._received
+        unsent_relations = dict(self._relations)
+        count = 0
         self.is_late = False
         while self._is_in_transaction or self.reached_lsn < up_to:
-            if not (received or self._receive(up_to)):
+            if not (received or self._wait_for_message(up_to)):
                 self.is_late = True
                 return
-            data = received.popleft()
-            kind = data[0]
-            count += kind != _KEEPALIVE
-            if kind in _CHANGES:
-                if undescribed and data[1:5] in undescribed:
-                    yield undescribed.pop(data[1:5])
-                yield data
-            elif kind != _BEGIN:
-                yield from self._noted(data, undescribed)
-            else:
-                received.appendleft(data)
-                self.reached_lsn = max(self.reached_lsn, _LSN(data, 1)[0])
+            message = received.popleft()
+            kind = kind_of(message)
+            if kind != KEEPALIVE:
+                count += 1
+            if kind in ROW_CHANGES:
+                if unsent_relations and table_id_of(message) in unsent_relations:
+                    yield unsent_relations.pop(table_id_of(message))
+                yield message
+            elif kind == BEGIN:
+                # The Begin stays in the queue until the caller asks for the next message.
+                received.appendleft(message)
+                self.reached_lsn = max(self.reached_lsn, lsn_of(message))
                 if self.reached_lsn >= up_to or count > count_max:
                     return
-                yield data
+                yield message
                 received.popleft()
-                self._is_in_transaction, self._taken_lsn = True, self.reached_lsn + 1
+                self._is_in_transaction = True
+                self._taken_lsn = self.reached_lsn + 1
+            else:
+                yield from self._handle_other_message(message, unsent_relations)
 
-    def _noted(self, data: bytes, undescribed: dict[bytes, bytes]) -> list[bytes]:
-        """Take note of a message that is no change of a row. Return what to hand out for it."""
-        kind = data[0]
-        if kind == _COMMIT:
+    def _handle_other_message(
+        self, message: bytes, unsent_relations: dict[bytes, bytes]
+    ) -> list[bytes]:
+        """Track a message that is neither a Begin nor a row's change. Return what `read` yields."""
+        kind = kind_of(message)
+        if kind == COMMIT:
             self._is_in_transaction = False
-            self.reached_lsn = max(self.reached_lsn, _LSN(data, _END_LSN_AT)[0])
-        elif kind == _KEEPALIVE:
+            self.reached_lsn = max(self.reached_lsn, lsn_of(message))
+        elif kind == KEEPALIVE:
             if not self._is_in_transaction:
-                self.reached_lsn = max(self.reached_lsn, _LSN(data, 1)[0])
+                self.reached_lsn = max(self.reached_lsn, lsn_of(message))
             return []
-        elif kind == _RELATION:
-            self._relations[data[1:5]] = data
-            undescribed.pop(data[1:5], None)
-        elif kind == _TRUNCATE:
-            oids = (data[at : at + 4] for at in range(_TRUNCATED_AT, len(data), 4))
-            return [*(undescribed.pop(oid) for oid in oids if oid in undescribed), data]
-        return [data]
+        elif kind == RELATION:
+            self._relations[table_id_of(message)] = message
+            unsent_relations.pop(table_id_of(message), None)
+        elif kind == TRUNCATE:
+            relations = [
+                unsent_relations.pop(table_id)
+                for table_id in pgoutput.truncated_table_ids(message)
+                if table_id in unsent_relations
+            ]
+            return [*relations, message]
+        return [message]
 
-    def _receive(self, up_to: int) -> bool:
+    def _wait_for_message(self, up_to: int) -> bool:
         """Wait for a message that brings the read further. Return False if that takes too long."""
-        received, started_s, has_flushed = self._received, time.monotonic(), False
-        with self._failing():
+        received = self._received
+        started_s = time.monotonic()
+        has_flushed = False
+        with self._close_on_error():
             while True:
-                self._take_arrived()
-                while received and received[0][0] == _KEEPALIVE and _LSN(received[0], 1)[0] < up_to:
+                self._queue_arrived_messages()
+                while (
+                    received and kind_of(received[0]) == KEEPALIVE and lsn_of(received[0]) < up_to
+                ):
                     received.popleft()
                 if received:
                     return True
+                # A transaction that has begun is awaited without a limit.
                 waited_s = 0.0 if self._is_in_transaction else time.monotonic() - started_s
                 if waited_s > _PATIENCE_S:
                     return False
                 if waited_s > _FLUSH_S and not has_flushed:
-                    has_flushed = self._ask(_FLUSH)
-                if not self._socket.select(0):
+                    has_flushed = self._query_is_true(_FLUSH)
+                if not self._selector.select(0):
                     time.sleep(_GATHER_S)
-                    if not self._socket.select(_ASK_S):
-                        self._report(asks=True)
+                    if not self._selector.select(_ASK_S):
+                        self._send_status(wants_reply=True)
 
-    def _take_arrived(self) -> None:
-        """Take what one read of the socket brings, so that the rest stays with the server."""
+    def _queue_arrived_messages(self) -> None:
+        """Queue what one read of the socket brings, so that the rest stays with the server."""
         with self._lock:
-            line, add = self._line.pgconn, self._received.append
-            line.consume_input()
-            take = line.get_copy_data
-            size, data = take(1)
+            libpq = self._replication.pgconn
+            libpq.consume_input()
+            received = self._received
+            # With the argument 1, libpq returns the size 0 instead of waiting for a packet.
+            size, packet = libpq.get_copy_data(1)
             while size > 0:
-                add((data[_HEADER_BYTES:] if data[0] == _DATA else data).tobytes())
-                size, data = take(1)
+                received.append(unwrap_packet(packet))
+                size, packet = libpq.get_copy_data(1)
             if size < 0:
-                raise _error_of(line.get_result())
+                raise _error_of(libpq.get_result())
 
     # ------------------------------------------------------------------------
     # Confirming and closing
@@ -279,34 +327,41 @@ class Stream(Session):
         """Let the server delete its log before `lsn`. The next read notices a broken session."""
         self._confirmed_lsn = max(self._confirmed_lsn, lsn)
         with suppress(*self._errors):
-            self._report()
+            self._send_status()
 
-    def _report(self, *, asks: bool = False) -> None:
+    def _send_status(self, *, wants_reply: bool = False) -> None:
+        """Send the confirmed LSN to the server, whose reply is a keepalive."""
         with self._lock:
-            lsn, line = self._confirmed_lsn, self._line.pgconn
-            now_us = time.time_ns() // 1000 - EPOCH_US
-            line.put_copy_data(_STATUS.pack(b"r", lsn, lsn, lsn, now_us, asks))
-            line.flush()
+            now_us = time.time_ns() // 1000
+            packet = pgoutput.encode_status_update(
+                self._confirmed_lsn, now_us, wants_reply=wants_reply
+            )
+            self._replication.pgconn.put_copy_data(packet)
+            self._replication.pgconn.flush()
 
     def _keep_alive(self) -> None:
+        """Send heartbeats until the stream closes, fails or would block commits. Then end it."""
         with suppress(*self._errors):
-            while not (self._closing.wait(_HEARTBEAT_S) or self._ask(_WOULD_BE_STANDBY)):
-                self._report()
-        self._end()
+            while not (self._closing.wait(_HEARTBEAT_S) or self._query_is_true(_WOULD_BE_STANDBY)):
+                self._send_status()
+        self._end_session()
 
-    def _end(self) -> None:
-        """Leave the slot confirmed and free, so that the next command finds it so."""
-        holds = _HOLDS.format(pid=self.pid)
-        self._wait_while(f"{holds} AND confirmed_flush_lsn < '{lsn_text(self._confirmed_lsn)}'")
+    def _end_session(self) -> None:
+        """Wait until the last confirmation has arrived, disconnect, and wait for a free slot."""
+        holds_slot = _HOLDS_SLOT.format(pid=self.pid)
+        self._wait_while(
+            f"{holds_slot} AND confirmed_flush_lsn < '{lsn_text(self._confirmed_lsn)}'"
+        )
         with self._lock:
-            self._line.close()
-        self._wait_while(holds)
+            self._replication.close()
+        self._wait_while(holds_slot)
         super().close()
 
-    def _wait_while(self, condition: str) -> None:
-        end_s = time.monotonic() + _CLOSE_S
+    def _wait_while(self, query: str) -> None:
+        """Repeat a query until it is false or fails, for `_CLOSE_S` seconds at most."""
+        deadline_s = time.monotonic() + _CLOSE_S
         with suppress(*self._errors):
-            while self._ask(condition) and time.monotonic() < end_s:
+            while self._query_is_true(query) and time.monotonic() < deadline_s:
                 time.sleep(_CLOSE_POLL_S)
 
     def close(self) -> None:
@@ -314,22 +369,23 @@ class Stream(Session):
         if self._closing.is_set():
             return
         self._closing.set()
-        self._socket.close()
+        self._selector.close()
         if self._thread.ident is None:
-            self._end()
+            self._end_session()
         else:
             self._thread.join(2 * _CLOSE_S)
 
 
-def _options(connection: Any) -> dict[str, str]:
+def _connection_options(connection: Any) -> dict[str, str]:
     """Return the options with which libpq has connected, for psycopg or psycopg2."""
     if not hasattr(connection, "pgconn"):
         return {**connection.info.dsn_parameters, "password": connection.info.password}
-    found = connection.pgconn.info
-    return {each.keyword.decode(): each.val.decode() for each in found if each.val}
+    options = connection.pgconn.info
+    return {option.keyword.decode(): option.val.decode() for option in options if option.val}
 
 
 def _error_of(result: Any) -> Exception:
+    """Return psycopg's exception for a result of libpq that has failed or ended the stream."""
     from psycopg import OperationalError, errors
 
     error = errors.error_from_result(result)
@@ -338,7 +394,3 @@ def _error_of(result: Any) -> Exception:
     return OperationalError(
         result.error_message.decode(errors="replace") or "the session has ended"
     )
-
-
-def _is_entry(words: list[bytes]) -> bool:
-    return bool(words) and words[0].isdigit()

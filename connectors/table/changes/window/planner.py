@@ -15,10 +15,10 @@ import sqlalchemy as sql
 
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.migrations.backlog import migration, prepared, settled
-from connectors.table.changes.position.state import Followed, Note, Position
-from connectors.table.changes.slot.pgoutput import parsed
+from connectors.table.changes.position.state import Note, Position, TableState
+from connectors.table.changes.slot.pgoutput import parse_messages
 from connectors.table.changes.slot.server import Server
-from connectors.table.changes.window.routing import Reshaping
+from connectors.table.changes.window.routing import Router
 from connectors.table.changes.window.rows import WindowRows
 from connectors.table.settings import Settings
 from windowlog.contracts import FrameNews, Migration, TableCopy
@@ -56,10 +56,10 @@ class Planner:
         self.waiting: list[str] = []
         self.is_cut = False
 
-    def _prepared(self, name: str) -> Followed:
+    def _prepared(self, name: str) -> TableState:
         table = self._start.tables[name]
         if self._start.is_partial and table.copying and table.copying.cause == "first":
-            table = replace(table, copying=None).copied_again(
+            table = replace(table, copying=None).with_new_copy(
                 "the lost log had its state", skips=True
             )
         if table.backlog is None:
@@ -70,7 +70,7 @@ class Planner:
         table = prepared(table, is_followed=self._is_followed(name))
         return settled(table, self._start.lsn or 0, has_rows=False)
 
-    def _no_rows(self, tables: Mapping[str, Followed]) -> WindowRows:
+    def _no_rows(self, tables: Mapping[str, TableState]) -> WindowRows:
         start = self._start
         return WindowRows(
             tables, self._copiers, start.lsn or 0, start.sequence, self._limits.max_bytes
@@ -91,8 +91,8 @@ class Planner:
     def take_notes(self) -> dict[str, tuple[Note, ...]]:
         """Return what there is to warn of, by table. The position must not have it."""
         tables = self.rows.states
-        notes = {name: table.untold for name, table in tables.items() if table.untold}
-        tables |= {name: replace(tables[name], untold=()) for name in notes}
+        notes = {name: table.pending_notes for name, table in tables.items() if table.pending_notes}
+        tables |= {name: replace(tables[name], pending_notes=()) for name in notes}
         return notes
 
     def read_changes(self, up_to: int, is_visible: Callable[[int], bool]) -> None:
@@ -122,20 +122,20 @@ class Planner:
 
     def _read_changes(
         self,
-        tables: Mapping[str, Followed],
+        tables: Mapping[str, TableState],
         up_to: int,
         end_lsn: int | None,
         is_visible: Callable[[int], bool],
         connection: sql.Connection,
     ) -> None:
         start, self.rows = self._start, (rows := self._no_rows(tables))
-        reshaping = Reshaping(tables, rows.lsn)
+        router = Router(tables, rows.lsn)
         with self._server.changes(connection, start, up_to, self._limits.max_rows) as messages:
-            events = parsed(reshaping.messages(rows.counted(messages)))
+            events = parse_messages(router.route(rows.counted(messages)))
             has_all = rows.take(events, is_visible, connection, end_lsn)
             rows.flush()
-        for name, reason in reshaping.outdated.items():
-            rows.states[name] = rows.states[name].copied_again(reason)
+        for name, reason in router.outdated.items():
+            rows.states[name] = rows.states[name].with_new_copy(reason)
         self._server.filling_count = rows.message_count if rows.bytes_left <= 0 else 0
         self.is_cut = not has_all or messages.is_cut
         self.waiting = list(messages.waiting)
@@ -166,7 +166,7 @@ class Planner:
             told = copying.cause, begins, ends, self._start.may_ask
             self._copies[name] = TableCopy(copying.position, *told)
         if ends:
-            self.rows.states[name] = replace(table, copying=None).with_new_partitions()
+            self.rows.states[name] = replace(table, copying=None).with_partition_copy_if_due()
 
     def _copy(self, name: str, *, waits: bool) -> bool:
         """Add a table's next rows, and return whether that was possible yet."""
@@ -181,7 +181,7 @@ class Planner:
             count = self.rows.spill.row_count
             tables[name] = self._next_rows(name, table)
             if table.awaits_partitions and self.rows.spill.row_count > count:
-                tables[name] = tables[name].noting(_PARTITION_HAD_ROWS)
+                tables[name] = tables[name].with_notes(_PARTITION_HAD_ROWS)
         return table.backlog is None
 
     def _may_copy(self, name: str) -> bool:
@@ -203,14 +203,14 @@ class Planner:
         self.waiting.append(f"{writer}, before table {name} is copied")
         return False
 
-    def _next_rows(self, name: str, table: Followed) -> Followed:
+    def _next_rows(self, name: str, table: TableState) -> TableState:
         copying, window, rows = table.copying, self.rows, self.rows.of(name)
         assert copying is not None
         now_us, position = self._server.clock_us(), window.next_position(window.lsn)
         if begins := table.is_copy_due:
             self._server.decode_anew()
             copying = replace(copying, skips=False, position=None if copying.is_part else position)
-            table = replace(table, shape=table.shape.begun(is_whole=not copying.is_part))
+            table = replace(table, coverage=table.coverage.begun(is_whole=not copying.is_part))
             rows.copier.use(table)
         if begins and copying.cause != "first" and not copying.is_part:
             rows.add([None] * len(rows.names), "truncate", position, now_us)
@@ -219,7 +219,7 @@ class Planner:
             found, snapshot = rows.copier.all_rows()
             # The sinks number the rows of new partitions, as they do those of inserts.
             rows.add_copied(found if copying.is_part else with_key(found), position, now_us)
-            table = replace(table, shape=replace(table.shape, snapshot=snapshot))
+            table = replace(table, coverage=replace(table.coverage, snapshot=snapshot))
             # It ends at once, since the next changes are numbered by what the sinks have.
             copying = replace(copying, is_read=True)
             return replace(table, copying=copying, settled_lsn=snapshot.end_lsn)

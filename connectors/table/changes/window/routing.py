@@ -6,191 +6,186 @@ a delete and an insert for each update, and none of the transactions that its co
 
 from __future__ import annotations
 
-import struct
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from connectors.table.changes.position.coverage import seen_by
-from connectors.table.changes.position.state import Followed
-
-_BEGIN = struct.Struct(">QqI")
-_COUNT, _NUMBER = struct.Struct(">H"), struct.Struct(">I")
-_CHANGES = (b"I", b"U", b"D")
-_TEXT, _UNCHANGED = ord("t"), b"u"
-_WHOLE_OLD_ROW = b"O"
+from connectors.table.changes.position.coverage import visibility_test
+from connectors.table.changes.position.state import TableState
+from connectors.table.changes.slot import pgoutput
+from connectors.table.changes.slot.pgoutput import (
+    BEGIN,
+    INSERT,
+    RELATION,
+    ROW_CHANGES,
+    TRUNCATE,
+    UPDATE,
+    kind_of,
+    table_id_of,
+)
 
 
 @dataclass(slots=True)
 class _Route:
-    """The way from a table or partition to one frame.
+    """How the changes of one partition, or of one table without a key, reach a frame.
 
     Attributes:
-        relation: The message about its columns, as the frame's table would have it.
-        places: Where the table's columns are among its own, unless they have the same order.
-        is_lost: That order was in doubt once, so its later changes may lack earlier ones.
+        table_id: The encoded oid of the frame's table.
+        is_reordered: The partition has its columns in another order than the table.
+        is_in_snapshot: The table's last copy has read the rows of this partition or table.
+        relation_message: The last Relation message, rewritten for the frame's table.
+        column_order: The index of each of the table's columns in the partition, if they differ.
+        is_order_in_doubt: The order could not be proven once. Changes may have been dropped
+            then, so later changes are dropped too.
     """
 
-    name: str
-    table: Followed
-    oid: bytes
-    is_reordered: bool
-    is_in_snapshot: bool
-    relation: bytes = b""
-    places: Sequence[int] | None = None
-    is_lost: bool = False
+    frame: str
+    table: TableState
+    table_id: bytes
+    has_key: bool
+    is_reordered: bool = False
+    is_in_snapshot: bool = True
+    relation_message: bytes = b""
+    column_order: Sequence[int] | None = None
+    is_order_in_doubt: bool = False
+
+    def note_columns(self, message: bytes) -> None:
+        """Remember a Relation message, and the order of the columns in the changes after it."""
+        if self.is_reordered:
+            names = pgoutput.parse_relation(message).columns
+            numbers = [_column_numbers_with_name(name, self.table) for name in names]
+            if any(len(candidates) != 1 for candidates in numbers):
+                self.is_order_in_doubt = True
+            self.column_order = sorted(range(len(names)), key=lambda index: sorted(numbers[index]))
+        self.relation_message = pgoutput.rewrite_relation(message, self.table_id, self.column_order)
 
 
-class Reshaping:
-    """One reading of the change log, from `lsn` on.
+class Router:
+    """Rewrites the messages of one read of the change log, which begins at `start_lsn`.
 
     Attributes:
-        outdated: Why a table must be copied again, by its name.
+        outdated: Why a table must be copied again, by the name of its frame.
     """
 
-    def __init__(self, tables: Mapping[str, Followed], lsn: int) -> None:
+    def __init__(self, tables: Mapping[str, TableState], start_lsn: int) -> None:
         self.outdated: dict[str, str] = {}
-        self._lsn = lsn
+        self._start_lsn = start_lsn
+        # The routes by the table id that their messages arrive with.
         self._routes: dict[bytes, list[_Route]] = defaultdict(list)
-        # The ordinary tables, each of which may also be a partition of another.
-        self._plain: set[bytes] = set()
-        # The message about each frame's columns that was passed on last.
-        self._described: dict[str, bytes] = {}
-        self._commit_lsn = self._xid = 0
-        for name, table in tables.items():
-            self._add(name, table)
+        # An ordinary table needs no route, but it may also be a partition of another table.
+        self._ordinary_ids: set[bytes] = set()
+        # The Relation message that was passed on last for each frame.
+        self._sent_relations: dict[str, bytes] = {}
+        self._transaction = pgoutput.Begin(commit_lsn=0, committed_us=0, xid=0)
+        for frame, table in tables.items():
+            self._add_table(frame, table)
 
-    def _add(self, name: str, table: Followed) -> None:
-        definition, shape = table.definition, table.shape
-        if definition is None or not table.takes_changes:
+    def _add_table(self, frame: str, table: TableState) -> None:
+        """Register a table as ordinary, or add a route for it or for each of its partitions."""
+        if table.definition is None or not table.takes_changes:
             return
-        oid = _NUMBER.pack(definition.oid)
-        if shape.partitions is None and definition.key:
-            self._plain.add(oid)
-        elif shape.partitions is None:
-            self._routes[oid].append(_Route(name, table, oid, False, True))
+        table_id = pgoutput.encode_table_id(table.definition.oid)
+        has_key = bool(table.definition.key)
+        coverage = table.coverage
+        if coverage.partitions is not None:
+            copied_oids = coverage.copied
+            for oid in coverage.joined:
+                route = _Route(
+                    frame=frame,
+                    table=table,
+                    table_id=table_id,
+                    has_key=has_key,
+                    is_reordered=coverage.partitions[oid].is_reordered,
+                    is_in_snapshot=oid in copied_oids,
+                )
+                self._routes[pgoutput.encode_table_id(oid)].append(route)
+        elif has_key:
+            self._ordinary_ids.add(table_id)
         else:
-            copied = shape.copied
-            for each in shape.joined:
-                facts = shape.partitions[each].is_reordered, each in copied
-                self._routes[_NUMBER.pack(each)].append(_Route(name, table, oid, *facts))
+            self._routes[table_id].append(_Route(frame, table, table_id, has_key=False))
 
-    def messages(self, given: Iterable[bytes]) -> Iterable[bytes]:
-        """Return the messages, which are rewritten only as they are taken."""
-        return self._rewritten(given) if self._routes else given
+    def route(self, messages: Iterable[bytes]) -> Iterable[bytes]:
+        """Return the messages, lazily rewritten. If all tables are ordinary, this costs nothing."""
+        return self._rewrite_messages(messages) if self._routes else messages
 
-    def _rewritten(self, given: Iterable[bytes]) -> Iterator[bytes]:
-        for data in given:
-            kind, oid = data[:1], data[1:5]
-            if kind == b"B":
-                self._commit_lsn, _, self._xid = _BEGIN.unpack_from(data, 1)
-            if kind == b"T":
-                yield self._truncation(data)
-            elif oid not in self._routes or not (kind == b"R" or kind in _CHANGES):
-                yield data
+    def _rewrite_messages(self, messages: Iterable[bytes]) -> Iterator[bytes]:
+        """Rewrite the messages of the tables that have routes, and pass all others on."""
+        for message in messages:
+            kind = kind_of(message)
+            is_about_table = kind in ROW_CHANGES or kind == RELATION
+            if is_about_table and (table_id := table_id_of(message)) in self._routes:
+                if table_id in self._ordinary_ids:
+                    yield message
+                for route in self._routes[table_id]:
+                    if kind == RELATION:
+                        route.note_columns(message)
+                    elif self._needs_transaction(route):
+                        yield from self._rewrite_change(route, message)
+            elif kind == TRUNCATE:
+                yield self._rewrite_truncate(message)
             else:
-                if oid in self._plain:
-                    yield data
-                for route in self._routes[oid]:
-                    if kind == b"R":
-                        _describe(route, data)
-                    elif self._takes(route):
-                        yield from self._change(route, data)
+                if kind == BEGIN:
+                    self._transaction = pgoutput.parse_begin(message)
+                yield message
 
-    def _takes(self, route: _Route) -> bool:
-        """Tell whether this transaction's changes are news to the frame."""
-        table = route.table
-        assert table.definition is not None
-        if self._commit_lsn < self._lsn:
+    def _needs_transaction(self, route: _Route) -> bool:
+        """Tell whether the route's frame needs the changes of the current transaction.
+
+        It does not if an earlier window had them, or if the copy of a table without a key saw them.
+        """
+        commit_lsn = self._transaction.commit_lsn
+        if commit_lsn < self._start_lsn:
             return False
-        if table.definition.key:
+        if route.has_key:
             return True
-        snapshot = table.shape.snapshot
-        if snapshot is None or self._commit_lsn >= snapshot.end_lsn or not route.is_in_snapshot:
+        snapshot = route.table.coverage.snapshot
+        if snapshot is None or commit_lsn >= snapshot.end_lsn or not route.is_in_snapshot:
             return True
-        return not seen_by(snapshot.text)(self._xid)
+        was_seen_by_copy = visibility_test(snapshot.text)
+        return not was_seen_by_copy(self._transaction.xid)
 
-    def _change(self, route: _Route, data: bytes) -> Iterator[bytes]:
-        assert route.table.definition is not None
-        kind, has_key = data[:1], bool(route.table.definition.key)
-        if not (has_key or kind == b"I" or data[5:6] == _WHOLE_OLD_ROW):
-            self.outdated[route.name] = "it had changes while its replica identity was not FULL"
+    def _rewrite_change(self, route: _Route, message: bytes) -> Iterator[bytes]:
+        """Yield the messages that bring one change to the route's frame, or mark it as outdated."""
+        needs_old_row = not route.has_key and kind_of(message) != INSERT
+        if needs_old_row and not pgoutput.has_whole_old_row(message):
+            self.outdated[route.frame] = "it had changes while its replica identity was not FULL"
             return
-        if route.is_lost:
-            self.outdated[route.name] = "the columns of a partition's changes cannot be placed"
+        if route.is_order_in_doubt:
+            self.outdated[route.frame] = "the columns of a partition's changes cannot be placed"
             return
-        if self._described.get(route.name) != route.relation:
-            self._described[route.name] = route.relation
-            yield route.relation
-        if route.places is None and (has_key or kind != b"U"):
-            yield kind + route.oid + data[5:]
-            return
-        rows = [(mark, _in_order(values, route.places)) for mark, values in _rows(data)]
-        if has_key or kind != b"U":
-            yield kind + route.oid + b"".join(_row(*each) for each in rows)
-            return
-        (_, old), (_, new) = rows
-        new = [was if now == _UNCHANGED else now for was, now in zip(old, new, strict=True)]
-        yield b"D" + route.oid + _row(_WHOLE_OLD_ROW, old)
-        yield b"I" + route.oid + _row(b"N", new)
+        if self._sent_relations.get(route.frame) != route.relation_message:
+            self._sent_relations[route.frame] = route.relation_message
+            yield route.relation_message
+        if needs_old_row and kind_of(message) == UPDATE:
+            yield from pgoutput.split_update(message, route.table_id, route.column_order)
+        else:
+            yield pgoutput.rewrite_change(message, route.table_id, route.column_order)
 
-    def _truncation(self, data: bytes) -> bytes:
-        """Only if all partitions are truncated can a sink know which rows are gone."""
-        oids = [data[at : at + 4] for at in range(6, len(data), 4)]
-        kept = [oid for oid in oids if oid in self._plain]
-        routes = defaultdict(list)
-        for route in (route for oid in oids for route in self._routes.get(oid, ())):
-            routes[route.name].append(route)
-        for name, found in routes.items():
-            taken = list(filter(self._takes, found))
-            if len(taken) >= max(1, len(found[0].table.shape.joined)):
-                kept.append(found[0].oid)
-            elif taken:
-                self.outdated[name] = "a partition was truncated"
-        return b"T" + _NUMBER.pack(len(kept)) + data[5:6] + b"".join(kept)
+    def _rewrite_truncate(self, message: bytes) -> bytes:
+        """Return a Truncate message for the followed tables that have lost all their rows.
 
-
-def _describe(route: _Route, data: bytes) -> None:
-    """Take a message about the columns: two names, one byte, a count, and then each column."""
-    start = data.index(0, data.index(0, 5) + 1) + 2
-    at, names, columns = start + 2, [], []
-    while at < len(data):
-        end = data.index(0, at + 1)
-        names.append(data[at + 1 : end].decode())
-        columns.append(data[at : end + 9])
-        at = end + 9
-    if route.is_reordered:
-        numbers = [_numbers_of(name, route.table) for name in names]
-        route.is_lost |= any(len(each) != 1 for each in numbers)
-        route.places = sorted(range(len(names)), key=lambda at: sorted(numbers[at]))
-    # Without the names, all partitions have the same message.
-    head = b"R" + route.oid + b"\0\0" + data[start - 1 : start + 2]
-    route.relation = head + b"".join(_in_order(columns, route.places))
+        If only some partitions are truncated, a sink cannot know which rows are gone, so their
+        table is marked as outdated.
+        """
+        emptied_ids = []
+        routes_by_frame = defaultdict(list)
+        for table_id in pgoutput.truncated_table_ids(message):
+            if table_id in self._ordinary_ids:
+                emptied_ids.append(table_id)
+            for route in self._routes.get(table_id, ()):
+                if self._needs_transaction(route):
+                    routes_by_frame[route.frame].append(route)
+        for frame, routes in routes_by_frame.items():
+            if len(routes) >= len(routes[0].table.coverage.joined):
+                emptied_ids.append(routes[0].table_id)
+            else:
+                self.outdated[frame] = "a partition was truncated"
+        return pgoutput.rewrite_truncate(message, emptied_ids)
 
 
-def _numbers_of(name: str, table: Followed) -> set[int]:
-    """Return those that the name has had, before or after the migrations of a backlog."""
-    oldest = table.backlog.oldest if table.backlog else None
-    definitions = [each for each in (table.definition, oldest) if each is not None]
-    return {each.number for known in definitions for each in known.columns if each.name == name}
-
-
-def _rows(data: bytes) -> Iterator[tuple[bytes, list[bytes]]]:
-    """Yield the old row, the new row or both, each with its mark and its undecoded values."""
-    at = 5
-    while at < len(data):
-        mark, (count,), values = data[at : at + 1], _COUNT.unpack_from(data, at + 1), []
-        at += 3
-        for _ in range(count):
-            end = at + (5 + _NUMBER.unpack_from(data, at + 1)[0] if data[at] == _TEXT else 1)
-            values.append(data[at:end])
-            at = end
-        yield mark, values
-
-
-def _row(mark: bytes, values: Sequence[bytes]) -> bytes:
-    return mark + _COUNT.pack(len(values)) + b"".join(values)
-
-
-def _in_order(values: list[bytes], places: Sequence[int] | None) -> list[bytes]:
-    return values if places is None else [values[at] for at in places]
+def _column_numbers_with_name(name: str, table: TableState) -> set[int]:
+    """Return the numbers of the columns that have this name now, or had it before the backlog."""
+    columns = list(table.definition.columns) if table.definition else []
+    if table.backlog and table.backlog.oldest:
+        columns += table.backlog.oldest.columns
+    return {column.number for column in columns if column.name == name}

@@ -11,7 +11,7 @@ import pyarrow
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.migrations.backlog import reading
 from connectors.table.changes.position.columns import Layout
-from connectors.table.changes.position.state import Followed, Note
+from connectors.table.changes.position.state import Note, TableState
 from connectors.table.changes.slot.pgoutput import (
     UNCHANGED,
     Begin,
@@ -20,8 +20,8 @@ from connectors.table.changes.slot.pgoutput import (
     Relation,
     Run,
     Values,
-    by_columns,
-    packed,
+    encode_row,
+    parse_columns,
 )
 from connectors.table.databases.base import INSTANT
 from windowlog.rows.keyless import as_changes
@@ -58,7 +58,7 @@ class TableRows:
 
     def add(self, values: Values, operation: str, position: int, time_us: int) -> None:
         """Append a change, whose values are in the order of `names`."""
-        self.add_run([packed(values)], operation, position, time_us)
+        self.add_run([encode_row(values)], operation, position, time_us)
 
     def add_run(self, messages: list[bytes], operation: str, position: int, time_us: int) -> None:
         """Append such changes as they were sent, with consecutive positions."""
@@ -86,7 +86,7 @@ class TableRows:
         """Convert the pending changes to Arrow."""
         if not self._pending:
             return
-        texts, unchanged = by_columns(self._pending)
+        texts, unchanged = parse_columns(self._pending)
         operations, positions, times = list[str](), list[int](), list[int]()
         for operation, position, time_us, count in self._runs:
             operations += [operation] * count
@@ -126,7 +126,7 @@ class WindowRows:
 
     def __init__(
         self,
-        states: Mapping[str, Followed],
+        states: Mapping[str, TableState],
         copiers: Mapping[str, Copier],
         lsn: int,
         sequence: int,
@@ -220,7 +220,7 @@ class WindowRows:
         while self._unread:
             name, columns = self._unread.popitem()
             gaps = (Note("gap", f"lacks values of the dropped column {each}") for each in columns)
-            self.states[name] = self.states[name].noting(*gaps)
+            self.states[name] = self.states[name].with_notes(*gaps)
 
     def _note_columns(self, relation: Relation) -> None:
         name = self._names[relation.oid]
@@ -273,9 +273,9 @@ class WindowRows:
             rows.copier.use(table)
             # Once for each copy is enough.
             if not table.is_read_late:
-                self.states[name] = replace(table, is_read_late=True).noting(_READ_LATE)
+                self.states[name] = replace(table, is_read_late=True).with_notes(_READ_LATE)
         ours = rows.layout.columns
-        theirs = table.latest if table.backlog else rows.layout
+        theirs = table.latest_layout if table.backlog else rows.layout
         lacking = [number for number, value in zip(ours, new, strict=True) if value is UNCHANGED]
         left = {n: theirs.columns[n] for n in (*lacking, *theirs.key) if n in theirs.columns}
         if rows.layout.key != theirs.key or not all(ours[n].has_type_of(left[n]) for n in left):
@@ -298,7 +298,7 @@ class WindowRows:
             self._locked = name
 
     def _emit(self, rows: TableRows, values: Values, operation: str) -> None:
-        self._emit_run(rows, [packed(values)], operation)
+        self._emit_run(rows, [encode_row(values)], operation)
 
     def _emit_run(self, rows: TableRows, messages: list[bytes], operation: str) -> None:
         position = self.next_position(self._begin.commit_lsn)

@@ -5,8 +5,8 @@ from itertools import count
 
 import pytest
 
-from connectors.table.changes.migrations.column_matching import numbers_of
-from connectors.table.changes.position.columns import Definition, Numbered, Type
+from connectors.table.changes.migrations.column_matching import match_column_numbers
+from connectors.table.changes.position.columns import ColumnType, Definition, SourceColumn
 from connectors.table.changes.slot.pgoutput import Relation
 
 INT, TEXT, VARCHAR, NUMERIC = 23, 25, 1043, 1700
@@ -22,7 +22,7 @@ class Model:
 
     def add(self, name, oid):
         self.last += 1
-        self.columns[name] = Numbered(self.last, name, next(self.versions), Type(oid, -1))
+        self.columns[name] = SourceColumn(self.last, name, next(self.versions), ColumnType(oid, -1))
 
     def drop(self, name):
         del self.columns[name]
@@ -33,7 +33,7 @@ class Model:
     def retype(self, name, oid):
         was = self.columns[name]
         self.file += {oid, was.type.oid} != {TEXT, VARCHAR}
-        self.columns[name] = was._replace(type=Type(oid, -1), version=next(self.versions))
+        self.columns[name] = was._replace(type=ColumnType(oid, -1), version=next(self.versions))
 
     def definition(self):
         return Definition(
@@ -63,10 +63,12 @@ def test_no_number_is_ever_wrong():
             seen.append(table.relation())
         newest = table.definition()
         for relation, true in seen:
-            found = numbers_of(relation, oldest, newest)
+            found = match_column_numbers(relation, oldest, newest)
             proven, unproven = proven + (found is not None), unproven + (found is None)
             for number, right in zip(found or true, true, strict=True):
-                assert number == right or (number is None and right not in newest.numbered), seed
+                assert number == right or (
+                    number is None and right not in newest.columns_by_number
+                ), seed
     assert proven > 2 * unproven > 0
 
 
@@ -88,22 +90,22 @@ def test_what_can_be_proven(steps, is_proven):
     for verb, *arguments in steps:
         getattr(table, verb)(*arguments)
         seen.append(table.relation()[0])
-    assert all(numbers_of(each, oldest, table.definition()) for each in seen) == is_proven
+    assert all(match_column_numbers(each, oldest, table.definition()) for each in seen) == is_proven
 
 
 def numeric(precision, scale):
-    return Type(NUMERIC, (precision << 16 | scale & 0x7FF) + 4)
+    return ColumnType(NUMERIC, (precision << 16 | scale & 0x7FF) + 4)
 
 
 @pytest.mark.parametrize(
     ("wide", "narrow"),
     [
-        (Type(20, -1), Type(21, -1)),
-        (Type(TEXT, -1), Type(VARCHAR, 24)),
-        (Type(VARCHAR, 25), Type(VARCHAR, 24)),
+        (ColumnType(20, -1), ColumnType(21, -1)),
+        (ColumnType(TEXT, -1), ColumnType(VARCHAR, 24)),
+        (ColumnType(VARCHAR, 25), ColumnType(VARCHAR, 24)),
         (numeric(14, 4), numeric(8, 2)),
         (numeric(5, 0), numeric(3, -2)),
-        (Type(NUMERIC, -1), numeric(8, 2)),
+        (ColumnType(NUMERIC, -1), numeric(8, 2)),
     ],
 )
 def test_a_wider_type_holds_the_narrower_one(wide, narrow):

@@ -8,7 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from connectors.table.changes.slot import pgoutput
-from connectors.table.changes.slot.pgoutput import UNCHANGED, Change, Commit, Relation, Run, parsed
+from connectors.table.changes.slot.pgoutput import (
+    UNCHANGED,
+    Change,
+    Commit,
+    Relation,
+    Run,
+    parse_messages,
+)
 
 OIDS = st.integers(0, 2**32 - 1)
 NAMES = st.text(st.characters(codec="utf-8", exclude_characters="\0"))
@@ -47,7 +54,7 @@ def test_changes_keep_their_order_in_runs(oid, kind, old, new, order):
         for each in changes
     ]
     found = []
-    for event in parsed([*messages, COMMIT]):
+    for event in parse_messages([*messages, COMMIT]):
         some = list(event.changes()) if isinstance(event, Run) else [event]
         assert all(each[:2] == event[:2] for each in some)
         found += some
@@ -67,9 +74,9 @@ def test_columns(seed, row_count, longest):
     lacking = ([at for at, each in enumerate(column) if each is UNCHANGED] for column in columns)
     expected = texts, {number: some for number, some in enumerate(lacking) if some}
     sent = [b"U\0\0\0\1" + packed(b"N", row) for row in rows]
-    again = [pgoutput.packed(each.new) for each in Run(1, "update", sent).changes()]
+    again = [pgoutput.encode_row(each.new) for each in Run(1, "update", sent).changes()]
     for messages in (sent, again):
-        found = pgoutput.by_columns(messages)
+        found = pgoutput.parse_columns(messages)
         assert ([each.to_pylist() for each in found.texts], found.unchanged) == expected
 
 
@@ -80,4 +87,6 @@ def test_relations(oid, schema, table, columns):
     for is_key, name, kind in columns:
         data += bytes([is_key]) + f"{name}\0".encode() + struct.pack(">Ii", kind, -1)
     key, names, kinds = ([each[at] for each in columns] for at in range(3))
-    assert list(parsed([data])) == [Relation(oid, names, [(k, -1) for k in kinds], key, False)]
+    assert list(parse_messages([data])) == [
+        Relation(oid, names, [(k, -1) for k in kinds], key, False)
+    ]
