@@ -31,74 +31,90 @@ _AGAIN = "Run the command again when the job has caught up."
 
 
 @contextmanager
-def original_of(
+def open_original(
     server: Server,
     copier: Copier,
     table: TableState,
     held: Position,
     is_altered: Callable[[], bool],
 ) -> Iterator[Original]:
-    """Offer a table, as the catalog has it now, for a mirror that has reached `held`.
+    """Offer a source's table for comparison with a mirror that has reached the position `held`.
 
-    `is_altered` tells whether a migration has come to it since.
+    No rows are offered during a copy or a migration. `is_altered` tells whether the table was
+    migrated after `table` was read from the catalog.
     """
-    slot, key = f"windowed_compare_{uuid4().hex}", table.key or ROW_KEY
+    temporary_slot = f"windowed_compare_{uuid4().hex}"
+    key = table.key or ROW_KEY
     schema = table.schema if table.key else pyarrow.schema([*table.schema, *FIELDS])
-    changed = partial(_changed, server, copier, table, replace(held, slot=slot), is_altered)
+    start = replace(held, slot=temporary_slot)
+    read_changed_keys = partial(_read_changed_keys, server, copier, table, start, is_altered)
     if table.copying is not None or table.backlog is not None:
-        yield Original(schema, key, None, changed)
+        yield Original(schema, key, rows=None, changed=read_changed_keys)
         return
-    copier.use(table)
-    server.copy_slot(held.slot, slot)
+    read_rows = partial(_read_rows_by_key if table.key else _read_keyless_rows, copier)
+    copier.use_state(table)
+    server.copy_slot(held.slot, temporary_slot)
     copier.may_disconnect = False
     try:
-        yield Original(schema, key, partial(_rows if table.key else _numbered, copier), changed)
+        yield Original(schema, key, rows=read_rows, changed=read_changed_keys)
     finally:
         copier.may_disconnect = True
         # Behind a pooler, the server's session outlives the connection.
-        for what, statement in server.removals(slot, None).items():
-            server.execute(f"drop {what}", statement)
+        for description, statement in server.drop_statements(temporary_slot, None).items():
+            server.execute(f"drop {description}", statement)
 
 
-def _rows(copier: Copier) -> Iterator[pyarrow.Table]:
-    after = None
+def _read_rows_by_key(copier: Copier) -> Iterator[pyarrow.Table]:
+    """Yield all rows of a table in pieces, in the order of its key."""
+    last_key = None
     while True:
-        rows, after = copier.next_rows(after)
+        rows, last_key = copier.next_rows(last_key)
         if rows is not None:
             yield rows
-        if after is None:
+        if last_key is None:
             return
 
 
-def _numbered(copier: Copier) -> Iterator[pyarrow.Table]:
-    yield with_key(copier.all_rows()[0])
+def _read_keyless_rows(copier: Copier) -> Iterator[pyarrow.Table]:
+    """Yield all rows of a table without a key at once, with the key that a mirror gives them."""
+    rows, _ = copier.all_rows()
+    yield with_key(rows)
 
 
-def _changed(
+def _read_changed_keys(
     server: Server,
     copier: Copier,
     table: TableState,
     start: Position,
     is_altered: Callable[[], bool],
 ) -> Iterator[pyarrow.Table]:
+    """Return the keys of all changes of a table from `start` until now."""
     # Without a key, all columns make a row's digest.
-    schema = pyarrow.schema(map(table.schema.field, table.key or table.schema.names))
-    states, lsn, up_to = {_FRAME: replace(table, schema=schema)}, start.lsn or 0, server.flush()
+    key_schema = pyarrow.schema(map(table.schema.field, table.key or table.schema.names))
+    start_lsn = start.lsn or 0
+    end_lsn = server.flush()
 
-    def read(connection: sql.Connection) -> Spill:
-        if server.slot(connection, start.slot) is None:
-            raise server.refused("the connection was lost meanwhile", _AGAIN)
-        window = WindowRows(states, {_FRAME: copier}, lsn, 0, bytes_left=2**63)
-        router = Router({_FRAME: table}, lsn)
-        messages = window.counted(peek(connection, start.slot, start.publication, up_to, None))
-        window.take(parse_messages(router.route(messages)), lambda _: True, connection)
+    def read_keys(connection: sql.Connection) -> Spill:
+        if server.find_slot(connection, start.slot) is None:
+            raise server.refusal_error("the connection was lost meanwhile", _AGAIN)
+        window = WindowRows(
+            states={_FRAME: replace(table, schema=key_schema)},
+            copiers={_FRAME: copier},
+            lsn=start_lsn,
+            sequence=0,
+            bytes_left=2**63,
+        )
+        router = Router({_FRAME: table}, start_lsn)
+        messages = peek(connection, start.slot, start.publication, end_lsn, limit=None)
+        events = parse_messages(router.route(window.count_messages(messages)))
+        window.take_transactions(events, is_visible=lambda _: True, connection=connection)
         if router.outdated or window.states[_FRAME].copying or window.migration_lsn:
             # Any row may have changed, as in a truncation.
-            window.of(_FRAME).add([None] * len(schema), "truncate", 0, 0)
+            window.rows_of(_FRAME).add_truncation(position=0, time_us=0)
         window.flush()
         return window.spill
 
-    keys = server.ask_slot(f"read slot {start.slot}", read)
+    keys = server.run_on_slot(f"read slot {start.slot}", read_keys)
     if is_altered():
-        raise server.refused("a migration has changed the table meanwhile", _AGAIN)
+        raise server.refusal_error("a migration has changed the table meanwhile", _AGAIN)
     return iter(keys)

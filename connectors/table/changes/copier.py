@@ -46,12 +46,12 @@ class Copier(PostgreSql):
         """Use the settings with which the changes are read."""
         self.link.begin(connection)
 
-    def schema_now(self, names: Sequence[str]) -> pyarrow.Schema:
+    def read_schema(self, names: Sequence[str]) -> pyarrow.Schema:
         """Return the types that TableInput would give these columns."""
         schema = schema_of(self._read(lambda connection: self.describe(connection, names)))
         return schema if self.link.declares else without_declarations(schema)
 
-    def use(self, table: TableState) -> None:
+    def use_state(self, table: TableState) -> None:
         """Read with these columns from now on."""
         assert table.definition is not None
         self._followed, coverage = table, table.coverage
@@ -125,7 +125,7 @@ class Copier(PostgreSql):
             if self.link.run("name the session", lambda each: each.scalar(_SESSION)) == session:
                 return joined(rows.tables()), Snapshot(snapshot, end_lsn)
 
-    def texts(
+    def read_values(
         self, connection: sql.Connection, key: Sequence[str | None], names: Sequence[str]
     ) -> Sequence[str | None] | None:
         """Return these values of a row as a change would have them, or None if it is gone."""
@@ -148,7 +148,7 @@ class Copier(PostgreSql):
         """Build the error for a value that its column's type in a frame cannot hold."""
         finding = f"column {column.name} of {self.settings.source} has a value that cannot be read"
         finding += f" as {column.type} ({str(reason)[:200].rstrip('.')})"
-        return self.link.lost(finding, self.settings.table, first="correct the value, and ")
+        return self.link.loss_error(finding, self.settings.table, first="correct the value, and ")
 
     def close(self) -> None:
         """Forget the columns and the awaited transactions."""

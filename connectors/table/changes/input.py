@@ -16,9 +16,17 @@ import pyarrow
 from connectors.table.aside import Aside
 from connectors.table.changes.catalog.selection import Selection
 from connectors.table.changes.position.state import Position
-from connectors.table.changes.position.stored import Positions, frames_at, standing
+from connectors.table.changes.position.stored import (
+    Positions,
+    describe_position,
+    frames_at,
+)
 from connectors.table.changes.window.frames import Frames
-from connectors.table.changes.window.news import news_json, news_of, warning_of
+from connectors.table.changes.window.news import (
+    build_warning,
+    news_of,
+    news_to_json,
+)
 from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable, UnchangedValues
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
@@ -137,9 +145,19 @@ class ChangeInput(
         self._slot = _checked_name("slot", slot)
         self._publication = _checked_name("publication", publication)
         check_count("max_records_per_window", max_records_per_window)
-        limits = max_records_per_window, max_bytes_per_window, lock_wait_s
-        self._limits = Settings("tables", None, "", None, 0, False, *limits)
-        self._server = Server(_engine(database, password), lock_wait_s)
+        # Each copier gets these settings with the name of its own table.
+        self._limits = Settings(
+            table="tables",
+            query=None,
+            cursor="",
+            key=None,
+            lag_s=0,
+            deletes=False,
+            max_rows=max_records_per_window,
+            max_bytes=max_bytes_per_window,
+            lock_wait_s=lock_wait_s,
+        )
+        self._server = Server(_make_engine(database, password), lock_wait_s)
         self._aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
         self._tables: Tables
@@ -152,11 +170,12 @@ class ChangeInput(
         self._waiting: list[str] = []
         self._last_committed: int | None = None
         self._committed: Position | None = None
-        self._advanced: tuple[int | None, float] = None, 0.0
-        self._warned: set[str] = set()
+        self._advanced_lsn: int | None = None
+        self._next_advance_s = 0.0
+        self._warned_frames: set[str] = set()
 
     @property
-    def _opened(self) -> InputContext:
+    def _open_context(self) -> InputContext:
         assert self._context is not None, "open() comes first"
         return self._context
 
@@ -181,7 +200,7 @@ class ChangeInput(
 
     def standing(self, position: Json) -> str | None:
         """Describe a position briefly, for `show`."""
-        return None if position is None else standing(position)
+        return None if position is None else describe_position(position)
 
     def frames_at(self, position: Json) -> Sequence[str]:
         """Name the tables that are followed at a position."""
@@ -195,8 +214,13 @@ class ChangeInput(
         self._context = context
         self._server.input = context.name
         self._server.in_run = context.in_run
-        reading = self._server, self._selection, self._limits, context.log_id
-        self._tables = Tables(*reading, owns=self._publication is None)
+        self._tables = Tables(
+            server=self._server,
+            selection=self._selection,
+            limits=self._limits,
+            log_id=context.log_id,
+            manages_publication=self._publication is None,
+        )
         self._positions = Positions(context.memory)
         self._frames = Frames(context.spark)
         self._aside.open(context)
@@ -213,29 +237,36 @@ class ChangeInput(
     # ------------------------------------------------------------------------
     # Planning
 
-    def _position(self, after: Json) -> Position:
-        """Return the position with the names that this input was given."""
-        context = self._opened
-        name = f"{self._prefix}{hashlib.sha256(context.log_id.encode()).hexdigest()[:8]}"
-        found = Position(name, name) if after is None else self._positions.read(after)
-        slot, publication = self._slot or found.slot, self._publication or found.publication
-        return replace(found, slot=slot, publication=publication)
+    def _read_position(self, stored: Json) -> Position:
+        """Parse a position, or make the first one. The arguments `slot` and `publication` win."""
+        if stored is None:
+            log_digest = hashlib.sha256(self._open_context.log_id.encode()).hexdigest()[:8]
+            default_name = self._slot_prefix + log_digest
+            position = Position(slot=default_name, publication=default_name)
+        else:
+            position = self._positions.read(stored)
+        return replace(
+            position,
+            slot=self._slot or position.slot,
+            publication=self._publication or position.publication,
+        )
 
     @property
-    def _prefix(self) -> str:
-        words = f"{self._opened.pipeline}_{self._opened.name}".lower()
-        return f"windowed_{re.sub('[^a-z0-9]+', '_', words)[:44]}_"
+    def _slot_prefix(self) -> str:
+        """The start of the slot's default name, which is the same for every log of this input."""
+        names = f"{self._open_context.pipeline}_{self._open_context.name}".lower()
+        return f"windowed_{re.sub('[^a-z0-9]+', '_', names)[:44]}_"
 
     def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
         """Check the tables, the publication and the slot. Only a first copy's rows are read."""
-        position = self._position(after)
+        position = self._read_position(after)
         with findings.trying():
             self._server.check_slot_rights(position.slot, is_new=position.lsn is None)
         with findings.trying():
             self._tables.check_publishing(position)
         if position.lsn is None:
             return True
-        self._tables.followed(position, publishes=False)
+        self._tables.sync_with_catalog(position, publishes=False)
         self._server.run("read the slot", lambda c: self._server.check_position(c, position))
         findings.add("unchecked", "No changes were read, since that locks a job out of its slot.")
         return False
@@ -247,93 +278,125 @@ class ChangeInput(
         """
         from connectors.table.changes.slot.server import MIGRATING
 
-        before = self._position(after)
+        before = self._read_position(after)
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
-                fetched = self._fetched(before, bounds)
+                fetched = self._fetch_window(before, bounds)
             except (TableUnreadable, ChangesLost):
                 if attempts_left and self._tables.have_changed(before):
                     continue
                 raise
             except TableUnavailable as error:
                 # A rewrite can lock a table for hours, and a job that gave up would leave its slot.
-                if error.values["remedy"] != MIGRATING or not (before.lsn and self._opened.in_run):
+                if error.values["remedy"] != MIGRATING or not (
+                    before.lsn and self._open_context.in_run
+                ):
                     raise
                 break
             if fetched is not None:
                 self._waiting = [*self._tables.waiting, *fetched.waiting]
-                return self._recorded(fetched, before) or Plan((), after, bytes=0, records=0)
+                return self._record_window(fetched, before) or Plan((), after, bytes=0, records=0)
         self._waiting = ["the end of a migration, or of another lock on a table"]
         return Plan((), after, bytes=0, records=0)
 
-    def _fetched(self, before: Position, bounds: Bounds) -> Planner | None:
+    def _fetch_window(self, before: Position, bounds: Bounds) -> Planner | None:
         """Fetch the rows of a window. Return None if a migration has come meanwhile."""
-        from connectors.table.changes.slot.server import visibility
+        from connectors.table.changes.slot.server import current_visibility_test
         from connectors.table.changes.window.planner import Planner
 
-        tables, in_run = self._tables, self._opened.in_run
+        tables = self._tables
+        context = self._open_context
         # Changes are read only as far as the catalog has been compared.
         flushed_lsn = self._server.flushed_lsn()
-        is_visible = self._server.run("take a snapshot", visibility)
-        start = tables.followed(before, publishes=in_run)
+        is_visible = self._server.run("take a snapshot", current_visibility_test)
+        start = tables.sync_with_catalog(before, publishes=context.in_run)
         if max(tables.leaving.values(), default=0) > flushed_lsn:
             return None
-        if before.lsn is None and in_run:
-            self._server.make_slot(start.slot, f"^{self._prefix}[0-9a-f]{{8}}$")
+        if before.lsn is None and context.in_run:
+            self._server.make_slot(start.slot, similar=f"^{self._slot_prefix}[0-9a-f]{{8}}$")
             start = replace(start, lsn=self._server.flushed_lsn())
-        is_followed = self._opened.follows_migrations
-        planner = Planner(self._server, tables.copiers, self._limits, start, is_followed)
+        planner = Planner(
+            server=self._server,
+            copiers=tables.copiers,
+            limits=self._limits,
+            start=start,
+            follows_migrations=context.follows_migrations,
+        )
         if before.lsn is not None:
-            self._advance(before)
-            # A run that drains the input also finishes its copies.
+            self._advance_slot(before)
+            # A run that drains the input reads past its bounds, to finish its copies too.
             assert isinstance(bounds.detail, int)
-            due = (start.tables[frame].due_lsn for frame in tables.copiers)
-            due_lsn = max([bounds.detail, *tables.leaving.values(), *due])
-            planner.read_changes(min(flushed_lsn, due_lsn), is_visible)
-        planner.copy(waits=in_run, leaving=tables.leaving)
-        read = _changed(start, planner.end)
-        return None if read and tables.have_changed(before, read) else planner
+            due_lsns = (start.tables[frame].due_lsn for frame in tables.copiers)
+            wanted_lsn = max([bounds.detail, *tables.leaving.values(), *due_lsns])
+            planner.read_changes(min(flushed_lsn, wanted_lsn), is_visible)
+        planner.continue_copies(waits=context.in_run, leaving=tables.leaving)
+        # Every query of a table changes its state, and a migration may have come before the query.
+        changed_frames = _frames_with_new_state(start, planner.end)
+        if changed_frames and tables.have_changed(before, changed_frames):
+            return None
+        return planner
 
-    def _recorded(self, planner: Planner, before: Position) -> Plan | None:
-        """Record the rows. Return None if they are not worth a window."""
+    def _record_window(self, planner: Planner, before: Position) -> Plan | None:
+        """Record the fetched rows and return their plan, or None if it is not worth a window."""
         self._warn_of_migrations(planner)
-        end, records, size_bytes = planner.end, 0, 0
-        changed = _changed(before, end)
+        end = planner.end
+        changed_frames = _frames_with_new_state(before, end)
         # A sink must see a new table or column even if it has no rows.
-        followed = (frame for frame in changed if end.tables[frame].definition)
-        details = {frame: news_json(planner.news(frame)) for frame in followed}
-        for frame, rows in planner.rows.tables.items():
-            if rows.row_count:
-                self._aside.check(frame, frame, whole := rows.all())
-                end = end.printing(frame, self._aside.printed_names(frame, whole))
-                details.setdefault(frame, {})["rows"] = self._opened.recorder.record(whole)
-                records += rows.row_count
-                size_bytes += rows.size_bytes
-                self._warn_transform(frame, rows)
-        moved_bytes = (end.lsn or 0) - (before.lsn or 0)
-        is_urgent = planner.is_cut or self._tables.leaving
-        has_moved = before.lsn is None or moved_bytes >= (1 if is_urgent else _IDLE_BYTES)
-        if not (details or has_moved or changed or end.excluded != before.excluded):
+        details = {
+            frame: news_to_json(planner.news(frame))
+            for frame in changed_frames
+            if end.tables[frame].definition
+        }
+        record_count = 0
+        size_bytes = 0
+        for frame, table_rows in planner.rows.tables.items():
+            if not table_rows.row_count:
+                continue
+            rows = table_rows.to_table()
+            self._aside.check(frame, frame, rows)
+            end = end.with_text_columns(frame, self._aside.printed_names(frame, rows))
+            details.setdefault(frame, {})["rows"] = self._open_context.recorder.record(rows)
+            record_count += table_rows.row_count
+            size_bytes += table_rows.size_bytes
+            self._warn_of_unchanged_values(frame, table_rows)
+        has_content = bool(details or changed_frames) or end.excluded != before.excluded
+        if not has_content and not self._has_moved_enough(planner, before):
             self._server.pass_over(before.lsn, end.lsn)
             return None
-        found = tuple(Part(*each) for each in details.items()) or (Part(_NO_ROWS, {}),)
-        return Plan(found, self._positions.write(end), bytes=size_bytes, records=records)
+        parts = tuple(Part(frame, detail) for frame, detail in details.items())
+        if not parts:
+            parts = (Part(_NO_ROWS, {}),)
+        return Plan(parts, self._positions.write(end), bytes=size_bytes, records=record_count)
+
+    def _has_moved_enough(self, planner: Planner, before: Position) -> bool:
+        """Tell whether the progress in the server's log is worth a window even without rows."""
+        if before.lsn is None:
+            return True
+        moved_bytes = planner.rows.lsn - before.lsn
+        if planner.is_cut or self._tables.leaving:
+            return moved_bytes > 0
+        return moved_bytes >= _IDLE_BYTES
 
     def _warn_of_migrations(self, planner: Planner) -> None:
-        context = self._opened
+        """Give one warning for each table that the planner has notes about."""
+        context = self._open_context
         for frame, notes in planner.take_notes().items():
-            # A table that is gone is not copied, and only a history misses single changes.
-            is_said = {"copy": frame not in self._tables.leaving, "gap": context.keeps_history}
-            if said := [note for note in notes if is_said.get(note.kind, True)]:
-                warn(warning_of(context.name, frame, said))
+            ignored_kinds = set()
+            if frame in self._tables.leaving:
+                ignored_kinds.add("copy")  # A table that is gone is not copied.
+            if not context.keeps_history:
+                ignored_kinds.add("gap")  # Only a history misses single changes.
+            if relevant_notes := [note for note in notes if note.kind not in ignored_kinds]:
+                warn(build_warning(context.name, frame, relevant_notes))
 
-    def _warn_transform(self, table: str, rows: TableRows) -> None:
-        """Warn of changes that a transform could get wrong, once for each table."""
-        context = self._opened
-        if rows.unchanged and context.in_run and not (context.is_copy or table in self._warned):
-            self._warned.add(table)
+    def _warn_of_unchanged_values(self, frame: str, rows: TableRows) -> None:
+        """Warn once for each table that a transform gets NULL for large unchanged values."""
+        context = self._open_context
+        runs_transform = context.in_run and not context.is_copy
+        if rows.unchanged and runs_transform and frame not in self._warned_frames:
+            self._warned_frames.add(frame)
             text = (
-                f"Input {context.name}: updates of table {table} lack the large values of"
+                f"Input {context.name}: updates of table {frame} lack the large values of"
                 f" {', '.join(sorted(rows.unchanged))}, which they have not changed. The transform"
                 " gets NULL, and their names in _unchanged. apply_changes() keeps the stored values"
                 " of these columns, but not if they are renamed, nor what is computed from them."
@@ -350,7 +413,8 @@ class ChangeInput(
 
     def read_frames(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, Frame]:
         """Return the recorded rows of each table. With a pattern, idle tables have no frame."""
-        context, position = self._opened, self._position(plan.end)
+        context = self._open_context
+        position = self._read_position(plan.end)
         skipped = {skip.part for skip in skips if skip.input == context.name}
         parts = {part.id: part.detail for part in plan.parts if part.id not in skipped}
         names = [frame for frame in parts if frame != _NO_ROWS]
@@ -360,19 +424,21 @@ class ChangeInput(
         self._aside.begin()
         frames: dict[str, Frame] = {}
         for frame in names:
-            no_rows = partial(self._no_rows, position, frame)
+            no_rows = partial(self._empty_rows, position, frame)
             if frame not in parts:
-                frames[frame] = self._frames.idle(frame, position.tables.get(frame), no_rows)
+                frames[frame] = self._frames.idle_frame(frame, position.tables.get(frame), no_rows)
             elif "rows" in parts[frame]:
                 rows = context.recorder.rows(parts[frame]["rows"])
-                frames[frame] = self._frames.of(self._fitted(position, frame, rows))
+                frames[frame] = self._make_frame(position, frame, rows)
             else:
-                frames[frame] = self._frames.of(self._fitted(position, frame, no_rows()))
+                frames[frame] = self._make_frame(position, frame, no_rows())
         return frames | {REJECTS: self._aside.rejects()} if self.sets_aside else frames
 
-    def _fitted(self, position: Position, frame: str, rows: pyarrow.Table) -> pyarrow.Table:
-        as_text = position.printed_names(frame)
-        return self._aside.fitted(frame, frame, rows, key_of(rows.schema), as_text)
+    def _make_frame(self, position: Position, frame: str, rows: pyarrow.Table) -> Frame:
+        """Make a frame from recorded rows, after handling the values that sinks cannot store."""
+        text_columns = position.text_column_names(frame)
+        rows = self._aside.fitted(frame, frame, rows, key_of(rows.schema), text_columns)
+        return self._frames.make_frame(rows)
 
     def record_counts(self) -> RecordCounts:
         """Return how many values of the last read were set aside."""
@@ -380,7 +446,7 @@ class ChangeInput(
 
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
         """Return the migrations and copies that the plan has logged."""
-        name = self._opened.name
+        name = self._open_context.name
         skipped = {skip.part for skip in skips if skip.input == name}
         for frame in sorted(skipped):
             if (news := news_of(plan, ()).get(frame)) and news.copy:
@@ -392,11 +458,12 @@ class ChangeInput(
                 warn(OtherRowsKept(text))
         return news_of(plan, skipped)
 
-    def _no_rows(self, position: Position, frame: str) -> pyarrow.Table:
+    def _empty_rows(self, position: Position, frame: str) -> pyarrow.Table:
+        """Return a table's columns without rows, from the catalog if the position lacks them."""
         table = position.tables.get(frame)
         if table is None or not (table.definition or table.key):
-            table = self._tables.unread(frame, position)
-        return table.no_rows()
+            table = self._tables.initial_state(frame, position)
+        return table.empty_rows()
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""
@@ -413,21 +480,23 @@ class ChangeInput(
         self._frames.clear()
         for window_id, plan in windows:
             if window_id >= (self._last_committed or 0):
-                self._last_committed, self._committed = window_id, self._position(plan.end)
-                if self._opened.in_run and plan.parts:
-                    self._positions.committed(window_id, plan.end)
+                self._last_committed = window_id
+                self._committed = self._read_position(plan.end)
+                if self._open_context.in_run and plan.parts:
+                    self._positions.save_tables(window_id, plan.end)
 
     def release_windows(self, window_id: int) -> None:
         """Advance the slot past all committed windows, since a replay reads their recordings."""
         if self._committed is not None:
-            self._advance(self._committed)
+            self._advance_slot(self._committed)
 
-    def _advance(self, position: Position) -> None:
-        lsn, due_s = self._advanced
-        is_due = position.lsn != lsn or time.monotonic() >= due_s
-        if is_due and position.lsn is not None and self._opened.in_run:
+    def _advance_slot(self, position: Position) -> None:
+        """In a run, move the slot to a position. The same LSN is repeated only after a while."""
+        is_due = position.lsn != self._advanced_lsn or time.monotonic() >= self._next_advance_s
+        if is_due and position.lsn is not None and self._open_context.in_run:
             self._server.advance(position.slot, position.lsn)
-            self._advanced = position.lsn, time.monotonic() + _ADVANCE_EVERY_S
+            self._advanced_lsn = position.lsn
+            self._next_advance_s = time.monotonic() + _ADVANCE_EVERY_S
 
     def folded(self) -> int | None:
         """Return the newest committed window."""
@@ -436,7 +505,7 @@ class ChangeInput(
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
         """Return the bytes of the server's log that the slot holds back."""
         try:
-            return Lag(bytes=self._server.held_back_bytes(self._position(after).slot))
+            return Lag(bytes=self._server.held_back_bytes(self._read_position(after).slot))
         except ChangesLost:
             return None  # The slot is not made yet, or the next plan reports its loss.
 
@@ -448,33 +517,36 @@ class ChangeInput(
         """Name the tables that a run would follow now."""
         if not self.frames_vary:
             return self.named_frames
-        self._tables.followed(self._position(position), publishes=False)
+        self._tables.sync_with_catalog(self._read_position(position), publishes=False)
         return sorted(self._tables.copiers)
 
     @contextmanager
     def original(self, frame: str, position: Json) -> Iterator[Original]:
         """Offer a table to `compare`. This takes a free replication slot meanwhile."""
-        from connectors.table.changes.compare import original_of
+        from connectors.table.changes.compare import open_original
 
-        held = self._position(position)
-        tables = self._tables.followed(held, publishes=False).tables
+        held = self._read_position(position)
+        tables = self._tables.sync_with_catalog(held, publishes=False).tables
         if (copier := self._tables.copiers.get(frame)) is None:
-            raise self._server.refused(f"table {frame} is gone or left out", "Let the job run.")
+            raise self._server.refusal_error(
+                f"table {frame} is gone or left out", "Let the job run."
+            )
         is_altered = partial(self._tables.have_changed, held, [frame])
-        with original_of(self._server, copier, tables[frame], held, is_altered) as found:
+        with open_original(self._server, copier, tables[frame], held, is_altered) as found:
             yield self._aside.expected(frame, found)
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning" copies all tables again, and "copy:TABLE" one."""
-        position, name = self._position(after), to.removeprefix("copy:")
+        position = self._read_position(after)
+        name = to.removeprefix("copy:")
         spellings = name.replace(".", "_"), frame_name(name)
         name = next((one for one in spellings if one in position.tables), name)
         if to == "beginning" and after is None:
             return Seek(None, None, None)
         if to == "beginning":
-            end = replace(position.forgetting(list(position.tables)), lsn=None)
+            end = replace(position.with_tables_reset(list(position.tables)), lsn=None)
         elif to.startswith("copy:") and name in position.tables:
-            end = position.forgetting([name])
+            end = position.with_tables_reset([name])
         else:
             names = ", ".join(self.named_frames or position.tables)
             allowed = f"Pass 'beginning', or 'copy:TABLE' with one of {names}"
@@ -488,10 +560,10 @@ class ChangeInput(
 
     def removal(self, position: Json) -> ProposedChange:
         """Offer to drop the slot, and the publication unless its name was given."""
-        found = self._position(position)
+        found = self._read_position(position)
         self._server.check_unused(found.slot)
         own = None if self._publication else found.publication
-        if not (statements := self._server.removals(found.slot, own)):
+        if not (statements := self._server.drop_statements(found.slot, own)):
             return [f"{self._server.name} has no slot {found.slot}"], None
 
         def remove() -> None:
@@ -508,20 +580,27 @@ class ChangeInput(
         self._context = None
 
 
-def _changed(before: Position, after: Position) -> list[str]:
-    """Return the tables whose state differs."""
-    was = before.tables.get
-    return [name for name, now in after.tables.items() if now is not was(name) and now != was(name)]
+def _frames_with_new_state(before: Position, after: Position) -> list[str]:
+    """Name the tables whose state is new or different in the second position."""
+    frames = []
+    for frame, state in after.tables.items():
+        old_state = before.tables.get(frame)
+        # Most states are the same object, and comparing their fields is slow.
+        if state is not old_state and state != old_state:
+            frames.append(frame)
+    return frames
 
 
 def _checked_name(argument: str, name: object) -> str | None:
+    """Return the name of a slot or publication, or raise BadArgument if it would need quotes."""
     if name is None or (isinstance(name, str) and _PLAIN_NAME.fullmatch(name)):
         return name
     allowed = "Pass at most 63 lower-case letters, digits and underscores, without a digit in front"
     raise BadArgument(argument=argument, value=name, allowed=allowed)
 
 
-def _engine(database: Any, password: Password) -> Engine:
+def _make_engine(database: Any, password: Password) -> Engine:
+    """Return an engine, or raise BadArgument unless it is PostgreSQL with psycopg or psycopg2."""
     from connectors.table.databases.by_url import dialect_of
     from windowlog.access.sql.servers import server_engine
 

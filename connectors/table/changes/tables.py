@@ -12,21 +12,26 @@ from functools import partial
 
 import sqlalchemy as sql
 
-from connectors.table.changes.catalog.notices import Notices, is_called
+from connectors.table.changes.catalog.notices import Notices, has_name_of_frame
 from connectors.table.changes.catalog.obstacles import (
     MISSING,
     Obstacle,
+    find_lookalike_obstacle,
+    find_obstacle,
+    find_partition_obstacle,
     missing_grants,
-    obstacle,
-    of_lookalike,
-    of_partition,
+    rights_obstacle,
 )
 from connectors.table.changes.catalog.publication import Publication
 from connectors.table.changes.catalog.reader import Catalog, CatalogSnapshot, Table
-from connectors.table.changes.catalog.selection import Selection, fits_column
+from connectors.table.changes.catalog.selection import Relation, Selection, fits_column
 from connectors.table.changes.copier import Copier
-from connectors.table.changes.migrations.detection import Definitions
-from connectors.table.changes.migrations.partitioned_and_keyless import known_partitions, reshaped
+from connectors.table.changes.migrations.detection import MigrationDetector
+from connectors.table.changes.migrations.partitioned_and_keyless import (
+    copy_keyless_table_if_needed,
+    followed_partitions,
+    update_partitioned_state,
+)
 from connectors.table.changes.position.state import Position, TableState
 from connectors.table.changes.slot.server import Server
 from connectors.table.settings import Settings
@@ -34,297 +39,401 @@ from windowlog.rows.declared import has_declarations
 from windowlog.templates import plain_name
 
 
-class _Gone(Copier):
-    """A table that cannot be read any more, and whose name may be another's by now."""
+class _GoneTableCopier(Copier):
+    """Stands in for a dropped or renamed table, whose name may belong to another table by now."""
 
-    def texts(
+    def read_values(
         self, connection: sql.Connection, key: Sequence[str | None], names: Sequence[str]
     ) -> None:
-        """Find no row."""
+        """Report every row as gone, without a query."""
 
 
 class Tables:
-    """The tables of one run. `owns` says that tables may be added to the publication.
+    """The tables of one run. With `manages_publication`, they may be added to the publication.
 
     Attributes:
-        copiers: One for each table whose changes are read, by its frame.
-        leaving: For each that was dropped or renamed, the place up to which they are still read.
+        copiers: A copier for each table whose changes are read, by its frame.
+        leaving: For each dropped or renamed table, the LSN up to which its changes are still read.
         waiting: What keeps tables from joining.
     """
 
     def __init__(
-        self, server: Server, selection: Selection, limits: Settings, log_id: str, *, owns: bool
+        self,
+        server: Server,
+        selection: Selection,
+        limits: Settings,
+        log_id: str,
+        *,
+        manages_publication: bool,
     ) -> None:
-        self._server, self._selection, self._limits, self._owns = server, selection, limits, owns
+        self._server = server
+        self._selection = selection
+        self._limits = limits
+        self._manages_publication = manages_publication
         self._catalog = Catalog(server, selection, log_id)
-        self._definitions = Definitions(server)
+        self._detector = MigrationDetector(server)
         self._notices = Notices(server, selection)
-        self._reading: CatalogSnapshot | None = None
+        self._snapshot: CatalogSnapshot | None = None
+        # The snapshot's tables that can be followed, by their frames.
         self._wanted: dict[str, Table] = {}
-        self._left_out: dict[int, Obstacle] = {}
-        # The state that each table had when it last agreed with the catalog.
-        self._agreed: dict[str, TableState] = {}
+        # Why its other tables and partitions are left out, by their oids.
+        self._obstacles: dict[int, Obstacle] = {}
+        # The states that are known to agree with the snapshot, and need no further comparison.
+        self._checked_states: dict[str, TableState] = {}
         self.copiers: dict[str, Copier] = {}
         self.leaving: dict[str, int] = {}
         self.waiting: list[str] = []
 
-    def followed(self, position: Position, *, publishes: bool) -> Position:
-        """Return the position with the tables as they are now. `publishes` is for a run.
+    def sync_with_catalog(self, position: Position, *, publishes: bool) -> Position:
+        """Return the position with the tables as they are now, and update the attributes.
+
+        With `publishes`, which only a run passes, the publication is updated too.
 
         Raises:
             ChangesRefused: A table that is given by name does not suit, and never did.
             ChangesLost: The publication was dropped or altered.
         """
         if self._catalog.has_changed():
-            self._look_up(position, publishes=publishes)
-        assert self._reading is not None
-        tables, self.leaving, leaving = dict(position.tables), {}, self.leaving
-        for frame, old in position.tables.items():
-            if old is self._agreed.get(frame) or not self._has_left(frame, old):
-                continue
-            if publishes and self._has_last_changes(frame, old):
-                due_lsn = leaving.get(frame) or self._server.flush()
-                if due_lsn > (position.lsn or 0):
-                    self.leaving[frame] = due_lsn
-                    continue
-            tables[frame] = self._forgotten(frame, old)
-        tables |= self._compared(tables)
-        for frame in self.copiers.keys() - self._agreed.keys() - self.leaving.keys():
+            self._refresh(position, publishes=publishes)
+        assert self._snapshot is not None
+        states = dict(position.tables)
+        states |= self._forget_tables_that_left(position, reads_last_changes=publishes)
+        states |= self._update_unchecked_states(states)
+        for frame in self.copiers.keys() - self._checked_states.keys() - self.leaving.keys():
             del self.copiers[frame]
         for frame in self.leaving:
-            self.copiers[frame] = _Gone(self._server, replace(self._limits, table=frame))
-        return replace(position, tables=tables, excluded=self._reading.excluded)
+            self.copiers[frame] = _GoneTableCopier(self._server, replace(self._limits, table=frame))
+        return replace(position, tables=states, excluded=self._snapshot.excluded)
 
-    def _compared(self, tables: Mapping[str, TableState]) -> dict[str, TableState]:
-        """Return the states of the tables that may differ from the catalog."""
+    def _update_unchecked_states(self, states: Mapping[str, TableState]) -> dict[str, TableState]:
+        """Return new states for the wanted tables that are new or may differ from the catalog."""
         # A renamed table joins under its new name once its changes under the old one are read.
-        busy = {_oid(tables[frame]) for frame in self.leaving}
-        found = {}
+        leaving_oids = {_oid_of(states[frame]) for frame in self.leaving}
+        updated = {}
         for frame, table in self._wanted.items():
-            old = tables.get(frame)
-            if old is not None and old is self._agreed.get(frame):
+            old = states.get(frame)
+            is_checked = old is not None and old is self._checked_states.get(frame)
+            if is_checked or frame in self.leaving or table.oid in leaving_oids:
                 continue
-            if frame not in self.leaving and table.oid not in busy:
-                copier = self._copier(frame, table.name)
-                found[frame] = self._agreed[frame] = self._followed(old, table, copier)
-        return found
+            updated[frame] = self._update_state(old, table, self._copier_for(frame, table.name))
+            self._checked_states[frame] = updated[frame]
+        return updated
 
-    def _followed(self, old: TableState | None, table: Table, copier: Copier) -> TableState:
-        return reshaped(old, table, partial(self._definitions.followed, old, copier=copier))
+    def _update_state(self, old: TableState | None, table: Table, copier: Copier) -> TableState:
+        """Return a table's state with the catalog's definition, and any copy that this needs."""
+        update_ordinary = partial(self._detector.update_state, old, copier=copier)
+        if table.partitions is None:
+            new = update_ordinary(table)
+        else:
+            new = update_partitioned_state(old, table, update_ordinary)
+        if old is not None and not table.key:
+            return copy_keyless_table_if_needed(old, new)
+        return new
 
-    def _copier(self, frame: str, name: str) -> Copier:
-        known = self.copiers.get(frame)
-        if known is None or isinstance(known, _Gone) or known.settings.table != name:
-            self.copiers[frame] = Copier(self._server, replace(self._limits, table=name))
+    def _copier_for(self, frame: str, table_name: str) -> Copier:
+        """Return a frame's copier, after making a new one unless it reads this table already."""
+        copier = self.copiers.get(frame)
+        if (
+            copier is None
+            or isinstance(copier, _GoneTableCopier)
+            or copier.settings.table != table_name
+        ):
+            self.copiers[frame] = Copier(self._server, replace(self._limits, table=table_name))
         return self.copiers[frame]
 
     def have_changed(self, position: Position, frames: Iterable[str] | None = None) -> bool:
-        """Tell whether a migration has come since `followed`: to these tables, or to any.
+        """Tell whether these tables, or by default any, were migrated since `sync_with_catalog`.
 
-        A table is read by its name, so its rows count only if none has.
+        A table is read by its name, so rows that were read during a migration must be discarded.
         """
         before = self._wanted
         if not self._catalog.has_changed():
             return False
         if frames is None:
             return True
-        self._look_up(position, publishes=False)
-        self._catalog.forget()  # Nothing was published.
-        return any(_differ(before.get(frame), self._wanted.get(frame)) for frame in frames)
+        self._refresh(position, publishes=False)
+        self._catalog.invalidate()  # The next plan must still update the publication.
+        return any(_tables_differ(before.get(frame), self._wanted.get(frame)) for frame in frames)
 
     def check_publishing(self, position: Position) -> None:
         """Raise ChangesRefused if a run would have to publish tables, and may not."""
-        self._look_up(position, publishes=False).check(list(self._wanted.values()))
+        publication = self._refresh(position, publishes=False)
+        publication.check_rights(list(self._wanted.values()))
 
-    def unread(self, frame: str, position: Position) -> TableState:
-        """Return the state that a table has before its copy, for its columns."""
+    def initial_state(self, frame: str, position: Position) -> TableState:
+        """Return the state that a table would have before its first copy, to learn its columns."""
         if self._catalog.has_changed():
-            self._look_up(position, publishes=False)
-            self._catalog.forget()
-        if (table := self._wanted.get(frame)) is None:
-            raise self._server.refused(f"table {frame} is left out", "Remove it from tables=.")
+            self._refresh(position, publishes=False)
+            self._catalog.invalidate()
+        table = self._wanted.get(frame)
+        if table is None:
+            raise self._server.refusal_error(
+                f"table {frame} is left out", "Remove it from tables=."
+            )
         copier = Copier(self._server, replace(self._limits, table=table.name))
-        return self._followed(None, table, copier)
+        return self._update_state(None, table, copier)
 
     # ------------------------------------------------------------------------
     # The catalog and the publication
 
-    def _look_up(self, position: Position, *, publishes: bool) -> Publication:
+    def _refresh(self, position: Position, *, publishes: bool) -> Publication:
+        """Read the catalog, update the publication if `publishes`, and warn of what is left out."""
         try:
             self._server.declares = all(
-                has_declarations(t.schema) for t in position.tables.values()
+                has_declarations(state.schema) for state in position.tables.values()
             )
-            publication = self._read(position)
-            wanted = list(self._wanted.values())
-            if publishes and publication.update(wanted, partial(self._suits, position)):
-                publication = self._read(position)
-            self._warn(position)
+            publication = self._read_catalog(position)
+            verify = partial(self._is_published_and_suitable, position)
+            if publishes and publication.update(list(self._wanted.values()), verify):
+                publication = self._read_catalog(position)
+            self._warn_of_left_out_tables(position)
         except BaseException:
-            self._catalog.forget()
+            self._catalog.invalidate()
             raise
         if publishes:
             self._postpone_unpublished(publication, position)
         return publication
 
-    def _read(self, position: Position) -> Publication:
-        excluded = position.excluded if self._reading is None else self._reading.excluded
-        self._reading = reading = self._catalog.read(position.publication, excluded)
-        publication = Publication(self._server, reading.publication, owns=self._owns)
-        self._wanted, self._left_out, self._agreed = {}, {}, {}
-        for frame, name in reading.missing.items():
+    def _read_catalog(self, position: Position) -> Publication:
+        """Take a new snapshot of the catalog, check it, and decide which tables are followed."""
+        excluded = position.excluded if self._snapshot is None else self._snapshot.excluded
+        snapshot = self._catalog.read(position.publication, excluded)
+        self._snapshot = snapshot
+        self._wanted = {}
+        self._obstacles = {}
+        self._checked_states = {}
+        for frame, name in snapshot.missing.items():
             if frame not in position.tables:
-                raise self._server.refused(f"table {name} {MISSING.reason}", MISSING.remedy)
-        # Of two tables that would share a sink's table, the one that was there first goes on.
-        known = {_oid(each) for each in position.tables.values()}
-        frames, rivals = {_folded(frame): frame for frame in position.tables}, dict[str, Table]()
-        admitted = [self._admitted(each, publication, position) for each in reading.tables]
-        for table in sorted(admitted, key=lambda t: (not t.is_named, t.oid not in known)):
-            found = self._obstacle(table, publication, position, is_new=table.oid not in known)
-            name = _folded(table.frame)
-            if found is None and (rival := rivals.setdefault(name, table)) is not table:
-                found = None if table.is_named else _too_alike(rival)
-            if found is not None:
-                self._left_out[table.oid] = found
-            elif table.is_named:
-                self._wanted[table.frame] = table
-            else:
-                frame = frames.get(name, table.frame)
-                self._wanted[frame] = replace(table, frame=frame)
-        self._check_publication(position, reading.publication.version)
-        self._notices.idle_arguments(reading, is_first=not (position.lsn or position.tables))
+                raise self._server.refusal_error(f"table {name} {MISSING.reason}", MISSING.remedy)
+        publication = Publication(
+            self._server, snapshot.publication, is_managed=self._manages_publication
+        )
+        self._select_tables(snapshot.tables, publication, position)
+        self._check_publication(position, snapshot.publication.version)
+        self._notices.check_patterns(snapshot, is_first_copy=not (position.lsn or position.tables))
         return publication
 
+    def _select_tables(
+        self, tables: Sequence[Table], publication: Publication, position: Position
+    ) -> None:
+        """Put each table into `_wanted`, or the reason to leave it out into `_obstacles`."""
+        followed_oids = {_oid_of(state) for state in position.tables.values()}
+        frames_by_target = {_target_name(frame): frame for frame in position.tables}
+        tables_by_target: dict[str, Table] = {}
+        candidates = [
+            self._drop_unsuitable_partitions(table, publication, position) for table in tables
+        ]
+        # If two tables would share a sink's table, a named one wins, and then a followed one.
+        candidates.sort(key=lambda table: (not table.is_named, table.oid not in followed_oids))
+        for table in candidates:
+            is_new = table.oid not in followed_oids
+            if obstacle := self._check_table(table, publication, position, is_new=is_new):
+                self._obstacles[table.oid] = obstacle
+                continue
+            target = _target_name(table.frame)
+            winner = tables_by_target.setdefault(target, table)
+            if table.is_named:
+                self._wanted[table.frame] = table
+            elif winner is table:
+                # A table takes over the frame that has written to its target so far.
+                frame = frames_by_target.get(target, table.frame)
+                self._wanted[frame] = replace(table, frame=frame)
+            else:
+                reason = f"would share a sink's table with {winner.name}"
+                self._obstacles[table.oid] = Obstacle(reason, "Rename or exclude one.")
+
     def _check_publication(self, position: Position, version: str | None) -> None:
-        definitions = (each.definition for each in position.tables.values())
-        is_altered = any(each and each.publication != version for each in definitions)
+        """Raise ChangesLost if the publication was dropped or altered since the position."""
+        is_altered = any(
+            state.definition.publication != version
+            for state in position.tables.values()
+            if state.definition
+        )
         if is_altered or (position.lsn and version is None):
             reason = f"publication {position.publication} has been dropped or altered"
-            raise self._server.lost(reason)
+            raise self._server.loss_error(reason)
 
-    def _admitted(self, table: Table, publication: Publication, position: Position) -> Table:
-        """Leave out a new partition that does not suit, since the others can go on without it."""
-        if (known := known_partitions(table, position)) is None:
+    def _drop_unsuitable_partitions(
+        self, table: Table, publication: Publication, position: Position
+    ) -> Table:
+        """Return a followed table without its unsuitable new partitions, and note their obstacles.
+
+        The other partitions can then go on.
+        """
+        followed_oids = followed_partitions(table, position)
+        if followed_oids is None:
             return table
         kept = []
-        for each in table.partitions or ():
-            found = of_partition(each, table, position.publication, self._server.version)
-            if each.oid in known or not (
-                found := found or _needs(publication.for_administrator(each))
-            ):
-                kept.append(each)
+        for partition in table.partitions or ():
+            obstacle = find_partition_obstacle(
+                partition, table, position.publication, self._server.version
+            )
+            if obstacle is None:
+                obstacle = rights_obstacle(publication.statements_for_administrator(partition))
+            if obstacle is None or partition.oid in followed_oids:
+                kept.append(partition)
             else:
-                self._left_out[each.oid] = found
+                self._obstacles[partition.oid] = obstacle
         return table.with_partitions(kept)
 
-    def _obstacle(
+    def _check_table(
         self, table: Table, publication: Publication, position: Position, *, is_new: bool
     ) -> Obstacle | None:
-        found = obstacle(table, position.publication, self._server.version)
+        """Return why a table is left out, if it is. Raise for a named table that is new."""
+        assert self._snapshot is not None
+        obstacle = find_obstacle(table, position.publication, self._server.version)
         if table.is_named and table.frame not in position.tables:
-            if found is not None:
-                raise self._server.refused(f"table {table.name} {found.reason}", found.remedy)
+            if obstacle is not None:
+                raise self._server.refusal_error(
+                    f"table {table.name} {obstacle.reason}", obstacle.remedy
+                )
             return None
-        if found is None and is_new and not table.is_named and self._selection.exclude_columns:
-            assert self._reading is not None
-            found = of_lookalike(table, (each for each in self._reading.tables if each.hidden))
-        statements = missing_grants(table, self._server.role) if is_new else []
-        statements += publication.for_administrator(table)
-        return found or _needs(statements)
+        if obstacle is None and is_new and not table.is_named and self._selection.exclude_columns:
+            others = (other for other in self._snapshot.tables if other.excluded_columns)
+            obstacle = find_lookalike_obstacle(table, others)
+        if obstacle is not None:
+            return obstacle
+        grants = missing_grants(table, self._server.role) if is_new else []
+        return rights_obstacle(grants + publication.statements_for_administrator(table))
 
-    def _suits(self, position: Position, connection: sql.Connection, table: Table) -> bool:
-        now = self._catalog.again(connection, table, position.publication, position.excluded)
-        if now is None or obstacle(now, position.publication, self._server.version):
+    def _is_published_and_suitable(
+        self, position: Position, table: Table, connection: sql.Connection
+    ) -> bool:
+        """Tell whether the open transaction has published this very table, and it still suits."""
+        current = self._catalog.reread_table(
+            connection, table, position.publication, position.excluded
+        )
+        if current is None or find_obstacle(current, position.publication, self._server.version):
             return False
-        # Another table may have taken the name.
-        return now.members != table.members
+        # If its members are as before, the statement has published another table of this name.
+        return current.members != table.members
 
     def _postpone_unpublished(self, publication: Publication, position: Position) -> None:
-        """A table or partition that is locked joins later, and the others go on meanwhile."""
+        """Leave out the tables and partitions that a lock kept unpublished, until the next plan."""
         tables = list(self._wanted.values())
-        late = [one for one in tables if not all(each.is_published for each in one.members)]
-        self.waiting = [f"a lock on table {each.name}, to publish it" for each in late]
-        for table in late:
-            ready = [each for each in table.partitions or () if each.details is not None]
-            locked = {each.oid for each in table.members if not each.is_published}
-            if (known := known_partitions(table, position)) is None or locked & known:
+        locked_tables = [
+            table for table in tables if not all(member.is_published for member in table.members)
+        ]
+        self.waiting = [f"a lock on table {table.name}, to publish it" for table in locked_tables]
+        for table in locked_tables:
+            locked_oids = {member.oid for member in table.members if not member.is_published}
+            followed_oids = followed_partitions(table, position)
+            if followed_oids is None or locked_oids & followed_oids:
                 del self._wanted[table.frame]
             else:
-                self._wanted[table.frame] = table.with_partitions(ready)
-        if late or publication.needless(tables):
-            self._catalog.forget()
+                published = [
+                    partition for partition in table.partitions or () if partition.is_published
+                ]
+                self._wanted[table.frame] = table.with_partitions(published)
+        if locked_tables or publication.needless_names(tables):
+            self._catalog.invalidate()
 
-    def _warn(self, position: Position) -> None:
-        reading = self._reading
-        assert reading is not None
-        # The run that finds one gone says so in other words.
-        found = {
-            n: MISSING for f, n in reading.missing.items() if not position.tables[f].definition
+    def _warn_of_left_out_tables(self, position: Position) -> None:
+        """Warn of missing tables, of those with an obstacle, and of unread inheriting tables."""
+        snapshot = self._snapshot
+        assert snapshot is not None
+        # A table that has only just gone still has its definition, and gets a warning of its own.
+        obstacles = {
+            name: MISSING
+            for frame, name in snapshot.missing.items()
+            if not position.tables[frame].definition
         }
-        for table in (one for each in reading.tables for one in (each, *(each.partitions or ()))):
-            if (each := self._left_out.get(table.oid)) is None:
-                continue
-            if each.blocks_writes and table.details is not None:
-                reason = f"{each.reason}. In {position.publication}, its updates and deletes fail"
-                each = each._replace(reason=reason)
-            found[f"partition {table.sql_name} of {table.name}" if table.mark else table.name] = (
-                each
-            )
-        self._notices.left_out(found)
-        self._notices.heirs(reading)
+        for root in snapshot.tables:
+            for table in (root, *(root.partitions or ())):
+                obstacle = self._obstacles.get(table.oid)
+                if obstacle is None:
+                    continue
+                if obstacle.blocks_writes and table.is_published:
+                    consequence = f"In {position.publication}, its updates and deletes fail"
+                    obstacle = obstacle._replace(reason=f"{obstacle.reason}. {consequence}")
+                name = root.name if table is root else f"partition {table.sql_name} of {table.name}"
+                obstacles[name] = obstacle
+        self._notices.warn_of_obstacles(obstacles)
+        self._notices.warn_of_unread_heirs(snapshot)
 
     # ------------------------------------------------------------------------
     # Tables that leave
 
-    def _has_left(self, frame: str, old: TableState) -> bool:
-        table, was = self._wanted.get(frame), old.definition
-        if was is None:
+    def _forget_tables_that_left(
+        self, position: Position, *, reads_last_changes: bool
+    ) -> dict[str, TableState]:
+        """Return the forgotten states of the tables that are no longer followed.
+
+        A table whose last changes are still to be read goes into `leaving` instead.
+        """
+        earlier_end_lsns = self.leaving
+        self.leaving = {}
+        forgotten = {}
+        for frame, state in position.tables.items():
+            if state is self._checked_states.get(frame) or not self._has_left(frame, state):
+                continue
+            if reads_last_changes and self._can_read_last_changes(frame, state):
+                end_lsn = earlier_end_lsns.get(frame) or self._server.flush()
+                if end_lsn > (position.lsn or 0):
+                    self.leaving[frame] = end_lsn
+                    continue
+            self._warn_that_table_left(frame, _oid_of(state))
+            forgotten[frame] = state.as_forgotten()
+        return forgotten
+
+    def _has_left(self, frame: str, state: TableState) -> bool:
+        """Tell whether a followed table is gone, left out, replaced, or was published anew."""
+        if state.definition is None:
             return False
-        if table is None or table.oid != was.oid:
+        table = self._wanted.get(frame)
+        if table is None or table.oid != state.definition.oid:
             return True
-        # Earlier releases stored 0 for a table of a published schema.
-        return (table.member or 0) != was.member if was.member else (table.member or 0) > 0
+        entry_id = table.member or 0
+        if state.definition.member:
+            return entry_id != state.definition.member
+        # Earlier releases stored 0 for a table of a published schema, whose id is now negative.
+        return entry_id > 0
 
-    def _has_last_changes(self, frame: str, old: TableState) -> bool:
-        """Tell whether a migration has taken the table, and its changes can be read without it."""
-        assert self._reading is not None
-        selection, oid = self._selection, _oid(old)
-        if any(one.oid == oid and is_called(one, frame) for one in self._reading.relations):
+    def _can_read_last_changes(self, frame: str, state: TableState) -> bool:
+        """Tell whether a table was dropped or renamed, and its unread changes are still wanted.
+
+        They are not during a copy, or if they may have a column that is excluded now.
+        """
+        relation = self._find_relation(_oid_of(state))
+        if relation is not None and has_name_of_frame(relation, frame):
             return False
-        names, patterns = old.schema.names, selection.exclude_columns
-        if old.copying or any(fits_column(name, one) for name in names for one in patterns):
+        may_have_excluded_column = any(
+            fits_column(name, pattern)
+            for name in state.schema.names
+            for pattern in self._selection.exclude_columns
+        )
+        if state.copying or may_have_excluded_column:
             return False
-        return bool(selection.patterns or frame in selection.named)
+        return bool(self._selection.patterns) or frame in self._selection.named
 
-    def _forgotten(self, frame: str, old: TableState) -> TableState:
-        assert self._reading is not None
-        oid, successor = _oid(old), self._wanted.get(frame)
-        now = next((each for each in self._reading.relations if each.oid == oid), None)
-        if oid not in self._left_out or successor is not None:
-            self._notices.ended(frame, oid, now, successor)
-        return old.forgotten()
+    def _warn_that_table_left(self, frame: str, oid: int) -> None:
+        """Say what has become of a table, unless the warning about its obstacle says it all."""
+        successor = self._wanted.get(frame)
+        if oid not in self._obstacles or successor is not None:
+            self._notices.warn_that_table_left(frame, oid, self._find_relation(oid), successor)
+
+    def _find_relation(self, oid: int) -> Relation | None:
+        assert self._snapshot is not None
+        return next(
+            (relation for relation in self._snapshot.relations if relation.oid == oid), None
+        )
 
 
-def _oid(table: TableState) -> int:
-    return table.definition.oid if table.definition else 0
+def _oid_of(state: TableState) -> int:
+    """Return a table's oid, or 0 if the table is forgotten."""
+    return state.definition.oid if state.definition else 0
 
 
-def _folded(frame: str) -> str:
-    """Return what a template makes of a name, in a database that ignores the case."""
+def _target_name(frame: str) -> str:
+    """Return what a sink's template makes of a frame's name, in a database that ignores case."""
     return plain_name(frame).lower()
 
 
-def _differ(was: Table | None, now: Table | None) -> bool:
-    """A new partition does not count, since no copy has read it."""
-    if was is not None and now is not None and now.partitions is not None:
-        known = {each.oid for each in was.members}
-        now = now.with_partitions([each for each in now.partitions if each.oid in known])
-    return was != now
-
-
-def _needs(statements: Sequence[str]) -> Obstacle | None:
-    remedy = f"Have an administrator run: {'; '.join(statements)}"
-    return Obstacle("cannot be read or published by this input", remedy) if statements else None
-
-
-def _too_alike(rival: Table) -> Obstacle:
-    return Obstacle(f"would share a sink's table with {rival.name}", "Rename or exclude one.")
+def _tables_differ(before: Table | None, after: Table | None) -> bool:
+    """Compare two catalog entries of a table, ignoring new partitions, which no copy has read."""
+    if before is not None and after is not None and after.partitions is not None:
+        old_oids = {member.oid for member in before.members}
+        after = after.with_partitions(
+            [partition for partition in after.partitions if partition.oid in old_oids]
+        )
+    return before != after

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from difflib import get_close_matches
 
 from connectors.table.changes.catalog.obstacles import Obstacle
@@ -20,112 +20,148 @@ class Notices:
     """The warnings of one run."""
 
     def __init__(self, server: Server, selection: Selection) -> None:
-        self._server, self._selection = server, selection
-        self._given: set[object] = set()
-        self._left_out: Mapping[str, Obstacle] = {}
+        self._server = server
+        self._selection = selection
+        self._warned_keys: set[object] = set()
+        self._reported_obstacles: Mapping[str, Obstacle] = {}
 
-    def _once(self, kind: type[KitWarning], text: str, key: object = None) -> None:
-        if (key or text) not in self._given:
-            warn(kind(f"Input {self._server.input}: {text}"))
-            self._given.add(key or text)
+    def _warn_once(self, category: type[KitWarning], text: str, key: object = None) -> None:
+        """Warn unless this run has warned with the same key, which by default is the text."""
+        key = key or text
+        if key not in self._warned_keys:
+            warn(category(f"Input {self._server.input}: {text}"))
+            self._warned_keys.add(key)
 
-    def left_out(self, obstacles: Mapping[str, Obstacle]) -> None:
-        """Name in one warning the tables that were not left out before, each with its remedy."""
-        new = {name: each for name, each in obstacles.items() if self._left_out.get(name) != each}
-        if new:
-            lines = "".join(f"\n  {name} {one.reason}. {one.remedy}" for name, one in new.items())
+    def warn_of_obstacles(self, obstacles: Mapping[str, Obstacle]) -> None:
+        """Name in one warning the tables whose obstacle is new, each with its remedy."""
+        lines = "".join(
+            f"\n  {name} {obstacle.reason}. {obstacle.remedy}"
+            for name, obstacle in obstacles.items()
+            if self._reported_obstacles.get(name) != obstacle
+        )
+        if lines:
             option = words().passing(Fix("", source={"exclude": ["TABLE"]}))
             text = (
                 f"Input {self._server.input}: these tables are left out until they are mended, and"
                 f" the sinks keep any earlier rows. To do without one, pass {option}.{lines}"
             )
             warn(TableLeftOut(text))
-        self._left_out = obstacles
+        self._reported_obstacles = obstacles
 
-    def heirs(self, reading: CatalogSnapshot) -> None:
-        """Name the tables whose rows a SELECT of a named table has, but its frame has not."""
-        read = {each.oid for each in reading.tables}
-        for table in (each for each in reading.tables if each.is_named and each.heirs):
-            unread = set(table.heirs) - read
-            if names := ", ".join(str(each) for each in reading.relations if each.oid in unread):
+    def warn_of_unread_heirs(self, catalog: CatalogSnapshot) -> None:
+        """Warn of tables that inherit from a named table, but are not read themselves."""
+        read_oids = {table.oid for table in catalog.tables}
+        for table in catalog.tables:
+            if not (table.is_named and table.heirs):
+                continue
+            unread_oids = set(table.heirs) - read_oids
+            names = [str(relation) for relation in catalog.relations if relation.oid in unread_oids]
+            if names:
                 text = (
                     f"table {table.name} is read without the rows of those that inherit from it."
-                    f" Add them to its tables to get these too: {names}"
+                    f" Add them to its tables to get these too: {', '.join(names)}"
                 )
-                self._once(TableLeftOut, text)
+                self._warn_once(TableLeftOut, text)
 
-    def ended(self, frame: str, oid: int, now: Relation | None, successor: Table | None) -> None:
-        """Say what has become of a table whose changes are no longer read."""
+    def warn_that_table_left(
+        self, frame: str, oid: int, relation: Relation | None, successor: Table | None
+    ) -> None:
+        """Say what has become of a table whose changes are no longer read.
+
+        `relation` is that table now, unless it was dropped. `successor` has its frame from now on.
+        """
+        fate = "was dropped" if relation is None else f"was renamed to {relation}"
         if successor is not None and successor.oid == oid:
             text = f"table {frame} was taken out of the publication, so it is copied again."
-            self._once(CopiedAgain, text, (oid, successor.member))
-            return
-        fate = "was dropped" if now is None else f"was renamed to {now}"
-        if successor is not None:
+            self._warn_once(CopiedAgain, text, key=(oid, successor.member))
+        elif successor is not None:
             text = f"table {frame} {fate}, and another has its name. That one is copied."
-            self._once(CopiedAgain, text, (oid, successor.oid))
-        elif now is None or not is_called(now, frame):
-            self._once(
-                TableLeftOut, f"table {frame} {fate}. The sinks keep its rows.", (oid, frame)
-            )
+            self._warn_once(CopiedAgain, text, key=(oid, successor.oid))
+        elif relation is None or not has_name_of_frame(relation, frame):
+            text = f"table {frame} {fate}. The sinks keep its rows."
+            self._warn_once(TableLeftOut, text, key=(oid, frame))
         else:
-            text = f"table {now} is not among its tables any more. The sinks keep its rows."
-            self._once(TableLeftOut, text, (oid, frame))
+            text = f"table {relation} is not among its tables any more. The sinks keep its rows."
+            self._warn_once(TableLeftOut, text, key=(oid, frame))
 
-    def idle_arguments(self, reading: CatalogSnapshot, *, is_first: bool) -> None:
-        """Name the patterns that match nothing. Before a first copy, a column's must match."""
-        selection, relations = self._selection, reading.relations
-        for pattern in selection.idle_patterns(relations):
-            names = [f"{each.schema}.{each.name}" for each in relations]
-            near = [f" The nearest is {one}." for one in get_close_matches(pattern, names, 1, 0)]
-            text = f"no table matches {pattern!r} yet.{''.join(near)}"
-            self._once(TableLeftOut, text, pattern)
-        for pattern in selection.exclude if is_first else ():
-            if not any(fits((each.schema, each.name), pattern) for each in relations):
+    def check_patterns(self, catalog: CatalogSnapshot, *, is_first_copy: bool) -> None:
+        """Warn of patterns that match nothing, and of excluded columns that were renamed.
+
+        Raises:
+            ChangesRefused: Before the first copy, `exclude_columns` names an unknown column.
+        """
+        self._warn_of_unmatched_tables(catalog.relations)
+        if is_first_copy:
+            self._warn_of_unmatched_excludes(catalog.relations)
+        used_patterns = {
+            pattern for columns in catalog.excluded.values() for pattern in columns.values()
+        }
+        for pattern in self._selection.exclude_columns:
+            if pattern not in used_patterns and not _matches_excluded_column(catalog, pattern):
+                self._report_unmatched_column(catalog, pattern, is_first_copy=is_first_copy)
+        for table in catalog.tables:
+            for column in table.excluded_columns:
+                if not self._selection.pattern_that_excludes(table.relation, column.name):
+                    self._warn_of_renamed_column(f"{table.name}.{column.name}")
+
+    def _warn_of_unmatched_tables(self, relations: Sequence[Relation]) -> None:
+        """Warn of each pattern in `tables` that matches no table, and suggest the nearest name."""
+        for pattern in self._selection.unmatched_patterns(relations):
+            text = f"no table matches {pattern!r} yet."
+            names = [f"{relation.schema}.{relation.name}" for relation in relations]
+            if nearest := get_close_matches(pattern, names, n=1, cutoff=0):
+                text += f" The nearest is {nearest[0]}."
+            self._warn_once(TableLeftOut, text, key=pattern)
+
+    def _warn_of_unmatched_excludes(self, relations: Sequence[Relation]) -> None:
+        for pattern in self._selection.exclude:
+            if not any(fits((relation.schema, relation.name), pattern) for relation in relations):
                 text = f"no table is left out by {pattern!r}. If one should be, correct it."
-                self._once(NothingExcluded, text)
-        used = {pattern for columns in reading.excluded.values() for pattern in columns.values()}
-        for pattern in selection.exclude_columns:
-            if pattern not in used and not _is_covered(reading, pattern):
-                self._idle_column(reading, pattern, is_first=is_first)
-        for table in reading.tables:
-            for column in table.hidden:
-                if not selection.excluding(table.relation, column.name):
-                    self._renamed_column(f"{table.name}.{column.name}")
+                self._warn_once(NothingExcluded, text)
 
-    def _idle_column(self, reading: CatalogSnapshot, pattern: str, *, is_first: bool) -> None:
-        tables = [each for each in reading.tables if fits_table(each.relation, pattern)]
-        columns = [f"{t.name}.{c.name}" for t in tables or reading.tables for c in t.columns]
+    def _report_unmatched_column(
+        self, catalog: CatalogSnapshot, pattern: str, *, is_first_copy: bool
+    ) -> None:
+        """Warn of an unused entry of `exclude_columns`. Before a first copy, refuse a plain name.
+
+        A column that a misspelt name has let through cannot be taken back from the sinks.
+        """
+        matching_tables = [table for table in catalog.tables if fits_table(table.relation, pattern)]
+        names = [
+            f"{table.name}.{column.name}"
+            for table in matching_tables or catalog.tables
+            for column in table.columns
+        ]
         reason = f"no column is excluded by {pattern!r}"
-        # What a misspelt name has let through cannot be taken back.
-        if is_first and columns and not {"*", "?"} & set(pattern.rpartition(".")[2]):
-            [near] = get_close_matches(pattern, columns, 1, 0)
-            others = [one for one in self._selection.exclude_columns if one != pattern]
-            remedy = f"Correct it, for example to {near!r}. With a wildcard, it may match later."
-            raise self._server.refused(reason, remedy).fixed_by(
-                Fix(f"exclude {near}", source={"exclude_columns": [*others, near]})
-            )
-        self._once(NothingExcluded, f"{reason}. If one should be, correct it.")
+        _, _, column_pattern = pattern.rpartition(".")
+        has_wildcard = "*" in column_pattern or "?" in column_pattern
+        if is_first_copy and names and not has_wildcard:
+            [nearest] = get_close_matches(pattern, names, n=1, cutoff=0)
+            other_entries = [entry for entry in self._selection.exclude_columns if entry != pattern]
+            remedy = f"Correct it, for example to {nearest!r}. With a wildcard, it may match later."
+            fix = Fix(f"exclude {nearest}", source={"exclude_columns": [*other_entries, nearest]})
+            raise self._server.refusal_error(reason, remedy).fixed_by(fix)
+        self._warn_once(NothingExcluded, f"{reason}. If one should be, correct it.")
 
-    def _renamed_column(self, name: str) -> None:
+    def _warn_of_renamed_column(self, name: str) -> None:
         option = words().passing(Fix("", source={"exclude_columns": [name]}))
         text = (
             f"an excluded column is now called {name}, and stays excluded. A new log or table would"
             f" not know that, so add {option}."
         )
-        self._once(ColumnLeftOut, text)
+        self._warn_once(ColumnLeftOut, text)
 
 
-def _is_covered(reading: CatalogSnapshot, pattern: str) -> bool:
-    """Tell whether it matches a column that another entry has excluded first."""
+def _matches_excluded_column(catalog: CatalogSnapshot, pattern: str) -> bool:
+    """Tell whether a pattern matches an excluded column, whichever entry has excluded it."""
     return any(
         fits_column(column.name, pattern)
-        for table in reading.tables
-        for column in table.hidden
+        for table in catalog.tables
+        for column in table.excluded_columns
         if fits_table(table.relation, pattern)
     )
 
 
-def is_called(relation: Relation, frame: str) -> bool:
-    """Tell whether a table still has the name from which this frame's was made."""
+def has_name_of_frame(relation: Relation, frame: str) -> bool:
+    """Tell whether a table still has the name after which this frame was named."""
     return frame in (relation.name, f"{relation.schema}_{relation.name}")

@@ -22,28 +22,42 @@ _CANDIDATES = sql.text("""
 """)
 
 
-def own_tables(connection: sql.Connection, relations: Sequence[Relation], log_id: str) -> set[int]:
-    """Return the ids of ledgers, logs and staging tables, and of the targets of this log."""
-    by_oid = {each.oid: each for each in relations}
-    columns, targets = {}, set[tuple[str, str]]()
-    for oid, sql_name, may_read, names in connection.execute(_CANDIDATES).all():
-        columns[oid] = set(names)
-        if may_read and oid in by_oid and {*LEDGER_COLUMNS, "target", "positions"} <= columns[oid]:
+def find_own_tables(
+    connection: sql.Connection, relations: Sequence[Relation], log_id: str
+) -> set[int]:
+    """Return the oids of ledgers, logs and staging tables, and of the targets of this log."""
+    relations_by_oid = {relation.oid: relation for relation in relations}
+    columns_by_oid = {}
+    targets: set[tuple[str, str]] = set()
+    for oid, sql_name, may_read, column_names in connection.execute(_CANDIDATES).all():
+        columns_by_oid[oid] = set(column_names)
+        is_ledger = {*LEDGER_COLUMNS, "target", "positions"} <= columns_by_oid[oid]
+        if is_ledger and may_read and oid in relations_by_oid:
+            # A colon in a name would begin a parameter.
             ledger = sql_name.replace(":", r"\:")
             query = sql.text(f"SELECT target, positions FROM {ledger} WHERE log_id = :log_id")
             for target, positions in connection.execute(query, {"log_id": log_id}):
-                targets.update(_written(target, positions, by_oid[oid].schema))
+                targets.update(_target_tables(target, positions, relations_by_oid[oid].schema))
     return {
-        each.oid
-        for each in relations
-        if is_own(each.name, columns.get(each.oid, set())) or (each.schema, each.name) in targets
+        relation.oid
+        for relation in relations
+        if is_own(relation.name, columns_by_oid.get(relation.oid, set()))
+        or (relation.schema, relation.name) in targets
     }
 
 
-def _written(target: str, positions: str, beside: str) -> Iterator[tuple[str, str]]:
-    """Yield the tables of a ledger's row. Its stored form never changes."""
-    notes = json.loads(positions).get("", {})
-    for table in target.partition(" ")[2].split(", "):
-        schema, _, name = table.rpartition(".")
-        schema = schema or notes.get("schemas", {}).get(table, beside)
-        yield from ((schema, each) for each in notes.get("tables", {}).values() or [name])
+def _target_tables(target: str, positions: str, ledger_schema: str) -> Iterator[tuple[str, str]]:
+    """Yield the schema and name of each table that the sink of one ledger row writes.
+
+    `target` and `positions` are columns of that row, whose stored form never changes.
+    """
+    sink_notes = json.loads(positions).get("", {})
+    # A sink with a template notes the tables that it has made from it.
+    names_from_template = list(sink_notes.get("tables", {}).values())
+    _, _, tables = target.partition(" ")
+    for table in tables.split(", "):
+        schema, _, bare_name = table.rpartition(".")
+        if not schema:
+            schema = sink_notes.get("schemas", {}).get(table, ledger_schema)
+        for name in names_from_template or [bare_name]:
+            yield schema, name

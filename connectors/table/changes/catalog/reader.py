@@ -12,13 +12,11 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.changes.catalog.own_tables import own_tables
+from connectors.table.changes.catalog.own_tables import find_own_tables
 from connectors.table.changes.catalog.selection import (
     Choice,
     Relation,
     Selection,
-    fits_column,
-    fits_table,
 )
 from connectors.table.changes.slot.server import Server
 
@@ -109,7 +107,8 @@ _PUBLICATION = sql.text("""
     FROM (SELECT) AS one LEFT JOIN pg_publication p ON pubname = :publication
 """)
 _COMPOSITES = sql.text("SELECT oid::bigint FROM pg_class WHERE relkind = 'c'")
-# Every statement that matters writes or deletes a row of these. Without a commit, none is read.
+# Every migration that matters writes or deletes one of these rows, and so changes their checksum.
+# The rows are not read while the server's snapshot is the same, because nothing was committed.
 _VERSION = sql.text("""
     SELECT snapshot, CASE WHEN snapshot <> :snapshot THEN (
         SELECT sum(hashtextextended(xmin::text, 0)) FROM (
@@ -132,9 +131,12 @@ Excluded = Mapping[str, Mapping[str, str]]
 
 
 class Attribute(NamedTuple):
-    """A column. `version` is that of its catalog row, and `generated` is "s", "v" or empty.
+    """A column as the catalog has it.
 
-    `constant` is the text of its value in the rows that are older than it.
+    Attributes:
+        version: The version of its row in the catalog.
+        constant: The text of its value in the rows that are older than the column.
+        generated: "s" for a stored generated column, "v" for a virtual one, and otherwise empty.
     """
 
     name: str
@@ -150,7 +152,7 @@ class Attribute(NamedTuple):
 
 
 class Member(NamedTuple):
-    """A relation whose changes a table needs."""
+    """A table or partition that must be in the publication."""
 
     oid: int
     sql_name: str
@@ -159,18 +161,19 @@ class Member(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table as the catalog has it. The fields from `oid` on are those of the query.
+    """A table or partition as the catalog has it. `_TABLES` gives the fields `oid` to `heirs`.
 
     Attributes:
         name: TABLE or SCHEMA.TABLE, without quotes.
         is_named: It was given by its name, and not by a pattern.
-        hidden: The excluded columns, which are not among `columns`.
-        exclusions: The entries of `exclude_columns` that are about this table.
+        columns: The columns that are not excluded.
+        identity: Its replica identity: "d" for default, "i" for an index, "f" for full or "n".
+        key: Empty if it has none, or if REPLICA IDENTITY FULL stands in for an unusable key.
+        columns_ever: The highest number that a column has ever had.
         details: Its row in pg_publication_tables, if it is published.
-        key: Empty if it has none, or if REPLICA IDENTITY FULL stands in for one that is of no use.
-        heirs: The ids of the tables that inherit from it.
-        partitions: Those that hold its rows, at any depth, or None if it is not partitioned.
-        mark: That of a `Partition`.
+        heirs: The oids of the tables that inherit from it.
+        partitions: The partitions with its rows, at any depth, or None if it is not partitioned.
+        mark: For a partition, a text that changes when it is attached or published anew.
     """
 
     frame: str
@@ -178,8 +181,7 @@ class Table:
     is_named: bool
     relation: Relation
     columns: Sequence[Attribute]
-    hidden: Sequence[Attribute]
-    exclusions: Sequence[str]
+    excluded_columns: Sequence[Attribute]
     oid: int
     file: int
     sql_name: str
@@ -204,22 +206,28 @@ class Table:
     mark: str = ""
 
     @property
+    def all_columns(self) -> list[Attribute]:
+        """Its columns, followed by the excluded ones."""
+        return [*self.columns, *self.excluded_columns]
+
+    @property
+    def is_published(self) -> bool:
+        """Whether the publication has this very relation. For its partitions, see `members`."""
+        return self.details is not None
+
+    @property
     def members(self) -> list[Member]:
-        """What the publication must have for this table.
+        """What the publication must have for this table: the table itself, or each partition.
 
         A partitioned table would bring its later partitions along, even if their updates then fail.
         """
         tables = [self] if self.partitions is None else self.partitions
-        return [Member(each.oid, each.sql_name, each.details is not None) for each in tables]
+        return [Member(table.oid, table.sql_name, table.is_published) for table in tables]
 
     def with_partitions(self, partitions: Sequence[Table]) -> Table:
-        """Return it with just these. To publish it, a role must own them."""
-        is_owned = all(each.is_owned or each.details is not None for each in partitions)
+        """Return the table with only these partitions. It is owned if all unpublished ones are."""
+        is_owned = all(partition.is_owned or partition.is_published for partition in partitions)
         return replace(self, partitions=partitions, is_owned=is_owned)
-
-    def hides(self, column: str) -> bool:
-        """Tell whether a column of this name would be excluded."""
-        return any(fits_column(column, pattern) for pattern in self.exclusions)
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,154 +264,216 @@ class CatalogSnapshot:
 
 
 class Catalog:
-    """Reads the catalog for one run. `log_id` tells the tables of its own sinks."""
+    """Reads the catalog for one run. `log_id` identifies the tables that its own sinks write."""
 
     def __init__(self, server: Server, selection: Selection, log_id: str) -> None:
-        self._server, self._selection, self._log_id = server, selection, log_id
-        self._asked = {"snapshot": "", "oids": "{}"}
+        self._server = server
+        self._selection = selection
+        self._log_id = log_id
+        # A checksum of the catalog at the last `read`, or None if that is out of date.
         self._version: object = None
+        # The relations whose columns and indexes are in the checksum.
+        self._watched_oids = oid_array([])
+        self._checked_snapshot = ""
 
     def has_changed(self) -> bool:
         """Tell whether `read` may now give something else. One cheap query answers that."""
         if self._version is not None:
-            snapshot, version = self._server.run("read the catalog", self._version_now)
-            self._asked["snapshot"] = snapshot
-            if version not in (None, self._version):
-                self.forget()
+            self._checked_snapshot, version = self._server.run(
+                "read the catalog", self._query_version
+            )
+            if version is not None and version != self._version:
+                self.invalidate()
         return self._version is None
 
-    def forget(self) -> None:
-        """Count the catalog as changed."""
+    def invalidate(self) -> None:
+        """Count the catalog as changed until the next `read`."""
         self._version = None
 
-    def _version_now(self, connection: sql.Connection) -> Any:
-        return connection.execute(_VERSION, self._asked).one()
+    def _query_version(self, connection: sql.Connection) -> Any:
+        """Return the server's snapshot and the checksum, which is None for the same snapshot."""
+        parameters = {"snapshot": self._checked_snapshot, "oids": self._watched_oids}
+        return connection.execute(_VERSION, parameters).one()
 
     def read(self, publication: str, excluded: Excluded) -> CatalogSnapshot:
-        """Read the tables and the publication. The `excluded` columns stay so under any name."""
+        """Read the tables and the publication. An `excluded` column stays so if it was renamed."""
 
-        def work(connection: sql.Connection) -> tuple[CatalogSnapshot, object]:
+        def read_with_version(connection: sql.Connection) -> tuple[CatalogSnapshot, object]:
             # The version must be that of the rows that were read.
             connection.rollback()
             connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             self._server.begin(connection)
-            reading = self._read(connection, publication, excluded)
-            oids = [*(each.oid for each in reading.tables), *connection.scalars(_COMPOSITES)]
-            partitions = (one for each in reading.tables for one in each.partitions or ())
-            oids += [each.oid for each in partitions if each.identity == "i"]
-            self._asked = {"snapshot": "", "oids": oid_array(oids)}
-            return reading, self._version_now(connection)[1]
+            snapshot = self._read_snapshot(connection, publication, excluded)
+            self._watched_oids = oid_array(_oids_to_watch(connection, snapshot.tables))
+            self._checked_snapshot = ""
+            _, version = self._query_version(connection)
+            return snapshot, version
 
-        self.forget()
-        reading, self._version = self._server.run("read the catalog", work)
-        return reading
+        self.invalidate()
+        snapshot, self._version = self._server.run("read the catalog", read_with_version)
+        return snapshot
 
-    def _read(
+    def _read_snapshot(
         self, connection: sql.Connection, publication: str, excluded: Excluded
     ) -> CatalogSnapshot:
         relations = [Relation(*row) for row in connection.execute(_RELATIONS)]
-        choices = list(self._selection.choices(relations))
-        if self._selection.patterns:
-            own = own_tables(connection, relations, self._log_id)
-            choices = [
-                c for c in choices if c.is_named or (c.relation and c.relation.oid not in own)
-            ]
-        # What is known of a table that is not read now counts again when it comes back.
-        present, patterns = {str(each.oid) for each in relations}, self._selection.exclude_columns
-        kept = {
-            oid: {number: pattern for number, pattern in columns.items() if pattern in patterns}
-            for oid, columns in excluded.items()
-            if oid in present
-        }
-        tables = self._tables(connection, choices, publication, kept)
-        tables = self._with_partitions(connection, tables, publication)
-        version, may_alter, members = connection.execute(
-            _PUBLICATION, {"publication": publication}
-        ).one()
-        listed = {int(oid): name for oid, name in (members or {}).items()}
+        choices = self._choose_tables(connection, relations)
+        exclusions = self._drop_stale_exclusions(excluded, relations)
+        tables = self._read_tables(connection, choices, publication, exclusions)
         return CatalogSnapshot(
-            relations,
-            tables,
-            {each.frame: each.name for each in choices if each.relation is None},
-            PublicationInfo(publication, version, may_alter, listed),
-            {oid: columns for oid, columns in kept.items() if columns},
+            relations=relations,
+            tables=_add_partitions(connection, tables, publication),
+            missing={choice.frame: choice.name for choice in choices if choice.relation is None},
+            publication=_read_publication(connection, publication),
+            excluded={oid: columns for oid, columns in exclusions.items() if columns},
         )
 
-    def again(
+    def _choose_tables(
+        self, connection: sql.Connection, relations: Sequence[Relation]
+    ) -> list[Choice]:
+        """Return the tables that the input asks for. No pattern matches the kit's own tables."""
+        choices = list(self._selection.choose_tables(relations))
+        if not self._selection.patterns:
+            return choices
+        kit_oids = find_own_tables(connection, relations, self._log_id)
+        return [
+            choice
+            for choice in choices
+            if choice.is_named or (choice.relation and choice.relation.oid not in kit_oids)
+        ]
+
+    def _drop_stale_exclusions(
+        self, excluded: Excluded, relations: Sequence[Relation]
+    ) -> dict[str, Mapping[str, str]]:
+        """Return the exclusions whose table still exists and whose pattern is still given.
+
+        A table that is not read now keeps its exclusions, because it may come back.
+        """
+        existing_oids = {str(relation.oid) for relation in relations}
+        patterns = self._selection.exclude_columns
+        return {
+            oid: {number: pattern for number, pattern in columns.items() if pattern in patterns}
+            for oid, columns in excluded.items()
+            if oid in existing_oids
+        }
+
+    def reread_table(
         self, connection: sql.Connection, table: Table, publication: str, excluded: Excluded
     ) -> Table | None:
-        """Return a table as this transaction sees it, or None if it is gone."""
+        """Return a table as this transaction sees it, without further partitions. None if gone."""
         choice = Choice(table.frame, table.name, table.is_named, table.relation)
-        found = self._tables(connection, [choice], publication, dict(excluded))
-        only = {each.oid for each in table.members}
-        return next(iter(self._with_partitions(connection, found, publication, only)), None)
+        tables = self._read_tables(connection, [choice], publication, dict(excluded))
+        member_oids = {member.oid for member in table.members}
+        tables = _add_partitions(connection, tables, publication, only_oids=member_oids)
+        return tables[0] if tables else None
 
-    def _with_partitions(
-        self,
-        connection: sql.Connection,
-        tables: list[Table],
-        publication: str,
-        only: set[int] | None = None,
-    ) -> list[Table]:
-        """Give the partitioned tables their partitions, or `only` some."""
-        roots = {each.oid: each for each in tables if each.relation.kind == "p"}
-        if not roots:
-            return tables
-        values = {"oids": oid_array(list(roots)), "publication": publication}
-        leaves = [
-            e for e in connection.execute(_PARTITIONS, values) if only is None or e[1] in only
-        ]
-        values["oids"] = oid_array([each[1] for each in leaves])
-        rows = {row["oid"]: row for row in connection.execute(_TABLES, values).mappings()}
-        found: dict[int, list[Table]] = {oid: [] for oid in roots}
-        for root, oid, kind, mark in (each for each in leaves if each[1] in rows):
-            row = {**rows[oid], "key": rows[oid]["key"] or [], "labels": {}, "mark": mark}
-            row["columns"] = [Attribute(*each) for each in row["columns"] or ()]
-            relation = roots[root].relation._replace(oid=oid, kind=kind)
-            found[root].append(replace(roots[root], relation=relation, hidden=[], **row))
-        return [e.with_partitions(found[e.oid]) if e.oid in roots else e for e in tables]
-
-    def _tables(
+    def _read_tables(
         self,
         connection: sql.Connection,
         choices: Sequence[Choice],
         publication: str,
-        excluded: dict[str, Any],
+        excluded: dict[str, Mapping[str, str]],
     ) -> list[Table]:
-        """Return the tables that exist, and add their excluded columns to `excluded`."""
-        oids = oid_array([each.relation.oid for each in choices if each.relation])
-        found = connection.execute(_TABLES, {"oids": oids, "publication": publication})
-        rows = {row["oid"]: row for row in found.mappings()}
+        """Return the chosen tables that exist, and add their excluded columns to `excluded`."""
+        oids = [choice.relation.oid for choice in choices if choice.relation]
+        rows = _query_tables(connection, oids, publication)
         return [
-            self._table(each, each.relation, dict(rows[each.relation.oid]), excluded)
-            for each in choices
-            if each.relation and each.relation.oid in rows
+            self._build_table(choice, rows[choice.relation.oid], excluded)
+            for choice in choices
+            if choice.relation and choice.relation.oid in rows
         ]
 
-    def _table(
-        self, choice: Choice, relation: Relation, row: dict[str, Any], excluded: dict[str, Any]
+    def _build_table(
+        self, choice: Choice, row: Mapping[str, Any], excluded: dict[str, Mapping[str, str]]
     ) -> Table:
-        columns = [Attribute(*each) for each in row.pop("columns") or ()]
-        earlier, now = excluded.get(str(relation.oid), {}), {}
-        for each in columns:
-            number = str(each.number)
-            if pattern := self._selection.excluding(relation, each.name) or earlier.get(number):
-                now[number] = pattern
-        excluded[str(relation.oid)] = earlier | now
-        key = [each for each in columns if each.name in (row["key"] or ())]
-        if row["identity"] == "f" and any(each.generated or each.is_array for each in key):
-            row["key"] = None
-        patterns = self._selection.exclude_columns
+        """Make a table from its row in the catalog, and add its excluded columns to `excluded`."""
+        relation = choice.relation
+        assert relation is not None
+        patterns = dict(excluded.get(str(relation.oid), {}))
+        read_columns = []
+        excluded_columns = []
+        for column in row["columns"]:
+            number = str(column.number)
+            if pattern := self._selection.pattern_that_excludes(relation, column.name):
+                patterns[number] = pattern
+            if number in patterns:
+                excluded_columns.append(column)
+            else:
+                read_columns.append(column)
+        excluded[str(relation.oid)] = patterns
+
+        fields = {**row, "columns": read_columns}
+        key_columns = [column for column in row["columns"] if column.name in row["key"]]
+        is_key_unusable = any(column.generated or column.is_array for column in key_columns)
+        if is_key_unusable and row["identity"] == "f":
+            fields["key"] = []
         return Table(
-            choice.frame,
-            choice.name,
-            choice.is_named,
-            relation,
-            [each for each in columns if str(each.number) not in now],
-            [each for each in columns if str(each.number) in now],
-            [one for one in patterns if fits_table(relation, one) or one in earlier.values()],
-            **row | {"key": row["key"] or [], "labels": row["labels"] or {}},
+            frame=choice.frame,
+            name=choice.name,
+            is_named=choice.is_named,
+            relation=relation,
+            excluded_columns=excluded_columns,
+            **fields,
         )
+
+
+def _query_tables(
+    connection: sql.Connection, oids: Iterable[int], publication: str
+) -> dict[int, dict[str, Any]]:
+    """Return the catalog's fields of a `Table` for each of these oids that exists."""
+    rows = {}
+    parameters = {"oids": oid_array(oids), "publication": publication}
+    for row in connection.execute(_TABLES, parameters).mappings():
+        rows[row["oid"]] = {
+            **row,
+            "columns": [Attribute(*fields) for fields in row["columns"] or ()],
+            "key": row["key"] or [],
+            "labels": row["labels"] or {},
+        }
+    return rows
+
+
+def _add_partitions(
+    connection: sql.Connection,
+    tables: list[Table],
+    publication: str,
+    only_oids: set[int] | None = None,
+) -> list[Table]:
+    """Return the tables, each partitioned one with all its partitions or those in `only_oids`."""
+    roots = {table.oid: table for table in tables if table.relation.kind == "p"}
+    if not roots:
+        return tables
+    parameters = {"oids": oid_array(roots), "publication": publication}
+    leaves = connection.execute(_PARTITIONS, parameters).all()
+    leaf_oids = [leaf.id for leaf in leaves if only_oids is None or leaf.id in only_oids]
+    rows = _query_tables(connection, leaf_oids, publication)
+    partitions: dict[int, list[Table]] = {oid: [] for oid in roots}
+    for root_oid, oid, kind, mark in leaves:
+        if oid in rows:
+            root = roots[root_oid]
+            relation = root.relation._replace(oid=oid, kind=kind)
+            fields = {**rows[oid], "labels": {}}
+            partition = replace(root, relation=relation, excluded_columns=[], mark=mark, **fields)
+            partitions[root_oid].append(partition)
+    return [
+        table.with_partitions(partitions[table.oid]) if table.oid in roots else table
+        for table in tables
+    ]
+
+
+def _read_publication(connection: sql.Connection, name: str) -> PublicationInfo:
+    version, may_alter, members = connection.execute(_PUBLICATION, {"publication": name}).one()
+    members_by_oid = {int(oid): sql_name for oid, sql_name in (members or {}).items()}
+    return PublicationInfo(name, version, may_alter, members_by_oid)
+
+
+def _oids_to_watch(connection: sql.Connection, tables: Sequence[Table]) -> list[int]:
+    """Return all composite types, the tables, and their partitions whose identity is an index."""
+    oids: list[int] = list(connection.scalars(_COMPOSITES))
+    for table in tables:
+        oids.append(table.oid)
+        oids += [partition.oid for partition in table.partitions or () if partition.identity == "i"]
+    return oids
 
 
 def oid_array(oids: Iterable[int]) -> str:

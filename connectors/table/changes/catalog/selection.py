@@ -16,6 +16,7 @@ class Relation(NamedTuple):
     """A table or view of the database.
 
     Attributes:
+        kind: Its relkind, such as "r" for an ordinary table and "p" for a partitioned one.
         is_default: It is in the connection's default schema.
         is_visible: Its name finds it without the schema.
         ancestors: The ids of the tables of which it is a partition.
@@ -51,96 +52,159 @@ class Selection:
     """
 
     def __init__(self, tables: object, exclude: object, exclude_columns: object) -> None:
-        given = checked_patterns("tables", tables)
+        entries = checked_patterns("tables", tables)
         self.exclude = checked_patterns("exclude", exclude)
         self.exclude_columns = checked_patterns("exclude_columns", exclude_columns)
         for pattern in self.exclude_columns:
-            if not all(parts := pattern.split(".")) or len(parts) > 3:
-                allowed = "Pass COLUMN, TABLE.COLUMN or SCHEMA.TABLE.COLUMN, without quotes"
-                raise BadArgument(argument="exclude_columns", value=pattern, allowed=allowed)
-        for name in given:
-            Settings(name, None, "", None, 0, False, 1, 1, 0)
-        self.patterns = list(filter(_is_pattern, given))
-        schemas = {_split(name)[0] for name in given}
-        self._has_schemas = len(schemas) > 1 or any(map(_is_pattern, schemas))
-        names = [n for n in given if not (_is_pattern(n) or self._is_excluded(*_split(n)))]
+            _check_column_pattern(pattern)
+        for entry in entries:
+            _check_table_name(entry)
+        self.patterns = [entry for entry in entries if _is_pattern(entry)]
+        schemas = {schema for schema, _ in map(_split_name, entries)}
+        self._has_several_schemas = len(schemas) > 1 or any(map(_is_pattern, schemas))
+        names = [
+            entry
+            for entry in entries
+            if not _is_pattern(entry) and not self._is_excluded(*_split_name(entry))
+        ]
         if not (names or self.patterns):
             allowed = 'Pass a list of names or patterns that are not excluded, such as ["public.*"]'
             raise BadArgument(argument="tables", value=tables, allowed=allowed)
-        self.named = self._by_frame(names)
+        self.named = self._assign_frames(names)
 
-    def _by_frame(self, names: Sequence[str]) -> dict[str, str]:
-        counts, found = Counter(map(frame_name, names)), dict[str, str]()
+    def _assign_frames(self, names: Sequence[str]) -> dict[str, str]:
+        """Return the tables' names by their frames. Raise BadArgument if two would share one."""
+        bare_name_counts = Counter(map(frame_name, names))
+        by_frame: dict[str, str] = {}
         for name in names:
-            is_bare = counts[frame_name(name)] == 1 and not self.patterns
-            frame = frame_name(name) if is_bare else self._frame(*_split(name))
-            if frame in found:
+            frame = frame_name(name)
+            if self.patterns or bare_name_counts[frame] > 1:
+                frame = self._qualified_frame_name(*_split_name(name))
+            if frame in by_frame:
                 allowed = f"Both would have the frame {frame}. Name each table once"
-                raise BadArgument(argument="tables", value=[found[frame], name], allowed=allowed)
-            found[frame] = name
-        return found
+                raise BadArgument(argument="tables", value=[by_frame[frame], name], allowed=allowed)
+            by_frame[frame] = name
+        return by_frame
 
-    def _frame(self, schema: str, name: str) -> str:
-        """A name must not depend on other tables, which come and go. Targets have these names."""
-        return f"{schema}_{name}" if self._has_schemas and schema not in ("", "public") else name
+    def _qualified_frame_name(self, schema: str, name: str) -> str:
+        """Return SCHEMA_TABLE outside `public` if several schemas are read, and otherwise TABLE.
+
+        Targets are named after frames, so the name must not depend on which other tables exist.
+        """
+        if self._has_several_schemas and schema not in ("", "public"):
+            return f"{schema}_{name}"
+        return name
 
     def _is_excluded(self, schema: str, name: str) -> bool:
         return any(fits((schema, name), pattern) for pattern in self.exclude)
 
-    def choices(self, relations: Sequence[Relation]) -> Iterator[Choice]:
-        """Yield the named tables, and then those that match a pattern and are not excluded."""
-        by_name = {(each.schema, each.name): each for each in relations}
-        by_name |= {("", each.name): each for each in relations if each.is_visible}
-        named = [Choice(f, name, True, by_name.get(_split(name))) for f, name in self.named.items()]
+    def choose_tables(self, relations: Sequence[Relation]) -> Iterator[Choice]:
+        """Yield the named tables, and then the others that match a pattern and are not excluded.
+
+        A pattern does not choose a partition whose parent is chosen or excluded.
+        """
+        by_name = {(relation.schema, relation.name): relation for relation in relations}
+        by_name |= {("", relation.name): relation for relation in relations if relation.is_visible}
+        named = [
+            Choice(frame, name, is_named=True, relation=by_name.get(_split_name(name)))
+            for frame, name in self.named.items()
+        ]
         yield from named
-        taken = {each.relation.oid for each in named if each.relation}
-        matched = [(each, schema) for each in relations for schema in self._schemas_of(each)[:1]]
-        excluded = {each.oid for each in relations if self._is_excluded(each.schema, each.name)}
-        parents = taken | excluded | {each.oid for each, _ in matched}
-        for each, schema in matched:
-            is_free = each.oid not in taken and each.oid not in excluded
-            if is_free and parents.isdisjoint(each.ancestors):
-                yield Choice(self._frame(schema, each.name), str(each), False, each)
 
-    def _schemas_of(self, relation: Relation) -> list[str]:
-        """Return its schema for each pattern that matches, or "" if that has none."""
-        found = (pattern for pattern in self.patterns if _matches(relation, pattern))
-        return sorted(relation.schema if "." in pattern else "" for pattern in found)
+        named_oids = {choice.relation.oid for choice in named if choice.relation}
+        excluded_oids = {
+            relation.oid
+            for relation in relations
+            if self._is_excluded(relation.schema, relation.name)
+        }
+        matched_frames = {
+            relation.oid: frame
+            for relation in relations
+            if (frame := self._frame_by_pattern(relation)) is not None
+        }
+        decided_oids = {*named_oids, *excluded_oids, *matched_frames}
+        remaining_oids = matched_frames.keys() - named_oids - excluded_oids
+        for relation in relations:
+            if relation.oid in remaining_oids and decided_oids.isdisjoint(relation.ancestors):
+                yield Choice(
+                    matched_frames[relation.oid], str(relation), is_named=False, relation=relation
+                )
 
-    def idle_patterns(self, relations: Sequence[Relation]) -> list[str]:
+    def _frame_by_pattern(self, relation: Relation) -> str | None:
+        """Return the frame that the patterns give a table, or None if none of them matches."""
+        patterns = [pattern for pattern in self.patterns if _matches_pattern(relation, pattern)]
+        if not patterns:
+            return None
+        if all("." in pattern for pattern in patterns):
+            return self._qualified_frame_name(relation.schema, relation.name)
+        return relation.name
+
+    def unmatched_patterns(self, relations: Sequence[Relation]) -> list[str]:
         """Return the patterns that match no table."""
-        return [one for one in self.patterns if not any(_matches(each, one) for each in relations)]
-
-    def excluding(self, relation: Relation, column: str) -> str | None:
-        """Return the first entry of `exclude_columns` that matches this column."""
-        found = (
+        return [
             pattern
-            for pattern in self.exclude_columns
-            if fits_column(column, pattern) and fits_table(relation, pattern)
-        )
-        return next(found, None)
+            for pattern in self.patterns
+            if not any(_matches_pattern(relation, pattern) for relation in relations)
+        ]
+
+    def pattern_that_excludes(self, relation: Relation, column: str) -> str | None:
+        """Return the first entry of `exclude_columns` that matches this column, if any."""
+        for pattern in self.exclude_columns:
+            if fits_column(column, pattern) and fits_table(relation, pattern):
+                return pattern
+        return None
 
 
 def fits_column(column: str, pattern: str) -> bool:
-    """Tell whether an entry of `exclude_columns` matches this name. A wrong case must not leak."""
-    column, wanted = column.lower(), frame_name(pattern).lower()
-    return column == wanted or fnmatchcase(column, wanted)
+    """Tell whether the last part of an entry of `exclude_columns` matches a column's name.
+
+    The letter case is ignored, so that a mistake in it does not let the column through.
+    """
+    name = column.lower()
+    column_pattern = frame_name(pattern).lower()
+    return name == column_pattern or fnmatchcase(name, column_pattern)
 
 
 def fits_table(relation: Relation, pattern: str) -> bool:
-    """Tell whether an entry of `exclude_columns` is about this table."""
-    return fits((relation.schema.lower(), relation.name.lower()), _split(pattern.lower())[0] or "*")
+    """Tell whether an entry of `exclude_columns` is about this table, or about all tables."""
+    table_pattern, _ = _split_name(pattern.lower())
+    return fits((relation.schema.lower(), relation.name.lower()), table_pattern or "*")
 
 
-def _matches(relation: Relation, pattern: str) -> bool:
-    is_within = relation.kind in "rp" and ("." in pattern or relation.is_default)
-    return is_within and fits((relation.schema, relation.name), pattern)
+def _matches_pattern(relation: Relation, pattern: str) -> bool:
+    """Tell whether a pattern of `tables` matches. Without a schema, it means the default schema."""
+    is_table = relation.kind in ("r", "p")
+    is_in_scope = "." in pattern or relation.is_default
+    return is_table and is_in_scope and fits((relation.schema, relation.name), pattern)
+
+
+def _check_column_pattern(pattern: str) -> None:
+    parts = pattern.split(".")
+    if not all(parts) or len(parts) > 3:
+        allowed = "Pass COLUMN, TABLE.COLUMN or SCHEMA.TABLE.COLUMN, without quotes"
+        raise BadArgument(argument="exclude_columns", value=pattern, allowed=allowed)
+
+
+def _check_table_name(name: str) -> None:
+    """Raise BadArgument for a name that TableInput's settings would refuse."""
+    Settings(
+        table=name,
+        query=None,
+        cursor="",
+        key=None,
+        lag_s=0,
+        deletes=False,
+        max_rows=1,
+        max_bytes=1,
+        lock_wait_s=0,
+    )
 
 
 def _is_pattern(name: str) -> bool:
     return "*" in name or "?" in name
 
 
-def _split(name: str) -> tuple[str, str]:
-    schema, _, bare = name.rpartition(".")
-    return schema, bare
+def _split_name(name: str) -> tuple[str, str]:
+    """Split a name at its last dot. Without a dot, the first part is empty."""
+    qualifier, _, bare_name = name.rpartition(".")
+    return qualifier, bare_name

@@ -21,23 +21,39 @@ from connectors.table.changes.slot.pgoutput import Relation
 
 # No column goes from one of these groups of built-in types to another without a rewrite: boolean,
 # bytea, the integers, the floats, date, numeric, uuid, jsonb, the timestamps and the texts.
-_ALONE = (16, 17, 20, 21, 23, 700, 701, 1082, 1700, 2950, 3802)
-_STORED_AS = {oid: oid for oid in _ALONE} | {1114: 1114, 1184: 1114} | dict.fromkeys(TEXTS, 25)
+_UNIQUELY_STORED = (16, 17, 20, 21, 23, 700, 701, 1082, 1700, 2950, 3802)
+_TIMESTAMPS = (1114, 1184)
+_STORAGE_GROUPS = (
+    {oid: oid for oid in _UNIQUELY_STORED}
+    | dict.fromkeys(_TIMESTAMPS, _TIMESTAMPS[0])
+    | dict.fromkeys(TEXTS, TEXTS[0])
+)
+# The index of the candidate before a change's first column.
+_START = -1
 
 
 class _Candidate(NamedTuple):
-    """A column that the table may have had, with what is certain of it."""
+    """A column that the table may have had when the change was made.
+
+    Attributes:
+        is_new: It was added after the older reading of the catalog.
+        may_be_skipped: A change may lack it and still have later columns.
+        name: Its name, if that is certain.
+        storage_group: The group of its type, if that is certain.
+    """
 
     number: int
     is_new: bool
-    may_lack: bool
+    may_be_skipped: bool
     name: str | None
-    stored_as: int | None
+    storage_group: int | None
 
-    def fits(self, name: str, oid: int) -> bool:
-        stored_as = _STORED_AS.get(oid)
-        is_alike = None in (stored_as, self.stored_as) or stored_as == self.stored_as
-        return is_alike and self.name in (None, name)
+    def matches(self, name: str, type_oid: int) -> bool:
+        """Tell whether a change's column with this name and type can be this candidate."""
+        if self.name is not None and self.name != name:
+            return False
+        group = _STORAGE_GROUPS.get(type_oid)
+        return group is None or self.storage_group is None or group == self.storage_group
 
 
 def match_column_numbers(
@@ -47,42 +63,84 @@ def match_column_numbers(
 
     A single number is None if it is only certain that its column has been dropped since.
     """
-    candidates = list(_candidates(oldest, newest))
-    # First what each column can be after those before it, and then also before those after it.
-    possible: list[set[int]] = [{-1}]
-    for name, (oid, _) in zip(relation.columns, relation.types, strict=True):
-        following = {at for before in possible[-1] for at in _following(candidates, before)}
-        possible.append({at for at in following if candidates[at].fits(name, oid)})
-    needed = [at for at, each in enumerate(candidates) if not (each.is_new or each.may_lack)]
-    possible[-1] = {at for at in possible[-1] if at >= max(needed, default=-1)}
-    for place in reversed(range(len(possible) - 1)):
-        after = possible[place + 1]
-        possible[place] = {at for at in possible[place] if after & {*_following(candidates, at)}}
-    found = [{candidates[at].number for at in each} for each in possible[1:]]
-    left = newest.columns_by_number.keys()
-    if not possible[0] or any(len(numbers) > 1 and numbers & left for numbers in found):
+    candidates = list(_list_candidates(oldest, newest))
+    possible = _possible_candidates(relation, candidates)
+    if possible is None:
         return None
-    return [min(numbers) if len(numbers) == 1 else None for numbers in found]
+    existing_numbers = newest.columns_by_number.keys()
+    matched: list[int | None] = []
+    for indexes in possible:
+        numbers = {candidates[index].number for index in indexes}
+        if len(numbers) == 1:
+            matched.append(numbers.pop())
+        elif existing_numbers.isdisjoint(numbers):
+            matched.append(None)
+        else:
+            return None
+    return matched
 
 
-def _candidates(oldest: Definition, newest: Definition) -> Iterator[_Candidate]:
-    old, new = oldest.columns_by_number, newest.columns_by_number
-    added = range((oldest.last_number or 0) + 1, (newest.last_number or 0) + 1)
-    for number in sorted({*old, *added, *new}):
-        was, now = old.get(number), new.get(number)
-        known = [each for each in (was, now) if each is not None]
+def _possible_candidates(
+    relation: Relation, candidates: Sequence[_Candidate]
+) -> list[set[int]] | None:
+    """Return for each of the relation's columns the indexes of the candidates that it can be.
+
+    Return None if no sequence of candidates matches the relation.
+    """
+    # Going forwards, find what each column can be, given the columns before it.
+    possible: list[set[int]] = [{_START}]
+    for name, (type_oid, _) in zip(relation.columns, relation.types, strict=True):
+        reachable = {
+            index for previous in possible[-1] for index in _next_indexes(candidates, previous)
+        }
+        possible.append({index for index in reachable if candidates[index].matches(name, type_oid)})
+
+    # The relation cannot end before a column that the table has had all the time.
+    required = [
+        index
+        for index, candidate in enumerate(candidates)
+        if not (candidate.is_new or candidate.may_be_skipped)
+    ]
+    last_required = max(required, default=_START)
+    possible[-1] = {index for index in possible[-1] if index >= last_required}
+
+    # Going backwards, keep only the candidates after which the next column has a match.
+    for step in reversed(range(len(possible) - 1)):
+        possible[step] = {
+            index
+            for index in possible[step]
+            if possible[step + 1].intersection(_next_indexes(candidates, index))
+        }
+    return possible[1:] if possible[0] else None
+
+
+def _list_candidates(oldest: Definition, newest: Definition) -> Iterator[_Candidate]:
+    """Yield every column that has existed between the two definitions, ordered by number."""
+    old_columns = oldest.columns_by_number
+    new_columns = newest.columns_by_number
+    added_numbers = range((oldest.last_number or 0) + 1, (newest.last_number or 0) + 1)
+    is_rewritten = oldest.file != newest.file
+    for number in sorted({*old_columns, *added_numbers, *new_columns}):
+        old = old_columns.get(number)
+        new = new_columns.get(number)
+        last_seen = new or old
+        storage_group = None
+        if last_seen and last_seen.type and not is_rewritten:
+            storage_group = _STORAGE_GROUPS.get(last_seen.type.oid)
         # Whether the log has a generated column depends on the release and the publication.
-        may_lack = now is None or any(each.kind == "generated" for each in known)
-        name = now.name if was and now and was.version == now.version else None
-        kind = known[-1].type if known and oldest.file == newest.file else None
+        is_generated = any(column.kind == "generated" for column in (old, new) if column)
         yield _Candidate(
-            number, was is None, may_lack, name, _STORED_AS.get(kind.oid) if kind else None
+            number=number,
+            is_new=old is None,
+            may_be_skipped=new is None or is_generated,
+            name=new.name if old and new and old.version == new.version else None,
+            storage_group=storage_group,
         )
 
 
-def _following(candidates: Sequence[_Candidate], before: int) -> Iterator[int]:
-    """Yield the places of the candidates that can be the next column after this one."""
-    for at in range(before + 1, len(candidates)):
-        yield at
-        if not candidates[at].may_lack:
+def _next_indexes(candidates: Sequence[_Candidate], previous: int) -> Iterator[int]:
+    """Yield the indexes of the candidates that can directly follow the one at `previous`."""
+    for index in range(previous + 1, len(candidates)):
+        yield index
+        if not candidates[index].may_be_skipped:
             return

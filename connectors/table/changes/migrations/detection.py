@@ -1,4 +1,4 @@
-"""Compares a table's definition in the catalog with that of the position."""
+"""Detects migrations by comparing a table's definition in the catalog with that in the position."""
 
 from __future__ import annotations
 
@@ -9,7 +9,11 @@ import pyarrow
 
 from connectors.table.changes.catalog.reader import Attribute, Table
 from connectors.table.changes.copier import Copier
-from connectors.table.changes.migrations.backlog import REPLACED, constant, migration
+from connectors.table.changes.migrations.backlog import (
+    CHANGES_SKIPPED,
+    migration_between,
+    value_in_older_rows,
+)
 from connectors.table.changes.position.columns import (
     ColumnType,
     Definition,
@@ -24,156 +28,237 @@ from windowlog.errors import warn
 from windowlog.rows.declared import declared_type
 
 
-class Definitions:
-    """Follows the definitions of an input's tables through one run."""
+class MigrationDetector:
+    """Brings the states of an input's tables up to date with the catalog, during one run."""
 
     def __init__(self, server: Server) -> None:
         self._server = server
         self._warned: set[str] = set()
 
-    def followed(self, old: TableState | None, row: Table, copier: Copier) -> TableState:
-        """Return the state of a table that is now as in the catalog. Its frame stays as it was."""
-        now = _definition(row)
-        for column in (each.name for each in row.columns if each.generated):
-            self._warn(
-                f"column {column} of table {row.name} is generated, and the change log does not"
-                " have such columns. It is left out. Compute it in the transform or the sink."
-            )
-        if old is not None and old.definition == now:
+    def update_state(self, old: TableState | None, table: Table, copier: Copier) -> TableState:
+        """Return the state of a table with the catalog's definition. `old` is None for a new table.
+
+        After a migration, the state has a backlog, a new copy or both. Its frame keeps the old
+        columns until the planner reads the backlog.
+        """
+        definition = _build_definition(table)
+        self._warn_of_generated_columns(table)
+        if old is not None and old.definition == definition:
             return old
-        with self._server.needing(lambda: f"GRANT SELECT ON {row.sql_name} TO {self._server.role}"):
-            schema = copier.schema_now([each.name for each in now.columns if each.kind == "read"])
+        names = [column.name for column in definition.columns if column.kind == "read"]
+        server = self._server
+        with server.suggest_grant(lambda: f"GRANT SELECT ON {table.sql_name} TO {server.role}"):
+            schema = copier.read_schema(names)
         if old is None:
-            return TableState(schema, now, Copying("first", skips=True))
+            return TableState(schema, definition, Copying("first", skips=True))
         if old.definition is None:
-            return _returned(old, schema, now)
-        return _changed(replace(old, definition=_completed(old.definition, now)), schema, now)
+            return _resume_forgotten_table(old, schema, definition)
+        old = replace(old, definition=_upgrade_stored_definition(old.definition, definition))
+        return _apply_new_definition(old, schema, definition)
 
-    def _warn(self, text: str) -> None:
-        if text not in self._warned:
-            warn(ColumnLeftOut(f"Input {self._server.input}: {text}"))
-            self._warned.add(text)
+    def _warn_of_generated_columns(self, table: Table) -> None:
+        """Warn once in a run of each column that is left out because it is generated."""
+        for column in table.columns:
+            if not column.generated:
+                continue
+            text = (
+                f"column {column.name} of table {table.name} is generated, and the change log does"
+                " not have such columns. It is left out. Compute it in the transform or the sink."
+            )
+            if text not in self._warned:
+                warn(ColumnLeftOut(f"Input {self._server.input}: {text}"))
+                self._warned.add(text)
 
 
-def _definition(row: Table) -> Definition:
+def _build_definition(table: Table) -> Definition:
+    """Return the part of a table's catalog entry that a position stores."""
     columns = [
-        *(_numbered(each, is_excluded=False) for each in row.columns),
-        *(_numbered(each, is_excluded=True) for each in row.hidden),
+        *(_build_column(attribute, is_excluded=False) for attribute in table.columns),
+        *(_build_column(attribute, is_excluded=True) for attribute in table.excluded_columns),
     ]
-    member = None if row.details is None else row.member or 0
-    found = tuple(sorted(columns)), row.columns_ever, tuple(row.key)
-    return Definition(row.oid, row.file, *found, row.publication, member, row.labels, row.key_id)
+    return Definition(
+        oid=table.oid,
+        file=table.file,
+        columns=tuple(sorted(columns)),
+        last_number=table.columns_ever,
+        key=tuple(table.key),
+        publication=table.publication,
+        member=(table.member or 0) if table.is_published else None,
+        labels=table.labels,
+        key_id=table.key_id,
+    )
 
 
-def _numbered(each: Attribute, *, is_excluded: bool) -> SourceColumn:
-    kind = ColumnType(each.type_oid, each.modifier)
-    column = SourceColumn(each.number, each.name, each.version, kind, each.is_required)
-    if each.generated or is_excluded:
-        return column._replace(kind="generated" if each.generated else "excluded")
-    return column._replace(constant=each.constant)
+def _build_column(attribute: Attribute, *, is_excluded: bool) -> SourceColumn:
+    """Return a column as a position stores it. Only a column that is read keeps its constant."""
+    column = SourceColumn(
+        number=attribute.number,
+        name=attribute.name,
+        version=attribute.version,
+        type=ColumnType(attribute.type_oid, attribute.modifier),
+        is_required=attribute.is_required,
+    )
+    if attribute.generated:
+        return column._replace(kind="generated")
+    if is_excluded:
+        return column._replace(kind="excluded")
+    return column._replace(constant=attribute.constant)
 
 
-def _completed(was: Definition, now: Definition) -> Definition:
-    """Add to the definition of an earlier release what has not changed since."""
-    if was.last_number is not None:
-        return was
-    columns, last = was.columns_by_number, max(was.columns_by_number)
-    for each in now.columns:
-        old = columns.get(each.number)
-        if old is not None and old.version == each.version:
-            columns[each.number] = each._replace(kind="read")
-        elif old is None and (each.number < last or each.kind == "generated"):
-            columns[each.number] = each._replace(kind="generated")
-    last_number = max(columns) if now.columns_by_number.keys() - columns.keys() else now.last_number
-    found = tuple(sorted(columns.values()))
-    return replace(was, columns=found, last_number=last_number, key_id=now.key_id)
+def _upgrade_stored_definition(stored: Definition, current: Definition) -> Definition:
+    """Fill in what an earlier release did not store, from the columns that have not changed."""
+    if stored.last_number is not None:
+        return stored
+    columns = stored.columns_by_number
+    highest_stored_number = max(columns)
+    for column in current.columns:
+        stored_column = columns.get(column.number)
+        if stored_column is None:
+            # Earlier releases left out only the generated columns.
+            if column.number < highest_stored_number or column.kind == "generated":
+                columns[column.number] = column._replace(kind="generated")
+        elif stored_column.version == column.version:
+            columns[column.number] = column._replace(kind="read")
+    has_new_columns = any(column.number not in columns for column in current.columns)
+    return replace(
+        stored,
+        columns=tuple(sorted(columns.values())),
+        last_number=max(columns) if has_new_columns else current.last_number,
+        key_id=current.key_id,
+    )
 
 
-def _changed(old: TableState, schema: pyarrow.Schema, now: Definition) -> TableState:
-    was = old.definition
-    assert was is not None
-    new = replace(old, schema=_as_before(old.latest_layout, schema, now), definition=now)
-    has_same_key = (was.key, was.key_id) == (now.key, now.key_id)
-    if not has_same_key or (was.columns, was.last_number) != (now.columns, now.last_number):
-        backlog = Backlog(old.layout, old.backlog.oldest if old.backlog else was)
-        new = replace(new, backlog=backlog).with_notes(
-            *_described(old.latest_layout, new.latest_layout, now)
-        )
-    if (reason := next(_reasons_to_copy(old, new), None)) is None:
+def _apply_new_definition(
+    old: TableState, schema: pyarrow.Schema, definition: Definition
+) -> TableState:
+    """Return the state after a migration.
+
+    It gets a backlog if its columns or its key differ, and a copy if its rows may have changed.
+    """
+    previous = old.definition
+    assert previous is not None
+    schema = _keep_frame_types(old.latest_layout, schema, definition)
+    new = replace(old, schema=schema, definition=definition)
+    has_same_key = previous.key == definition.key and previous.key_id == definition.key_id
+    has_same_columns = (
+        previous.columns == definition.columns and previous.last_number == definition.last_number
+    )
+    if not (has_same_key and has_same_columns):
+        oldest = old.backlog.oldest if old.backlog else previous
+        new = replace(new, backlog=Backlog(old.layout, oldest))
+        new = new.with_notes(*_describe_migration(old.latest_layout, new.latest_layout, definition))
+    reason = next(_reasons_to_copy(old, new), None)
+    if reason is None:
         return new
     new = new.with_new_copy(reason)
+    assert new.copying is not None
     # A copy that was due already must not be overwritten by the changes before this migration.
-    return replace(new, copying=new.copying and replace(new.copying, start_lsn=None))
+    return replace(new, copying=replace(new.copying, start_lsn=None))
 
 
-def _returned(old: TableState, schema: pyarrow.Schema, now: Definition) -> TableState:
-    """Return the state of a forgotten table. If it is another one, its columns count by name."""
-    was, layout = old.backlog and old.backlog.oldest, old.layout
-    if not was or (was.oid, was.publication) != (now.oid, now.publication):
-        numbers = {each.name: each.number for each in now.columns}
-        new = {n: numbers.get(each.field.name, -abs(n)) for n, each in layout.columns.items()}
-        columns = {
-            new[n]: FrameColumn(each.column._replace(number=new[n]), each.field)
-            for n, each in layout.columns.items()
-        }
+def _resume_forgotten_table(
+    old: TableState, schema: pyarrow.Schema, definition: Definition
+) -> TableState:
+    """Return the state from which a table that was reset, or has come back, is copied again."""
+    previous = old.backlog.oldest if old.backlog else None
+    layout = old.layout
+    if previous is None:
+        layout = _renumber_by_name(layout, definition)
         # Earlier releases did not keep the key of a forgotten table.
-        key = [new[n] for n in layout.key] if was else [numbers[name] for name in now.key]
-        layout = Layout(columns, tuple(number for number in key if number in columns))
+        numbers = {column.name: number for number, column in layout.columns.items()}
+        layout = replace(
+            layout, key=tuple(numbers[name] for name in definition.key if name in numbers)
+        )
+    elif previous.oid != definition.oid or previous.publication != definition.publication:
+        # This may be another table, whose numbers mean other columns.
+        layout = _renumber_by_name(layout, definition)
     copying = old.copying or Copying("source", skips=True)
-    table = TableState(_as_before(layout, schema, now), now, copying, backlog=Backlog(layout, None))
-    return table.with_notes(REPLACED) if copying.cause == "source" else table
+    table = TableState(
+        schema=_keep_frame_types(layout, schema, definition),
+        definition=definition,
+        copying=copying,
+        backlog=Backlog(layout, oldest=None),
+    )
+    return table.with_notes(CHANGES_SKIPPED) if copying.cause == "source" else table
 
 
-def _as_before(old: Layout, schema: pyarrow.Schema, now: Definition) -> pyarrow.Schema:
-    """A column keeps its type in the frames, even if this release would give it another."""
+def _renumber_by_name(layout: Layout, definition: Definition) -> Layout:
+    """Give each column the number that its name has in the definition, or else a negative one."""
+    number_by_name = {column.name: column.number for column in definition.columns}
+    new_numbers = {}
+    columns = {}
+    for old_number, (column, field) in layout.columns.items():
+        number = number_by_name.get(field.name, -abs(old_number))
+        new_numbers[old_number] = number
+        columns[number] = FrameColumn(column._replace(number=number), field)
+    return Layout(columns, key=tuple(new_numbers[old_number] for old_number in layout.key))
+
+
+def _keep_frame_types(
+    old: Layout, schema: pyarrow.Schema, definition: Definition
+) -> pyarrow.Schema:
+    """Return the schema with the old Arrow type for each column whose source type is the same.
+
+    This release might map the source's type differently, which would look like a migration.
+    """
     fields = []
-    for number, each in Layout.of(schema, now).columns.items():
-        was = old.columns.get(number)
-        is_same = was is not None and was.column.type == each.column.type
-        fields.append(was.field.with_name(each.field.name) if was and is_same else each.field)
+    for number, after in Layout.from_schema(schema, definition).columns.items():
+        before = old.columns.get(number)
+        if before is not None and before.column.type == after.column.type:
+            fields.append(before.field.with_name(after.name))
+        else:
+            fields.append(after.field)
     return pyarrow.schema(fields)
 
 
 def _reasons_to_copy(old: TableState, new: TableState) -> Iterator[str]:
-    """Yield what may have changed rows without sending changes."""
-    was, now = old.definition, new.definition
-    assert was is not None
-    assert now is not None
-    before, after = old.latest_layout.columns, new.latest_layout.columns
-    found = migration(old.latest_layout, new.latest_layout)
-    if found.has_new_key:
+    """Yield each part of a migration that may have changed rows without sending changes."""
+    before = old.definition
+    after = new.definition
+    assert before is not None
+    assert after is not None
+    old_layout = old.latest_layout
+    migration = migration_between(old_layout, new.latest_layout)
+    if migration.has_new_key:
         yield "it has another key"
-    if was.key_id != now.key_id and old.copying and old.copying.after is not None:
+    if before.key_id != after.key_id and old.copying and old.copying.after is not None:
         yield "its key was made anew during a copy, and may have another order"
-    for name in found.rewritten:
+    for name in migration.rewritten:
         yield f"column {name} has another type"
-    for number, each in after.items():
-        name, column = each.field.name, was.columns_by_number.get(number)
-        if column is not None and number not in before:
-            yield f"column {name} was left out so far"
+    old_columns = before.columns_by_number
+    for number, frame_column in new.latest_layout.columns.items():
+        column = frame_column.column
+        is_added = number not in old_columns
+        if not is_added and number not in old_layout.columns:
+            yield f"column {column.name} was left out so far"
         # The catalog does not say whether ALTER TYPE had a USING clause, or which columns it took.
-        if was.file != now.file and (column is None or column.version != each.column.version):
-            yield f"it was rewritten, which may have changed the values of column {name}"
-        if column is None and each.column.constant is not None and constant(each) is None:
-            yield f"column {name} has an unusual default"
-    if any(now.labels.get(oid, label) != label for oid, label in was.labels.items()):
+        if before.file != after.file and (
+            is_added or old_columns[number].version != column.version
+        ):
+            yield f"it was rewritten, which may have changed the values of column {column.name}"
+        if is_added and column.constant is not None and value_in_older_rows(frame_column) is None:
+            yield f"column {column.name} has an unusual default"
+    if any(after.labels.get(oid, label) != label for oid, label in before.labels.items()):
         yield "ALTER TYPE has changed an enum or a composite type in it"
 
 
-def _described(old: Layout, new: Layout, now: Definition) -> Iterator[Note]:
-    found, fields = migration(old, new), new.schema
-    for was, name in found.renamed.items():
-        yield Note("followed", f"column {was} is now called {name}")
-    for number, each in old.columns.items():
-        if number not in new.columns:
-            what = "is left out now" if number in now.columns_by_number else "was dropped"
-            yield Note(
-                "dropped", f"column {each.field.name} {what}, and a sink keeps its old values"
-            )
-    for name in (name for name, value in found.added.items() if value is not None):
-        yield Note("followed", f"column {name} was added with a default")
-    for field in map(fields.field, (*found.widened, *found.rewritten)):
+def _describe_migration(before: Layout, after: Layout, definition: Definition) -> Iterator[Note]:
+    """Yield the notes that tell the user how a table's columns have changed."""
+    migration = migration_between(before, after)
+    for old_name, new_name in migration.renamed.items():
+        yield Note("followed", f"column {old_name} is now called {new_name}")
+    for number, column in before.columns.items():
+        if number not in after.columns:
+            fate = "is left out now" if number in definition.columns_by_number else "was dropped"
+            yield Note("dropped", f"column {column.name} {fate}, and a sink keeps its old values")
+    for name, default in migration.added.items():
+        if default is not None:
+            yield Note("followed", f"column {name} was added with a default")
+    schema = after.schema
+    for name in (*migration.widened, *migration.rewritten):
+        field = schema.field(name)
         declared = declared_type(field)
-        yield Note("followed", f"column {field.name} is now {(declared or field).type}")
-    for name in found.nullable:
+        new_type = declared.type if declared else field.type
+        yield Note("followed", f"column {name} is now {new_type}")
+    for name in migration.nullable:
         yield Note("followed", f"column {name} may be NULL now")

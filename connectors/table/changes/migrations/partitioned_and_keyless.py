@@ -10,100 +10,136 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from connectors.table.changes.catalog.reader import Attribute, Table
-from connectors.table.changes.migrations.backlog import REPLACED, migration
-from connectors.table.changes.position.columns import ColumnType, Definition, SourceColumn
+from connectors.table.changes.migrations.backlog import (
+    CHANGES_SKIPPED,
+    migration_between,
+)
+from connectors.table.changes.position.columns import ColumnType, Definition
 from connectors.table.changes.position.coverage import Partition
 from connectors.table.changes.position.state import Position, TableState
 
 
-def reshaped(
-    old: TableState | None, table: Table, follow: Callable[[Table], TableState]
-) -> TableState:
-    """Return a table's state. `follow` returns that of an ordinary table in its place."""
-    new = follow(table) if table.partitions is None else _partitioned(old, table, follow)
-    if old is None or old.definition is None or table.key or new is old:
+def copy_keyless_table_if_needed(old: TableState, new: TableState) -> TableState:
+    """Return the new state of a table without a key, with a copy if its digests have changed.
+
+    The sinks find such a table's rows by a digest of all their values. They cannot find them while
+    a whole copy is due, so the table's changes are skipped until then.
+    """
+    if old.definition is None or new is old:
         return new
-    if reason := _other_digests(old, new):
-        new = new.with_new_copy(reason)
-    if not (new.takes_changes and new.copying and not new.copying.is_part):
-        return new
-    # Until that copy, the sinks cannot find the row that a change is about.
-    return replace(new, copying=replace(new.copying, skips=True)).with_notes(REPLACED)
+    if names := _columns_that_change_digests(old, new):
+        new = new.with_new_copy(f"it has no key, and column {names[0]} has changed in every row")
+    if new.takes_changes and new.copying and not new.copying.is_part:
+        return replace(new, copying=replace(new.copying, skips=True)).with_notes(CHANGES_SKIPPED)
+    return new
 
 
-def known_partitions(table: Table, position: Position) -> set[int] | None:
-    """Return the ids of those that are followed, or None if the table is new or has none."""
-    for each in position.tables.values() if table.partitions is not None else ():
-        if each.definition is not None and each.definition.oid == table.oid:
-            return set(each.coverage.partitions or ())
+def _columns_that_change_digests(old: TableState, new: TableState) -> list[str]:
+    """Name the columns that were dropped, added with a default, or given another Arrow type."""
+    before = old.latest_layout
+    after = new.latest_layout
+    migration = migration_between(before, after)
+    names = list(migration.dropped)
+    names += [name for name, default in migration.added.items() if default is not None]
+    for number in before.columns.keys() & after.columns.keys():
+        if before.columns[number].field.type != after.columns[number].field.type:
+            names.append(after.columns[number].name)
+    return names
+
+
+def followed_partitions(table: Table, position: Position) -> set[int] | None:
+    """Return the oids of a table's followed partitions, or None if it is new or not partitioned."""
+    if table.partitions is None:
+        return None
+    for state in position.tables.values():
+        if state.definition is not None and state.definition.oid == table.oid:
+            return set(state.coverage.partitions or ())
     return None
 
 
-def _other_digests(old: TableState, new: TableState) -> str:
-    """Say why the stored rows of a table without a key now have other digests, if they do."""
-    found, before, after = (
-        migration(old.latest_layout, new.latest_layout),
-        old.latest_layout,
-        new.latest_layout,
-    )
-    names = [*found.dropped, *(name for name, value in found.added.items() if value is not None)]
-    for number in before.columns.keys() & after.columns.keys():
-        if before.columns[number].field.type != after.columns[number].field.type:
-            names.append(after.columns[number].field.name)
-    return f"it has no key, and column {names[0]} has changed in every row" if names else ""
-
-
-def _partitioned(
-    old: TableState | None, table: Table, follow: Callable[[Table], TableState]
+def update_partitioned_state(
+    old: TableState | None, table: Table, update_ordinary: Callable[[Table], TableState]
 ) -> TableState:
-    leaves = table.partitions or ()
-    now = {each.oid: Partition(each.mark, each.file, _is_reordered(each, table)) for each in leaves}
-    if old is None or old.definition is None:
-        new = follow(_with_storage(table, 0, {}))
-        return replace(new, coverage=replace(new.coverage, partitions=now, new=frozenset(now)))
-    was = old.coverage.partitions or {}
-    kept = {oid for oid in was.keys() & now.keys() if was[oid].mark == now[oid].mark}
-    is_rewritten = any(was[oid].file != now[oid].file for oid in kept)
-    constants = _constants(table, old.definition, kept)
-    new = follow(_with_storage(table, old.definition.file + is_rewritten, constants))
-    if now == was:
-        return new
-    added = now.keys() - kept
-    coverage = replace(old.coverage, partitions=now, new=old.coverage.new & kept | added)
-    new = replace(new, coverage=coverage)
-    if old.coverage.joined - kept:
-        new = new.with_new_copy("a partition was detached, dropped or taken out of the publication")
-    if added and new.copying is not None and new.is_copy_due:
-        # The copy must also wait for those who write to the new partitions.
-        return replace(new, copying=replace(new.copying, start_lsn=None))
-    return new.with_partition_copy_if_due()
+    """Return the state of a partitioned table with the catalog's columns and partitions.
 
-
-def _constants(table: Table, was: Definition, kept: set[int]) -> dict[str, str | None]:
-    """Return the columns' values in older rows. An attached table may bring others of its own."""
-    leaves = (each for each in table.partitions or () if each.oid in kept)
-    found = {c.name: c.constant for leaf in leaves for c in leaf.columns if c.constant is not None}
-    known = was.columns_by_number
-    return found | {
-        each.name: old.constant if _holds(each, old) else None
-        for each in table.columns
-        if (old := known.get(each.number)) is not None
+    `update_ordinary` returns the new state of an ordinary table, and so handles the columns. This
+    function adds a copy of the new partitions, or of the whole table if a partition has left.
+    """
+    partitions = {
+        partition.oid: Partition(partition.mark, partition.file, _is_reordered(partition, table))
+        for partition in table.partitions or ()
     }
+    if old is None or old.definition is None:
+        state = update_ordinary(_as_ordinary_table(table, rewrite_count=0, constants={}))
+        coverage = replace(state.coverage, partitions=partitions, new=frozenset(partitions))
+        return replace(state, coverage=coverage)
+
+    old_partitions = old.coverage.partitions or {}
+    kept_oids = {
+        oid
+        for oid in old_partitions.keys() & partitions.keys()
+        if old_partitions[oid].mark == partitions[oid].mark
+    }
+    rewrite_count = old.definition.file
+    if any(old_partitions[oid].file != partitions[oid].file for oid in kept_oids):
+        rewrite_count += 1
+    constants = _column_constants(table, old.definition, kept_oids)
+    state = update_ordinary(_as_ordinary_table(table, rewrite_count, constants))
+    if partitions == old_partitions:
+        return state
+
+    added_oids = partitions.keys() - kept_oids
+    uncopied_oids = (old.coverage.new & kept_oids) | added_oids
+    state = replace(state, coverage=replace(old.coverage, partitions=partitions, new=uncopied_oids))
+    if old.coverage.joined - kept_oids:
+        state = state.with_new_copy(
+            "a partition was detached, dropped or taken out of the publication"
+        )
+    if added_oids and state.copying is not None and state.is_copy_due:
+        # The copy must also wait for the transactions that write to the new partitions.
+        return replace(state, copying=replace(state.copying, start_lsn=None))
+    return state.with_partition_copy_if_due()
 
 
-def _holds(column: Attribute, old: SourceColumn) -> bool:
-    return old.type is not None and ColumnType(column.type_oid, column.modifier).holds(old.type)
+def _column_constants(
+    table: Table, previous: Definition, kept_oids: set[int]
+) -> dict[str, str | None]:
+    """Return by name the value that each column has in the rows that are older than the column.
+
+    A new column takes it from the partitions that were there before, because an attached table may
+    bring another value. A known column keeps its value while its type still holds that.
+    """
+    constants: dict[str, str | None] = {}
+    for partition in table.partitions or ():
+        if partition.oid in kept_oids:
+            for column in partition.columns:
+                if column.constant is not None:
+                    constants[column.name] = column.constant
+    old_columns = previous.columns_by_number
+    for column in table.columns:
+        old = old_columns.get(column.number)
+        if old is not None:
+            new_type = ColumnType(column.type_oid, column.modifier)
+            holds_old_values = old.type is not None and new_type.holds(old.type)
+            constants[column.name] = old.constant if holds_old_values else None
+    return constants
 
 
-def _with_storage(table: Table, rewrites: int, constants: Mapping[str, str | None]) -> Table:
-    """A partitioned table has no storage. Its partitions show rewrites and constant defaults."""
-    columns = [each._replace(constant=constants.get(each.name)) for each in table.columns]
-    return replace(table, file=rewrites, columns=columns, details={})
+def _as_ordinary_table(
+    table: Table, rewrite_count: int, constants: Mapping[str, str | None]
+) -> Table:
+    """Return a partitioned table as if it were published and had storage of its own.
+
+    The number of its partitions' rewrites stands in for the id of its file.
+    """
+    columns = [column._replace(constant=constants.get(column.name)) for column in table.columns]
+    return replace(table, file=rewrite_count, columns=columns, details={})
 
 
-def _is_reordered(leaf: Table, table: Table) -> bool:
-    return _names(leaf.columns) != _names([*table.columns, *table.hidden])
+def _is_reordered(partition: Table, table: Table) -> bool:
+    """Tell whether a partition has its columns in another order than its table."""
+    return _names_in_order(partition.columns) != _names_in_order(table.all_columns)
 
 
-def _names(columns: Sequence[Attribute]) -> list[str]:
-    return [each.name for each in sorted(columns, key=lambda each: each.number)]
+def _names_in_order(columns: Sequence[Attribute]) -> list[str]:
+    return [column.name for column in sorted(columns, key=lambda column: column.number)]

@@ -13,8 +13,11 @@ from windowlog.rows.declared import declared_type
 from windowlog.rows.widening import is_wider
 
 # The ids of PostgreSQL's types. The integers are in the order of their sizes.
-INTEGERS, TEXTS = (21, 23, 20), (25, 1043)
-_NUMERICS, _INTERVALS = (1700, 1231), (1186, 1187)
+INTEGERS = (21, 23, 20)  # smallint, integer, bigint
+TEXTS = (25, 1043)  # text, varchar
+_NUMERICS = (1700, 1231)  # numeric and its array
+_INTERVALS = (1186, 1187)  # interval and its array
+# The modifier of a type without a length or precision.
 _UNLIMITED = -1
 
 
@@ -35,16 +38,16 @@ class ColumnType(NamedTuple):
         if other.modifier == _UNLIMITED or self.oid in _INTERVALS:
             return False
         if self.oid in _NUMERICS:
-            return all(
-                ours >= theirs for ours, theirs in zip(self._digits, other._digits, strict=True)
-            )
+            whole_digits, scale = self._numeric_digits()
+            other_whole_digits, other_scale = other._numeric_digits()
+            return whole_digits >= other_whole_digits and scale >= other_scale
         return self.modifier > other.modifier
 
-    @property
-    def _digits(self) -> tuple[int, int]:
-        """Those of a numeric before and after the point. The scale has 11 bits with a sign."""
-        precision, scale = divmod(self.modifier - 4, 2**16)
-        scale = (scale ^ 1024) - 1024
+    def _numeric_digits(self) -> tuple[int, int]:
+        """Return how many digits a numeric has before and after the decimal point."""
+        precision, scale_bits = divmod(self.modifier - 4, 2**16)
+        # The scale is a signed number of 11 bits.
+        scale = (scale_bits ^ 1024) - 1024
         return precision - scale, scale
 
 
@@ -52,7 +55,7 @@ class SourceColumn(NamedTuple):
     """A column. It keeps its number for life, and no other column of the table ever gets it.
 
     Attributes:
-        version: That of its row in the catalog. While it stays, so do the name and the type.
+        version: The version of its row in the catalog. A new name or type changes the version.
         type: None in a position from before types were stored.
         constant: The text of its value in the rows that are older than the column.
         kind: Only a column of the kind "read" is in the frames.
@@ -69,18 +72,21 @@ class SourceColumn(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Definition:
-    """What the catalog says of a table. A difference shows what the change log does not.
+    """What the catalog says of a table. Positions store these fields by name.
+
+    Comparing two definitions shows the migrations that the change log does not report.
 
     Attributes:
-        file: The table's storage, which a rewrite replaces.
-        columns: All of them, in the order of their numbers.
-        last_number: The highest that a column has ever had. None in an old position.
+        file: The id of the table's storage, which a rewrite replaces.
+        columns: All columns, in the order of their numbers.
+        last_number: The highest number that a column has ever had. None in an old position.
         publication: The publication's id and version, or None if it does not exist.
-        member: The id of the table's entry in it, 0 if it needs none, or None if it is left out.
-            Below 0, it stands for its schema's entry and for the table's move to that schema.
+        member: The id of the table's entry in the publication, 0 if it needs none, or None if it
+            is not published. A negative number identifies both the entry of the table's schema and
+            the table's move to that schema.
         labels: What decides how the values of its enums and composite types are printed, by id.
-        key_id: That of the key's constraint, or else of its index. Under another, the same columns
-            may have had duplicates meanwhile, or have another order.
+        key_id: The id of the key's constraint, or else of its index. If this id has changed, the
+            key's columns may have had duplicates meanwhile, or may now sort in another order.
     """
 
     oid: int
@@ -100,35 +106,44 @@ class Definition:
 
 
 class FrameColumn(NamedTuple):
-    """A column of a frame."""
+    """A column of the source, together with its field in a frame."""
 
     column: SourceColumn
     field: pyarrow.Field
 
-    def named(self, name: str) -> FrameColumn:
-        """Return it under this name."""
+    @property
+    def name(self) -> str:
+        """The column's name in the frame."""
+        return str(self.field.name)
+
+    def with_name(self, name: str) -> FrameColumn:
+        """Return this column under another name."""
         return FrameColumn(self.column._replace(name=name), self.field.with_name(name))
 
     def has_type_of(self, other: FrameColumn) -> bool:
-        """Tell whether a sink needs no other type. A user's type has another id after a restore."""
-        ours, theirs = self.column.type, other.column.type
+        """Tell whether a sink would give both columns the same type."""
         declared = declared_type(self.field)
         if self.field.type != other.field.type or declared != declared_type(other.field):
             return False
-        return ours == theirs or declared is not None or None in (ours, theirs)
+        # Equal declarations are enough, because a user's type has another id after a restore.
+        if declared is not None or self.column.type is None or other.column.type is None:
+            return True
+        return self.column.type == other.column.type
 
     def holds(self, other: FrameColumn) -> bool:
         """Tell whether it has the other's type or a wider one, in the source and in a frame."""
         if self.has_type_of(other):
             return True
-        ours, theirs = self.field.type, other.field.type
+        frame_type = self.field.type
+        other_frame_type = other.field.type
         if self.column.type is None or other.column.type is None:
-            return bool(
-                not arrow.is_floating(ours) and arrow.is_integer(theirs) and is_wider(ours, theirs)
-            )
-        return self.column.type.holds(other.column.type) and (
-            ours == theirs or is_wider(ours, theirs)
-        )
+            # Old positions lack the source's types. Only integers can be judged without them.
+            if arrow.is_floating(frame_type) or not arrow.is_integer(other_frame_type):
+                return False
+            return is_wider(frame_type, other_frame_type)
+        if not self.column.type.holds(other.column.type):
+            return False
+        return frame_type == other_frame_type or is_wider(frame_type, other_frame_type)
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,23 +154,30 @@ class Layout:
     key: tuple[int, ...]
 
     @classmethod
-    def of(cls, schema: pyarrow.Schema, definition: Definition | None) -> Layout:
-        """Number a schema's columns. Without a definition, their numbers match no column."""
+    def from_schema(cls, schema: pyarrow.Schema, definition: Definition | None) -> Layout:
+        """Give a schema's fields the numbers that their columns have in the definition.
+
+        Without a definition they get negative numbers, which match no real column.
+        """
+        key: tuple[int, ...] = ()
         if definition is None:
-            named = {name: SourceColumn(-at, name, 0) for at, name in enumerate(schema.names, 1)}
+            by_name = {
+                name: SourceColumn(number=-index, name=name, version=0)
+                for index, name in enumerate(schema.names, 1)
+            }
         else:
-            named = {column.name: column for column in definition.columns}
-        columns = {
-            named[field.name].number: FrameColumn(named[field.name], field) for field in schema
-        }
-        return cls(
-            columns, tuple(named[name].number for name in definition.key) if definition else ()
-        )
+            by_name = {column.name: column for column in definition.columns}
+            key = tuple(by_name[name].number for name in definition.key)
+        columns = {}
+        for field in schema:
+            column = by_name[field.name]
+            columns[column.number] = FrameColumn(column, field)
+        return cls(columns, key)
 
     @property
     def schema(self) -> pyarrow.Schema:
-        """The frame's schema, without the columns of a change."""
-        return pyarrow.schema(each.field for each in self.columns.values())
+        """The frame's schema, without the columns that describe a change, such as `_position`."""
+        return pyarrow.schema(column.field for column in self.columns.values())
 
     @property
     def key_names(self) -> tuple[str, ...]:

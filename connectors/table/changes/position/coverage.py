@@ -1,4 +1,4 @@
-"""What a position knows of a table that has partitions, or has no key."""
+"""Which partitions of a table are followed, and which transactions its last copy has seen."""
 
 from __future__ import annotations
 
@@ -24,7 +24,12 @@ class Partition(NamedTuple):
 
 
 class Snapshot(NamedTuple):
-    """The transactions that a copy has seen, as the server prints them, and where they end."""
+    """The snapshot in which a table was copied.
+
+    Attributes:
+        text: What pg_current_snapshot() has returned.
+        end_lsn: The snapshot has seen no commit from this LSN on.
+    """
 
     text: str
     end_lsn: int
@@ -32,13 +37,14 @@ class Snapshot(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Coverage:
-    """For an ordinary table, all of this is empty.
+    """The further state of a table that is partitioned or has no key. It is empty for others.
 
     Attributes:
-        partitions: Those that are followed, by their ids, or None if the table is not partitioned.
-        new: Those whose copy has not begun. Their changes may be from before they were attached.
-        part: Those that the last copy was limited to, if it was.
-        snapshot: That of the last copy of a table without a key.
+        partitions: The followed partitions by their oids, or None if the table is not partitioned.
+        new: The partitions whose copy has not begun. Their changes are ignored, because they may
+            be from before the partition was attached.
+        part: The partitions that the last copy was limited to, or None after a whole copy.
+        snapshot: The snapshot of the last copy of a table without a key.
     """
 
     partitions: Mapping[int, Partition] | None = None
@@ -59,18 +65,20 @@ class Coverage:
         """The partitions that the last copy was to read."""
         return self.joined if self.part is None else self.joined & self.part
 
-    def begun(self, *, is_whole: bool) -> Coverage:
+    def with_copy_begun(self, *, is_whole: bool) -> Coverage:
         """Return the coverage once a copy of the table, or of its new partitions, has begun."""
         return replace(self, new=frozenset(), part=None if is_whole else self.new)
 
     def to_json(self) -> dict[str, Any]:
         """Return the form that the log stores."""
-        partitions = self.partitions
+        partitions = None
+        if self.partitions is not None:
+            partitions = [[oid, *partition] for oid, partition in self.partitions.items()]
         return {
-            "partitions": None if partitions is None else [[n, *p] for n, p in partitions.items()],
+            "partitions": partitions,
             "new": sorted(self.new),
             "part": None if self.part is None else sorted(self.part),
-            "snapshot": self.snapshot and list(self.snapshot),
+            "snapshot": None if self.snapshot is None else list(self.snapshot),
         }
 
     @classmethod
@@ -78,20 +86,31 @@ class Coverage:
         """Undo `to_json`. None gives the coverage of an ordinary table."""
         if stored is None:
             return cls()
-        listed, snapshot = stored["partitions"], stored["snapshot"]
-        partitions = None if listed is None else {n: Partition(*rest) for n, *rest in listed}
-        part = None if stored["part"] is None else frozenset(stored["part"])
-        return cls(partitions, frozenset(stored["new"]), part, snapshot and Snapshot(*snapshot))
+        partitions = None
+        if stored["partitions"] is not None:
+            partitions = {oid: Partition(*fields) for oid, *fields in stored["partitions"]}
+        return cls(
+            partitions=partitions,
+            new=frozenset(stored["new"]),
+            part=None if stored["part"] is None else frozenset(stored["part"]),
+            snapshot=None if stored["snapshot"] is None else Snapshot(*stored["snapshot"]),
+        )
 
 
 def visibility_test(snapshot: str) -> Callable[[int], bool]:
-    """Return a test of whether a snapshot sees a committed transaction.
+    """Return a function that tells by its id whether a snapshot sees a committed transaction.
 
     Example:
         >>> [visibility_test("10:14:10,12")(xid) for xid in range(9, 15)]
         [True, False, True, False, True, False]
     """
-    _, upper, listed = snapshot.split(":")
-    first_new, running = int(upper), {int(xid) % _XIDS for xid in listed.split(",") if xid}
-    # The log has only the low 32 bits of an id.
-    return lambda xid: xid not in running and (xid - first_new) % _XIDS >= _XIDS // 2
+    _, xmax, running = snapshot.split(":")
+    first_future_xid = int(xmax)
+    running_xids = {int(xid) % _XIDS for xid in running.split(",") if xid}
+
+    def is_visible(xid: int) -> bool:
+        # The change log has only the low 32 bits of an id, so the ids wrap around.
+        began_before_snapshot = (xid - first_future_xid) % _XIDS >= _XIDS // 2
+        return began_before_snapshot and xid not in running_xids
+
+    return is_visible

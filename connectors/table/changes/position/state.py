@@ -18,18 +18,19 @@ Cause = Literal["first", "reset", "source"]
 
 @dataclass(frozen=True, slots=True)
 class Copying:
-    """A copy that is not finished.
+    """A copy of a table that is not finished. Positions store these fields by name.
 
     Attributes:
         cause: As in `TableCopy`. All but a first copy begin with a truncation.
-        skips: The table's changes are passed over until the copy begins, which has their effect.
-        start_lsn: It begins only when the changes up to here are read. It is None until the
-            table's earlier writers have ended.
+        skips: The table's changes are skipped until the copy begins, since it includes them.
+        start_lsn: The copy begins only when the changes up to this LSN are read. It is None until
+            the table's earlier writers have ended.
         after: The key of the last copied row, or None before the first.
-        position: The `_position` by which the sinks know the copy, once they do.
-        is_read: All rows are read. It ends at `start_lsn`, now the moment of the last. Before
-            that, a row that was deleted meanwhile would count as one that the source never had.
-        is_part: It only adds the rows of new partitions, so the sinks need not know of it.
+        position: The `_position` by which the sinks know the copy, or None if they do not.
+        is_read: All rows are read. `start_lsn` is then the moment of the last read, and the copy
+            ends when the changes reach it. If it ended earlier, a row that was deleted during the
+            copy would count as a row that the source never had.
+        is_part: The copy only adds the rows of new partitions, so the sinks are not told of it.
     """
 
     cause: Cause
@@ -43,12 +44,12 @@ class Copying:
 
 @dataclass(frozen=True, slots=True)
 class Backlog:
-    """What is kept of a table while its unread changes may be older than its definition.
+    """What is kept of a table while its unread changes may be from before a migration.
 
     Attributes:
-        layout: The columns that its frame has reached.
-        oldest: No unread change is older than this definition. None if there is no such one.
-        until_lsn: No change from here on is older than the table's own. The planner sets it.
+        layout: The columns that the table's frame has reached.
+        oldest: No unread change is older than this definition. None if it is not known.
+        until_lsn: From this LSN on, all changes have the current definition. The planner sets it.
     """
 
     layout: Layout
@@ -65,12 +66,16 @@ class Note(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class TableState:
-    """One table. Without a `definition`, it is to be copied again.
+    """What a position knows of one table.
+
+    A table without a `definition` is called forgotten. Its changes are not read, and it is copied
+    again as soon as the catalog has a suitable table of its name.
 
     Attributes:
         schema: The columns that are read, as the definition has them. See also `layout`.
         settled_lsn: Changes before it may be older than the rows that were copied.
-        reread_lsn: A key that changes before it may carry a value that was read too late.
+        reread_lsn: When large values were last read from the table. If a row's key changes before
+            this LSN, the sink's value may be that of another row.
         is_read_late: The user knows that large values were read late during the last copy.
         pending_notes: What the planner has yet to warn of. It is not stored.
     """
@@ -88,7 +93,7 @@ class TableState:
     @property
     def latest_layout(self) -> Layout:
         """The columns that the frame has once the backlog is read."""
-        return Layout.of(self.schema, self.definition)
+        return Layout.from_schema(self.schema, self.definition)
 
     @property
     def layout(self) -> Layout:
@@ -117,39 +122,55 @@ class TableState:
 
     @property
     def due_lsn(self) -> int:
-        """How far the changes must be read for the copy to go on, or to agree with them."""
-        lsn = (self.copying.start_lsn or 0) if self.copying else self.settled_lsn
-        return max(lsn, self.backlog.until_lsn or 0) if self.backlog else lsn
+        """How far the changes must be read to begin, end or catch up with a copy or a backlog."""
+        copy_lsn = (self.copying.start_lsn or 0) if self.copying else self.settled_lsn
+        backlog_lsn = (self.backlog.until_lsn or 0) if self.backlog else 0
+        return max(copy_lsn, backlog_lsn)
 
-    def no_rows(self) -> pyarrow.Table:
-        """Return its frame for a window in which it has no rows."""
+    def empty_rows(self) -> pyarrow.Table:
+        """Return the table's frame for a window in which it has no rows."""
         layout = self.layout
         return as_changes(layout.schema.empty_table(), layout.key_names, [], [], [], [])
 
     def with_notes(self, *notes: Note) -> TableState:
-        """Return it with more to warn of."""
+        """Return the state with further notes to warn of, leaving out repeated notes."""
         return replace(self, pending_notes=tuple(dict.fromkeys((*self.pending_notes, *notes))))
 
     def with_new_copy(self, reason: str, *, skips: bool = False) -> TableState:
-        """Return it with a copy that has yet to begin. One that is under way is given up."""
+        """Return the state with a whole copy due. A copy that is under way is given up.
+
+        If a whole copy is due already, that copy is kept and the reason is not reported.
+        """
         if self.copying is not None and self.is_copy_due and not self.awaits_partitions:
             return replace(self, copying=replace(self.copying, skips=skips or self.copying.skips))
-        again = replace(self, copying=Copying("source", skips), is_read_late=False)
-        return again.with_notes(Note("copy", reason))
+        table = replace(self, copying=Copying("source", skips=skips), is_read_late=False)
+        return table.with_notes(Note("copy", reason))
 
     def with_partition_copy_if_due(self) -> TableState:
-        """Return it with a copy of its new partitions, if it has any and no other copy."""
-        is_due = self.coverage.new and self.copying is None
-        return replace(self, copying=Copying("source", is_part=True)) if is_due else self
+        """Return the state with a copy of its new partitions, if it has any and no other copy."""
+        if self.coverage.new and self.copying is None:
+            return replace(self, copying=Copying("source", is_part=True))
+        return self
 
-    def forgotten(self, *, is_asked: bool = False) -> TableState:
-        """Return the state from which it is copied again, in place of its unread changes."""
-        if self.definition is None and not is_asked:
+    def as_forgotten(self, *, is_reset: bool = False) -> TableState:
+        """Return a state that keeps only the columns. A new copy replaces the unread changes."""
+        if self.definition is None and not is_reset:
             return self
-        due = self.copying.cause if self.copying and self.is_copy_due else "source"
-        oldest = self.definition or (self.backlog.oldest if self.backlog else None)
-        layout, copying = self.layout, Copying("reset" if is_asked else due, skips=True)
-        return TableState(layout.schema, None, copying, backlog=Backlog(layout, oldest))
+        cause: Cause = "source"
+        if is_reset:
+            cause = "reset"
+        elif self.copying and self.is_copy_due:
+            cause = self.copying.cause
+        last_definition = self.definition
+        if last_definition is None and self.backlog:
+            last_definition = self.backlog.oldest
+        layout = self.layout
+        return TableState(
+            schema=layout.schema,
+            definition=None,
+            copying=Copying(cause, skips=True),
+            backlog=Backlog(layout, oldest=last_definition),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -180,35 +201,37 @@ class Position:
 
     @property
     def seen_lsn(self) -> int:
-        """The furthest place in the server's log whose effect the sinks may have."""
-        places = (max(each.settled_lsn, each.reread_lsn) for each in self.tables.values())
-        return max([self.lsn or 0, *places])
+        """The highest LSN whose effect the sinks may have, through changes or reads of a table."""
+        table_lsns = (max(table.settled_lsn, table.reread_lsn) for table in self.tables.values())
+        return max([self.lsn or 0, *table_lsns])
 
-    def printed_names(self, frame: str) -> list[str]:
-        """Name a frame's columns that are in `printed`."""
+    def text_column_names(self, frame: str) -> list[str]:
+        """Name the columns of a frame that are always passed on as text."""
         table = self.tables.get(frame)
         if table is None or table.definition is None:
             return []
         numbers = self.printed.get(str(table.definition.oid), ())
-        return [each.field.name for n, each in table.layout.columns.items() if n in numbers]
+        return [column.name for number, column in table.layout.columns.items() if number in numbers]
 
-    def printing(self, frame: str, names: Sequence[str]) -> Position:
-        """Add a frame's columns to `printed`.
+    def with_text_columns(self, frame: str, names: Sequence[str]) -> Position:
+        """Return a position from which these columns of a frame are always passed on as text.
 
-        A sink now has values in them that it could not read back in the columns' own types, as it
-        does for a later update that lacks a large value, and for the keys at the end of a copy.
+        A sink now has values in them that it could not read back in the columns' own types. It
+        reads values back for an update that lacks a large value, and keys at the end of a copy.
         """
         table = self.tables[frame]
         if not names or table.definition is None:
             return self
         oid = str(table.definition.oid)
-        numbers = {n for n, each in table.layout.columns.items() if each.field.name in names}
-        both = sorted(numbers.union(self.printed.get(oid, ())))
-        return replace(self, printed={**self.printed, oid: both})
+        numbers = {
+            number for number, column in table.layout.columns.items() if column.name in names
+        }
+        numbers.update(self.printed.get(oid, ()))
+        return replace(self, printed={**self.printed, oid: sorted(numbers)})
 
-    def forgetting(self, names: Sequence[str]) -> Position:
+    def with_tables_reset(self, frames: Sequence[str]) -> Position:
         """Return the position from which these tables are copied again, as the user has asked."""
-        forgotten = {name: self.tables[name].forgotten(is_asked=True) for name in names}
+        forgotten = {frame: self.tables[frame].as_forgotten(is_reset=True) for frame in frames}
         return replace(self, tables={**self.tables, **forgotten})
 
 

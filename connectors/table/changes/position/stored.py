@@ -32,8 +32,9 @@ if TYPE_CHECKING:
 
 # A position with so few tables is complete, and so outlives its log.
 _TABLES_MAX = 8
-_PLAIN = [each.name for each in fields(Position) if each.name != "tables"]
-_Tables = dict[str, Any]
+_PLAIN_FIELDS = [field.name for field in fields(Position) if field.name != "tables"]
+# The stored form of each table, by its frame. In a position, None removes a saved table.
+_StoredTables = dict[str, Any]
 
 
 class Positions:
@@ -41,180 +42,243 @@ class Positions:
 
     def __init__(self, memory: Memory | None = None) -> None:
         self._memory = memory
-        # The saved states by their digests, the newest first, and the window that saved them.
-        self._saved: dict[str, _Tables] = {}
-        self._window_id: int | None = None
+        # The sets of tables in the memory by their digests, the newest first.
+        self._saved: dict[str, _StoredTables] = {}
+        self._saved_window_id: int | None = None
+        # The compressed names of the followed tables in the newest set.
         self._saved_frames = ""
-        self._known: dict[str, tuple[Any, TableState]] = {}
-        self._last: tuple[Any, Position] | None = None
+        # These caches have the stored and the parsed form of each table, and of the last position.
+        self._table_cache: dict[str, tuple[Any, TableState]] = {}
+        self._last_read: tuple[Any, Position] | None = None
 
     def read(self, stored: Any) -> Position:
-        """Undo `write`."""
-        if self._last is None or self._last[0] != stored:
-            # Positions of earlier releases lack some fields.
-            plain = {"may_ask": False} | {name: stored[name] for name in _PLAIN if name in stored}
-            found, is_whole = self._tables_of(stored)
-            tables = {name: self._parsed(name, each) for name, each in found.items()}
-            plain["is_partial"] = plain.get("is_partial") or not is_whole
-            self._last = stored, Position(**plain, tables=tables)
-        return self._last[1]
+        """Parse a position that `write` or an earlier release has stored."""
+        if self._last_read is not None:
+            last_stored, last_position = self._last_read
+            if last_stored == stored:
+                return last_position
+        # Positions of earlier releases lack some fields.
+        values = {name: stored[name] for name in _PLAIN_FIELDS if name in stored}
+        values.setdefault("may_ask", False)
+        stored_tables, is_complete = self._merge_with_saved_tables(stored)
+        if not is_complete:
+            values["is_partial"] = True
+        tables = {frame: self._parse_table(frame, table) for frame, table in stored_tables.items()}
+        position = Position(**values, tables=tables)
+        self._last_read = (stored, position)
+        return position
 
     def write(self, position: Position, *, is_whole: bool = False) -> Json:
-        """Return the form that the log stores. `is_whole` makes it independent of the memory."""
-        digest, saved = next(iter(() if is_whole else self._saved.items()), (None, {}))
-        tables: _Tables = dict.fromkeys(saved.keys() - position.tables.keys())
+        """Return the form that the log stores, with the tables that differ from the saved ones.
+
+        With `is_whole` it has all tables, and so does not depend on the memory.
+        """
+        stored = {name: getattr(position, name) for name in _PLAIN_FIELDS}
+        saved_tables: _StoredTables = {}
+        if self._saved and not is_whole:
+            newest_digest, saved_tables = next(iter(self._saved.items()))
+            stored["saved"] = newest_digest
+            stored["saved_frames"] = self._saved_frames
+        removed_frames = saved_tables.keys() - position.tables.keys()
+        differences: _StoredTables = dict.fromkeys(removed_frames, None)
         copies = {}
-        for name, table in position.tables.items():
-            each = self._encoded(name, table)
-            if each is not saved.get(name) and each != saved.get(name):
-                tables[name] = each
+        for frame, table in position.tables.items():
+            encoded = self._encode_table(frame, table)
+            saved = saved_tables.get(frame)
+            if encoded is not saved and encoded != saved:
+                differences[frame] = encoded
             if table.copying and table.definition:
-                copies[name] = [table.copying.position, table.copying.cause]
-        plain = {name: getattr(position, name) for name in _PLAIN}
-        named = {"saved": digest, "saved_frames": self._saved_frames} if digest else {}
-        return {**plain, **named, "tables": tables, "copies": copies}
+                copies[frame] = [table.copying.position, table.copying.cause]
+        return {**stored, "tables": differences, "copies": copies}
 
-    def committed(self, window_id: int, stored: Any) -> None:
-        """Save the tables of a position that all sinks hold, if the next ones gain by it."""
-        tables = stored["tables"].values()
-        has_idle = any(not (each and (each["copying"] or each.get("backlog"))) for each in tables)
-        if self._memory is None or not has_idle or len(self.read(stored).tables) <= _TABLES_MAX:
+    def save_tables(self, window_id: int, stored: Any) -> None:
+        """Save a committed position's tables in the memory, if later positions get smaller."""
+        # The state of a table with a copy or a backlog is about to change again.
+        are_all_busy = all(
+            table and (table["copying"] or table.get("backlog"))
+            for table in stored["tables"].values()
+        )
+        if self._memory is None or are_all_busy or len(self.read(stored).tables) <= _TABLES_MAX:
             return
-        self._load()
-        found, is_whole = self._tables_of(stored)
-        if is_whole and (self._window_id is None or window_id > self._window_id):
-            digest = hashlib.sha256(json.dumps(found, sort_keys=True).encode()).hexdigest()[:32]
-            # The next run may still start from this position.
-            kept = [
-                (name, each) for name, each in self._saved.items() if name == stored.get("saved")
-            ]
-            data = zlib.compress(json.dumps([(digest, found), *kept]).encode())
-            self._memory.save(window_id, data)
-            self._load()
+        self._load_memory()
+        tables, is_complete = self._merge_with_saved_tables(stored)
+        is_newer = self._saved_window_id is None or window_id > self._saved_window_id
+        if not (is_complete and is_newer):
+            return
+        digest = hashlib.sha256(json.dumps(tables, sort_keys=True).encode()).hexdigest()[:32]
+        entries = [(digest, tables)]
+        # The next run may still start from this position, and needs the set that it refers to.
+        previous_digest = stored.get("saved")
+        if previous_digest in self._saved:
+            entries.append((previous_digest, self._saved[previous_digest]))
+        self._memory.save(window_id, zlib.compress(json.dumps(entries).encode()))
+        self._load_memory()
 
-    def _load(self) -> None:
-        newest = self._memory.newest() if self._memory else None
-        if newest is not None and newest[0] != self._window_id:
-            self._window_id, self._saved = newest[0], dict(json.loads(zlib.decompress(newest[1])))
-            tables = next(iter(self._saved.values()))
-            frames = [name for name, each in tables.items() if each["definition"]]
-            self._saved_frames = packed(json.dumps(frames).encode())
+    def _load_memory(self) -> None:
+        """Load the saved tables, unless the memory's newest record is loaded already."""
+        record = self._memory.newest() if self._memory else None
+        if record is None:
+            return
+        window_id, data = record
+        if window_id == self._saved_window_id:
+            return
+        self._saved = dict(json.loads(zlib.decompress(data)))
+        self._saved_window_id = window_id
+        newest_tables = next(iter(self._saved.values()))
+        frames = [frame for frame, table in newest_tables.items() if table["definition"]]
+        self._saved_frames = compress_to_text(json.dumps(frames).encode())
 
-    def _tables_of(self, stored: Any) -> tuple[_Tables, bool]:
+    def _merge_with_saved_tables(self, stored: Any) -> tuple[_StoredTables, bool]:
+        """Return all tables of a stored position, and False if its saved tables are lost."""
         digest = stored.get("saved")
         if digest is not None and digest not in self._saved:
-            self._load()
-        own = {frame_name(name): each for name, each in stored["tables"].items()}
-        found = {name: each for name, each in (self._saved.get(digest, {}) | own).items() if each}
-        return found, digest is None or digest in self._saved
+            self._load_memory()
+        differences = {frame_name(name): table for name, table in stored["tables"].items()}
+        merged = self._saved.get(digest, {}) | differences
+        tables = {frame: table for frame, table in merged.items() if table}
+        is_complete = digest is None or digest in self._saved
+        return tables, is_complete
 
-    def _parsed(self, name: str, stored: Any) -> TableState:
-        known, table = self._known.get(name, (None, None))
-        if table is None or (known is not stored and known != stored):
-            table = _followed(stored)
-        self._known[name] = stored, table
+    def _parse_table(self, frame: str, stored: Any) -> TableState:
+        """Return a table's state, as the same object for as long as its stored form is equal."""
+        cached_form, table = self._table_cache.get(frame, (None, None))
+        if table is None or (cached_form is not stored and cached_form != stored):
+            table = _table_from_json(stored)
+        self._table_cache[frame] = (stored, table)
         return table
 
-    def _encoded(self, name: str, table: TableState) -> Any:
-        if name not in self._known or self._known[name][1] is not table:
-            self._known[name] = _followed_json(table), table
-        return self._known[name][0]
+    def _encode_table(self, frame: str, table: TableState) -> Any:
+        """Return a table's stored form, from the cache if its state is the same object."""
+        stored, cached_table = self._table_cache.get(frame, (None, None))
+        if cached_table is not table:
+            stored = _table_to_json(table)
+            self._table_cache[frame] = (stored, table)
+        return stored
 
 
 def frames_at(stored: Any) -> list[str]:
-    """Name the tables that a position follows, which needs no memory."""
-    saved = json.loads(bytes(unpacked(stored["saved_frames"]))) if "saved" in stored else []
-    own = {frame_name(name): each and each["definition"] for name, each in stored["tables"].items()}
-    return [name for name, is_followed in (dict.fromkeys(saved, True) | own).items() if is_followed]
+    """Name the tables that a stored position follows, without reading the input's memory."""
+    is_followed: dict[str, bool] = {}
+    if "saved" in stored:
+        saved_frames = json.loads(bytes(decompress_text(stored["saved_frames"])))
+        is_followed = dict.fromkeys(saved_frames, True)
+    for name, table in stored["tables"].items():
+        is_followed[frame_name(name)] = bool(table and table["definition"])
+    return [frame for frame in is_followed if is_followed[frame]]
 
 
-def standing(stored: Any) -> str:
-    """Describe a position briefly."""
+def describe_position(stored: Any) -> str:
+    """Return a stored position's LSN, slot and unfinished copies as a short text."""
     if stored["lsn"] is None:
         return "before the first copy"
-    own = (name for name, each in stored["tables"].items() if each and each["copying"])
-    due = ", ".join(stored.get("copies", own))
-    return f"at {lsn_text(stored['lsn'])} of slot {stored['slot']}{f', copying {due}' * bool(due)}"
+    if "copies" in stored:
+        copies = list(stored["copies"])
+    else:
+        copies = [name for name, table in stored["tables"].items() if table and table["copying"]]
+    text = f"at {lsn_text(stored['lsn'])} of slot {stored['slot']}"
+    if copies:
+        text += f", copying {', '.join(copies)}"
+    return text
 
 
-def packed(data: bytes | pyarrow.Buffer) -> str:
-    """Return bytes as short text."""
+def compress_to_text(data: bytes | pyarrow.Buffer) -> str:
+    """Compress bytes, and return them in Base64."""
     return base64.b64encode(zlib.compress(data)).decode()
 
 
-def unpacked(text: str) -> pyarrow.Buffer:
-    """Undo `packed`."""
+def decompress_text(text: str) -> pyarrow.Buffer:
+    """Undo `compress_to_text`."""
     return pyarrow.py_buffer(zlib.decompress(base64.b64decode(text)))
 
 
-def _followed_json(table: TableState) -> Any:
-    backlog = table.backlog
-    found: dict[str, Any] = {
-        "columns": packed(table.schema.serialize()),
-        "definition": table.definition and asdict(table.definition),
-        "copying": table.copying and asdict(table.copying),
+def _table_to_json(table: TableState) -> Any:
+    stored: dict[str, Any] = {
+        "columns": compress_to_text(table.schema.serialize()),
+        "definition": asdict(table.definition) if table.definition else None,
+        "copying": asdict(table.copying) if table.copying else None,
         "settled_lsn": table.settled_lsn,
         "reread_lsn": table.reread_lsn,
         "is_read_late": table.is_read_late,
     }
     if table.coverage:
-        found["shape"] = table.coverage.to_json()
-    if backlog is not None:
-        found["backlog"] = {
-            "columns": packed(backlog.layout.schema.serialize()),
-            "numbered": [each.column for each in backlog.layout.columns.values()],
-            "key": backlog.layout.key,
-            "oldest": backlog.oldest and asdict(backlog.oldest),
-            "until_lsn": backlog.until_lsn,
-        }
-    # With lists for tuples, it equals what is read back.
-    return json.loads(json.dumps(found))
+        stored["shape"] = table.coverage.to_json()
+    if table.backlog is not None:
+        stored["backlog"] = _backlog_to_json(table.backlog)
+    # This turns tuples into lists, so that the result equals what is read back.
+    return json.loads(json.dumps(stored))
 
 
-def _followed(stored: Any) -> TableState:
-    definition, copying, backlog = stored["definition"], stored["copying"], stored.get("backlog")
+def _table_from_json(stored: Any) -> TableState:
+    definition = stored["definition"]
+    copying = stored["copying"]
+    backlog = stored.get("backlog")
     if definition is None and backlog is None:
+        # Earlier releases stored only the columns of a table that was to be copied again.
         copying = {"kind": "again", "after": None}
     return TableState(
-        pyarrow.ipc.read_schema(unpacked(stored["columns"])),
-        definition and _definition(definition),
-        copying and _copying(**copying),
-        stored["settled_lsn"],
-        stored["reread_lsn"],
-        backlog and _backlog(backlog),
-        stored.get("is_read_late", False),
-        Coverage.from_json(stored.get("shape")),
+        schema=pyarrow.ipc.read_schema(decompress_text(stored["columns"])),
+        definition=_definition_from_json(definition) if definition else None,
+        copying=_copying_from_json(copying) if copying else None,
+        settled_lsn=stored["settled_lsn"],
+        reread_lsn=stored["reread_lsn"],
+        backlog=_backlog_from_json(backlog) if backlog else None,
+        is_read_late=stored.get("is_read_late", False),
+        coverage=Coverage.from_json(stored.get("shape")),
     )
 
 
-def _backlog(stored: Any) -> Backlog:
-    schema = pyarrow.ipc.read_schema(unpacked(stored["columns"]))
-    columns = map(FrameColumn, map(_numbered, stored["numbered"]), schema)
-    layout = Layout({each.column.number: each for each in columns}, tuple(stored["key"]))
-    return Backlog(layout, stored["oldest"] and _definition(stored["oldest"]), stored["until_lsn"])
+def _backlog_to_json(backlog: Backlog) -> dict[str, Any]:
+    return {
+        "columns": compress_to_text(backlog.layout.schema.serialize()),
+        "numbered": [frame_column.column for frame_column in backlog.layout.columns.values()],
+        "key": backlog.layout.key,
+        "oldest": asdict(backlog.oldest) if backlog.oldest else None,
+        "until_lsn": backlog.until_lsn,
+    }
 
 
-def _numbered(stored: Any) -> SourceColumn:
+def _backlog_from_json(stored: Any) -> Backlog:
+    schema = pyarrow.ipc.read_schema(decompress_text(stored["columns"]))
+    columns = {}
+    for stored_column, field in zip(stored["numbered"], schema, strict=True):
+        column = _column_from_json(stored_column)
+        columns[column.number] = FrameColumn(column, field)
+    return Backlog(
+        layout=Layout(columns, tuple(stored["key"])),
+        oldest=_definition_from_json(stored["oldest"]) if stored["oldest"] else None,
+        until_lsn=stored["until_lsn"],
+    )
+
+
+def _column_from_json(stored: Any) -> SourceColumn:
     column = SourceColumn(*stored)
-    return column._replace(type=column.type and ColumnType(*column.type))
+    if column.type is None:
+        return column
+    return column._replace(type=ColumnType(*column.type))
 
 
-def _definition(stored: Any) -> Definition:
-    rest = {name: each for name, each in stored.items() if name != "generated"}
+def _definition_from_json(stored: Any) -> Definition:
+    values = {name: value for name, value in stored.items() if name != "generated"}
     if "last_number" in stored:
-        columns = list(map(_numbered, stored["columns"]))
+        columns = [_column_from_json(column) for column in stored["columns"]]
     else:
         # Earlier releases stored each name's number and version, and generated columns by name.
         columns = sorted(
-            SourceColumn(at, name, version) for name, (at, version) in rest["columns"].items()
+            SourceColumn(number, name, version)
+            for name, (number, version) in stored["columns"].items()
         )
-        rest["last_number"] = None
-    return Definition(**rest | {"columns": tuple(columns), "key": tuple(stored["key"])})
+        values["last_number"] = None
+    values["columns"] = tuple(columns)
+    values["key"] = tuple(stored["key"])
+    return Definition(**values)
 
 
-def _copying(kind: str | None = None, **stored: Any) -> Copying:
-    """Earlier releases had three kinds. The sinks are not told of one that has begun."""
+def _copying_from_json(stored: Any) -> Copying:
+    values = dict(stored)
+    # Earlier releases stored a kind, and no position. So the sinks are not told of a copy that
+    # such a release has begun.
+    kind = values.pop("kind", None)
     if kind is not None:
-        stored["cause"] = {"first": "first", "again": "reset", "refresh": "source"}[kind]
-        stored["skips"] = kind != "refresh" and stored["after"] is None
-    return Copying(**stored)
+        values["cause"] = {"first": "first", "again": "reset", "refresh": "source"}[kind]
+        values["skips"] = kind != "refresh" and values["after"] is None
+    return Copying(**values)

@@ -6,8 +6,9 @@ import logging
 import re
 import time
 from collections.abc import Callable, Iterator
-from contextlib import ExitStack, closing, contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, NamedTuple, TypeVar
 from uuid import uuid4
 
@@ -45,7 +46,7 @@ _SLOT = sql.text(
 )
 _FAILS_OVER = sql.text("SELECT failover FROM pg_replication_slots WHERE slot_name = :slot")
 # What `begin` and the user's engine have set, by which a stream must print its values too.
-_SET = sql.text(
+_SESSION_SETTINGS = sql.text(
     "SELECT name, setting FROM pg_settings WHERE source = 'session' AND name !~ '^transaction_'"
 )
 _SIMILAR = sql.text(
@@ -78,7 +79,9 @@ _IN_USE = Trouble(
 _STILL_OPEN = Trouble(True, "Run again when it has ended, or raise lock_wait_s.")
 _NO_FREE_SLOT = Trouble(False, "Drop a slot that nobody reads, or raise max_replication_slots.")
 MIGRATING = "A migration may hold the lock. Run again when it has ended, or raise lock_wait_s."
-_VERSION_MIN, _FAILOVER_FROM = 14, 17
+_VERSION_MIN = 14
+# From this version on, standbys can synchronise a slot.
+_FAILOVER_FROM = 17
 # The names that an input gives its own slots. An administrator's slot is never altered.
 _OWN_SLOT = re.compile(r"windowed_\w*_[0-9a-f]{8}")
 # After a refused replication connection, the slot is peeked at for this long.
@@ -107,19 +110,19 @@ class Slot(NamedTuple):
 
 @dataclass
 class Messages:
-    """The messages of whole transactions. The attributes are set when their block has ended.
+    """The messages of whole transactions. The attributes are set after the `with` block.
 
     Attributes:
         is_cut: Whether they ended before the place that was asked for.
         waiting: What has held the rest back.
     """
 
-    found: Iterator[bytes]
+    iterator: Iterator[bytes]
     is_cut: bool = False
     waiting: list[str] = field(default_factory=list)
 
     def __iter__(self) -> Iterator[bytes]:
-        return self.found
+        return self.iterator
 
 
 class Server(Link):
@@ -127,42 +130,50 @@ class Server(Link):
 
     Attributes:
         role: The user, as SQL. It is known after the first request, and so is the `version`.
-        filling_count: How many messages filled the last window, or 0 if it had room for more.
-        declares: As in `Source`, for all tables.
+        full_window_messages: How many messages filled the last window, or 0 if it was not full.
+        declares: Whether the frames' columns carry the source's types. Old logs have none.
         in_run: Whether the slot is held, and read as a stream. Otherwise it is only peeked at.
         timeline: That of the server's log, when the slot was last made or checked.
     """
 
     def __init__(self, engine: sql.Engine, wait_s: float) -> None:
-        super().__init__(engine, wait_s, self._check)
-        self.role, self.version = "", 0
-        self.filling_count = 0
+        super().__init__(engine, wait_s, self._check_server)
+        self.role = ""
+        self.version = 0
+        self.full_window_messages = 0
         self.declares = True
         self.in_run = False
         self.timeline: int | None = None
         self._grant: Callable[[], str] | None = None
         self._stream: Stream | None = None
-        self._streamed: tuple[str, str, bool] | None = None
-        self._stream_due_s = 0.0
-        self._was_shared = False
+        # The slot, the publication and `declares` with which the stream was started.
+        self._stream_options: tuple[str, str, bool] | None = None
+        self._next_stream_attempt_s = 0.0
+        self._saw_other_reader = False
+        # The old and the new timeline of the last failover that was checked.
         self._checked_timelines: tuple[int, int] | None = None
 
-    def _check(self, connection: sql.Connection) -> None:
+    def _check_server(self, connection: sql.Connection) -> None:
+        """Set up a new connection, and refuse a server that cannot send changes."""
         connection.execution_options(isolation_level="READ COMMITTED")
-        found = connection.execute(_SERVER).one()
-        self.role, self.version = found.role, found.version
-        if found.version < _VERSION_MIN:
-            reason = f"it is PostgreSQL {found.version}"
-            raise self.refused(reason, f"Upgrade it to {_VERSION_MIN} or later, or use TableInput.")
-        if found.is_standby:
-            raise self.refused("it is a standby", "Point the URL at the primary.")
-        if found.wal_level != "logical":
+        server = connection.execute(_SERVER).one()
+        self.role = server.role
+        self.version = server.version
+        if server.version < _VERSION_MIN:
+            reason = f"it is PostgreSQL {server.version}"
+            raise self.refusal_error(
+                reason, f"Upgrade it to {_VERSION_MIN} or later, or use TableInput."
+            )
+        if server.is_standby:
+            raise self.refusal_error("it is a standby", "Point the URL at the primary.")
+        if server.wal_level != "logical":
             remedy = "Run ALTER SYSTEM SET wal_level = logical, and restart the server."
-            raise self.refused(f"its wal_level is {found.wal_level}", remedy)
+            raise self.refusal_error(f"its wal_level is {server.wal_level}", remedy)
 
     def _trouble(self, error: BaseException, reason: str) -> Trouble:
+        """Return whether an error is worth a retry, and what the user can do about it."""
         if re.search("replication slot .* (is active|already exists)", reason):
-            self._was_shared = True
+            self._saw_other_reader = True
             return _IN_USE
         if "all replication slots are in use" in reason:
             return _NO_FREE_SLOT
@@ -176,20 +187,21 @@ class Server(Link):
         return trouble
 
     @contextmanager
-    def needing(self, grant: Callable[[], str]) -> Iterator[None]:
-        """Answer a missing right in the block with this statement."""
-        before, self._grant = self._grant, grant
+    def suggest_grant(self, grant: Callable[[], str]) -> Iterator[None]:
+        """Have an error about a missing right in the block advise the statement from `grant`."""
+        outer_grant = self._grant
+        self._grant = grant
         try:
             yield
         finally:
-            self._grant = before
+            self._grant = outer_grant
 
     def begin(self, connection: sql.Connection) -> None:
         """Fix how values are printed in this transaction."""
         fix_settings(connection, self._wait_s, declares=self.declares)
         connection.execute(_SETTINGS)
 
-    def ask(
+    def run_with_settings(
         self, action: str, work: Callable[[sql.Connection], _Result], *, commits: bool = False
     ) -> _Result:
         """Like `run`, with the settings of `begin`."""
@@ -200,74 +212,105 @@ class Server(Link):
 
         return self.run(action, attempt, commits=commits)
 
-    def ask_slot(self, action: str, work: Callable[[sql.Connection], _Result]) -> _Result:
-        """Like `ask`, for work that needs the right to replicate."""
-        with self.needing(lambda: f"ALTER ROLE {self.role} REPLICATION"):
-            return self.ask(action, work)
+    def run_on_slot(self, action: str, work: Callable[[sql.Connection], _Result]) -> _Result:
+        """Like `run_with_settings`, for work that needs the right to replicate."""
+        with self.suggest_grant(lambda: f"ALTER ROLE {self.role} REPLICATION"):
+            return self.run_with_settings(action, work)
 
     def flushed_lsn(self) -> int:
         """Return the end of the log that is on disk, up to which changes can be read."""
-        return self.run("read the log's position", lambda each: end_lsn(each, "flush"))
+        return self.run(
+            "read the log's position", lambda connection: _current_lsn(connection, "flush")
+        )
 
     def clock_us(self) -> int:
         """Return the time of the clock that stamps the commits, in microseconds since 1970."""
-        return int(self.run("read the clock", lambda each: each.scalar(_CLOCK)))
+        return self._query_number("read the clock", _CLOCK)
 
     def flush(self) -> int:
-        """Wait until all that queries have seen is on disk, and return where that ends.
+        """Wait until all commits that queries have seen are on disk, and return their end LSN.
 
         A commit with synchronous_commit=off is visible earlier, and a crash takes it back.
         """
-        lsn = self.run("read the log's position", lambda each: end_lsn(each, "insert"))
+        lsn = self.run(
+            "read the log's position", lambda connection: _current_lsn(connection, "insert")
+        )
         if self.flushed_lsn() < lsn:
-            self._new_xid()  # the server flushes its log up to each commit
+            self._commit_empty_transaction()  # The server flushes its log up to each commit.
         while self.flushed_lsn() < lsn:
             time.sleep(_POLL_S)
         return lsn
 
-    def _new_xid(self) -> int:
-        found = self.run("start a transaction", lambda each: each.scalar(_NEW_XID), commits=True)
-        return int(found)
+    def _commit_empty_transaction(self) -> int:
+        """Commit a transaction that only takes an id, and return that id."""
+        return self._query_number("start a transaction", _NEW_XID, commits=True)
+
+    def _query_number(self, action: str, query: sql.TextClause, *, commits: bool = False) -> int:
+        return int(self.run(action, lambda connection: connection.scalar(query), commits=commits))
 
     def _await_open_transactions(self) -> None:
-        """The changes of one that is older than the publication cannot be decoded."""
-        xid, backoff = self._new_xid(), Backoff(self._wait_s, self.name, logger)
+        """Wait until the transactions that have written so far have ended.
+
+        The changes of a transaction that is older than the publication cannot be decoded.
+        """
+        xid = self._commit_empty_transaction()
+        backoff = Backoff(self._wait_s, self.name, logger)
         reason = "a transaction that has written is still open, and the slot must begin after it"
-        while int(self.run("list the open transactions", lambda c: c.scalar(_OLDEST_XID))) < xid:
+        while self._query_number("list the open transactions", _OLDEST_XID) < xid:
             self._pause_or_raise(backoff, _STILL_OPEN, "create the slot", reason)
 
-    def refused(self, reason: str, remedy: str) -> ChangesRefused:
-        """Build ChangesRefused."""
+    def refusal_error(self, reason: str, remedy: str) -> ChangesRefused:
+        """Build ChangesRefused for this input and database."""
         return ChangesRefused(input=self.input, database=self.name, reason=reason, remedy=remedy)
 
-    def lost(self, reason: str, table: str | None = None, first: str = "") -> ChangesLost:
-        """Build ChangesLost, for one table or for all. `first` must be done before the copy."""
-        to, what = (f"copy:{table}", f"table {table}") if table else ("beginning", "all tables")
-        command = pipeline_command("reset", self.input, "--to", to)
-        values = {"input": self.input, "database": self.name, "reason": reason}
-        return ChangesLost(choices=[(f"{first}copy {what} again", command)], **values)
+    def loss_error(self, reason: str, table: str | None = None, first: str = "") -> ChangesLost:
+        """Build ChangesLost, which advises a new copy of one table or of all.
+
+        `first` is the beginning of that advice, if something must be done before the copy.
+        """
+        reset_to = f"copy:{table}" if table else "beginning"
+        tables = f"table {table}" if table else "all tables"
+        command = pipeline_command("reset", self.input, "--to", reset_to)
+        return ChangesLost(
+            choices=[(f"{first}copy {tables} again", command)],
+            input=self.input,
+            database=self.name,
+            reason=reason,
+        )
 
     # ------------------------------------------------------------------------
     # The slot
 
-    def slot(self, connection: sql.Connection, name: str) -> Slot | None:
+    def find_slot(self, connection: sql.Connection, name: str) -> Slot | None:
         """Return the slot, or None if it does not exist or is still being created."""
-        found = connection.execute(_SLOT, {"slot": name}).one_or_none()
-        if found is not None and not found[3]:
-            reason = f"slot {name} belongs to another database or plugin"
-            raise self.refused(reason, "Pass another name as slot=.")
-        if found is None or found[0] is None:
+        row = connection.execute(_SLOT, {"slot": name}).one_or_none()
+        if row is None:
             return None
-        confirmed, restart, is_lost, _, pid, end, file = found
-        timeline = int(file[:8], 16)
-        return Slot(int(confirmed), int(restart or 0), bool(is_lost), pid, int(end), timeline)
+        confirmed_lsn, restart_lsn, is_lost, is_compatible, pid, end_lsn, wal_file = row
+        if not is_compatible:
+            reason = f"slot {name} belongs to another database or plugin"
+            raise self.refusal_error(reason, "Pass another name as slot=.")
+        if confirmed_lsn is None:
+            return None
+        return Slot(
+            confirmed_lsn=int(confirmed_lsn),
+            restart_lsn=int(restart_lsn or 0),
+            is_lost=bool(is_lost),
+            pid=pid,
+            end_lsn=int(end_lsn),
+            # The name of a file of the log begins with its timeline.
+            timeline=int(wal_file[:8], 16),
+        )
 
     def _usable_slot(self, connection: sql.Connection, name: str) -> Slot:
-        slot = self.slot(connection, name)
+        """Return the slot, or raise ChangesLost if it is missing or invalidated."""
+        slot = self.find_slot(connection, name)
         if slot is None:
-            raise self.lost(f"slot {name} does not exist any more, as after a failover")
+            raise self.loss_error(f"slot {name} does not exist any more, as after a failover")
         if slot.is_lost:
-            raise self.lost(f"the server has invalidated slot {name} (see max_slot_wal_keep_size)")
+            raise self.loss_error(
+                f"the server has invalidated slot {name} (see max_slot_wal_keep_size)"
+            )
         return slot
 
     def check_slot(self, connection: sql.Connection, name: str, lsn: int) -> Slot:
@@ -278,78 +321,95 @@ class Server(Link):
                 f"another program or driver has moved slot {name} to"
                 f" {lsn_text(slot.confirmed_lsn)}, past the position {lsn_text(lsn)}"
             )
-            # A driver has logged what it confirms, and the next run finds that in the log.
-            if self._was_shared or slot.pid not in (None, self._stream and self._stream.pid):
+            stream_pid = self._stream.pid if self._stream else None
+            # Another driver has logged what it confirms, so the next run can go on from there.
+            if self._saw_other_reader or slot.pid not in (None, stream_pid):
                 raise self.unavailable(0, reason, "Run again, or stop the other one first.")
-            raise self.lost(reason)
+            raise self.loss_error(reason)
         if slot.end_lsn < lsn:
-            raise self.lost(f"the server's log ends before the position {lsn_text(lsn)}")
+            raise self.loss_error(f"the server's log ends before the position {lsn_text(lsn)}")
         return slot
 
     def check_position(self, connection: sql.Connection, position: Position) -> Slot:
         """Like `check_slot`. After a failover, the server must also have all that was read."""
         slot = self.check_slot(connection, position.slot, position.lsn or 0)
         self.timeline = slot.timeline
-        was, now = position.timeline, slot.timeline
-        if was is None or was == now or (was, now) == self._checked_timelines:
-            return slot
-        remedy = "Its synchronized_standby_slots should name the standbys that may take over"
+        if position.timeline is not None and position.timeline != slot.timeline:
+            timelines = (position.timeline, slot.timeline)
+            if timelines != self._checked_timelines:
+                self._check_failover(position.timeline, slot.timeline, position.seen_lsn)
+                self._checked_timelines = timelines
+        return slot
+
+    def _check_failover(self, old_timeline: int, new_timeline: int, seen_lsn: int) -> None:
+        """Raise ChangesLost if the server left the old timeline before `seen_lsn`.
+
+        Without a replication connection this cannot be checked, and the user is only told so.
+        """
+        fork_lsn = 0
         try:
             with closing(Session(self.engine)) as session:
-                end = session.timeline_ends(now).get(was, 0) if now > was else 0
+                if new_timeline > old_timeline:
+                    fork_lsn = session.timeline_ends(new_timeline).get(old_timeline, 0)
         except NoReplication as refusal:
             tell(
                 f"Input {self.input}: {self.name} has had a failover. Check the mirror with"
                 f" `windowed compare`. Whether commits were lost is unknown, because {refusal}.",
                 logger,
             )
-        else:
-            if end < position.seen_lsn:
-                raise self.lost(
-                    f"after a failover, the server lacks the log from {lsn_text(end)} to"
-                    f" {lsn_text(position.seen_lsn)}, which was read already. {remedy}"
-                )
-        self._checked_timelines = was, now
-        return slot
+            return
+        if fork_lsn < seen_lsn:
+            remedy = "Its synchronized_standby_slots should name the standbys that may take over"
+            raise self.loss_error(
+                f"after a failover, the server lacks the log from {lsn_text(fork_lsn)} to"
+                f" {lsn_text(seen_lsn)}, which was read already. {remedy}"
+            )
 
     def check_unused(self, name: str) -> None:
-        """Raise ChangesRefused while a job reads the slot."""
-        end_s = time.monotonic() + _FREED_S
-        while (slot := self.run(f"read slot {name}", lambda c: self.slot(c, name))) and slot.pid:
-            if time.monotonic() > end_s:
+        """Raise ChangesRefused if a job still reads the slot after a short wait."""
+        deadline_s = time.monotonic() + _FREED_S
+        while True:
+            slot = self.run(f"read slot {name}", partial(self.find_slot, name=name))
+            if slot is None or not slot.pid:
+                return
+            if time.monotonic() > deadline_s:
                 reason = f"a running job is using slot {name} (server process {slot.pid})"
-                raise self.refused(reason, "Stop the job first.")
+                raise self.refusal_error(reason, "Stop the job first.")
             time.sleep(_POLL_S)
 
     def check_slot_rights(self, name: str, *, is_new: bool) -> None:
         """Raise what creating or reading the slot would, without touching any slot."""
 
-        def work(connection: sql.Connection) -> None:
+        def check(connection: sql.Connection) -> None:
             with suppress(sql.exc.DataError), connection.begin_nested():
                 connection.execute(_PEEK_NOTHING)
-            if is_new and not (self.slot(connection, name) or connection.scalar(_HAS_FREE_SLOT)):
-                raise self.refused("all replication slots are in use", _NO_FREE_SLOT.remedy)
+            needs_free_slot = is_new and self.find_slot(connection, name) is None
+            if needs_free_slot and not connection.scalar(_HAS_FREE_SLOT):
+                raise self.refusal_error("all replication slots are in use", _NO_FREE_SLOT.remedy)
 
-        self.ask_slot("use a replication slot", work)
+        self.run_on_slot("use a replication slot", check)
 
     def make_slot(self, name: str, similar: str) -> None:
-        """Create the slot unless it is usable. This waits for the open transactions."""
+        """Create the slot unless it is usable, after waiting for the open transactions.
 
-        def work(connection: sql.Connection) -> list[str]:
-            slot = self.slot(connection, name)
+        Warn of other inactive slots whose names match the regular expression `similar`.
+        """
+
+        def create_and_list_similar(connection: sql.Connection) -> list[str]:
+            slot = self.find_slot(connection, name)
             if slot is not None and slot.is_lost:
                 connection.execute(sql.select(sql.func.pg_drop_replication_slot(name)))
             if slot is None or slot.is_lost:
-                more = ", failover => true" if self.version >= _FAILOVER_FROM else ""
+                option = ", failover => true" if self.version >= _FAILOVER_FROM else ""
                 connection.exec_driver_sql(
-                    f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput'{more})"
+                    f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput'{option})"
                 )
             self.timeline = self._usable_slot(connection, name).timeline
             return list(connection.scalars(_SIMILAR, {"slot": name, "pattern": similar}))
 
         self._end_stream()
         self._await_open_transactions()
-        for other in self.ask_slot(f"create slot {name}", work):
+        for other in self.run_on_slot(f"create slot {name}", create_and_list_similar):
             text = (
                 f"Input {self.input}: slot {other} in {self.name} belongs to a job of the same"
                 " name with another log. Keep it if that job still runs at times, as a copy to"
@@ -360,50 +420,58 @@ class Server(Link):
 
     def held_back_bytes(self, name: str) -> int:
         """Return how much of the log is kept for the slot, or raise ChangesLost."""
-        slot = self.run(f"read slot {name}", lambda each: self._usable_slot(each, name))
+        slot = self.run(f"read slot {name}", partial(self._usable_slot, name=name))
         return max(0, slot.end_lsn - slot.restart_lsn)
 
-    def copy_slot(self, name: str, copy: str) -> None:
-        """Make a copy of the slot that ends with this connection."""
-        self.ask_slot(f"copy slot {name}", lambda each: self._copy_slot(each, name, copy))
+    def copy_slot(self, name: str, copy_name: str) -> None:
+        """Make a temporary copy of the slot, which ends with this connection."""
+        self.run_on_slot(
+            f"copy slot {name}", lambda connection: self._copy_slot(connection, name, copy_name)
+        )
 
-    def _copy_slot(self, connection: sql.Connection, name: str, copy: str) -> None:
+    def _copy_slot(self, connection: sql.Connection, name: str, copy_name: str) -> None:
         self._usable_slot(connection, name)
-        made = sql.func.pg_copy_logical_replication_slot(name, copy, sql.true())
-        connection.execute(sql.select(made))
+        is_temporary = sql.true()
+        call = sql.func.pg_copy_logical_replication_slot(name, copy_name, is_temporary)
+        connection.execute(sql.select(call))
 
-    def removals(self, slot: str, publication: str | None) -> dict[str, str]:
-        """Return the statements that drop those of the two that exist, by their description."""
+    def drop_statements(self, slot: str, publication: str | None) -> dict[str, str]:
+        """Return the statements that drop the slot and the publication, as far as these exist.
 
-        def work(connection: sql.Connection) -> dict[str, str]:
-            found = {}
-            if self.slot(connection, slot) is not None:
-                found[f"slot {slot}"] = f"SELECT pg_drop_replication_slot('{slot}')"
+        Each key describes what is dropped, such as "slot orders".
+        """
+
+        def list_statements(connection: sql.Connection) -> dict[str, str]:
+            statements = {}
+            if self.find_slot(connection, slot) is not None:
+                statements[f"slot {slot}"] = f"SELECT pg_drop_replication_slot('{slot}')"
             if connection.scalar(_PUBLICATION, {"name": publication}):
-                found[f"publication {publication}"] = f"DROP PUBLICATION {publication}"
-            return found
+                statements[f"publication {publication}"] = f"DROP PUBLICATION {publication}"
+            return statements
 
-        return self.run(f"read slot {slot}", work)
+        return self.run(f"read slot {slot}", list_statements)
 
     def execute(self, action: str, statement: str) -> None:
         """Run and commit a statement that an administrator may have to run instead."""
         # A colon in a name would begin a parameter.
         text = sql.text(statement.replace(":", r"\:"))
-        with self.needing(lambda: statement):
-            self.ask(action, lambda connection: connection.execute(text), commits=True)
+        with self.suggest_grant(lambda: statement):
+            self.run_with_settings(
+                action, lambda connection: connection.execute(text), commits=True
+            )
 
     def advance(self, name: str, lsn: int) -> None:
         """Let the server delete its log before `lsn`. The next plan reports a slot's trouble."""
 
-        def work(connection: sql.Connection) -> None:
-            slot = self.slot(connection, name)
+        def advance_by_query(connection: sql.Connection) -> None:
+            slot = self.find_slot(connection, name)
             if slot is not None and not slot.is_lost and slot.confirmed_lsn <= lsn:
                 connection.exec_driver_sql(
                     f"SELECT pg_replication_slot_advance('{name}', '{lsn_text(lsn)}')"
                 )
 
         if self._stream is None:
-            self.ask_slot(f"advance slot {name}", work)
+            self.run_on_slot(f"advance slot {name}", advance_by_query)
         else:
             self._stream.confirm(lsn)
 
@@ -411,22 +479,24 @@ class Server(Link):
     # Reading the slot
 
     @contextmanager
-    def changes(
+    def read_messages(
         self, connection: sql.Connection, start: Position, up_to: int, count_max: int
     ) -> Iterator[Messages]:
-        """Offer the transactions from `start` to `up_to`, until they have so many messages.
+        """Offer the transactions from `start` to `up_to`, with about `count_max` messages at most.
 
         A run streams them. Where that is not possible, it peeks, which decodes the log again from
         the oldest open transaction on.
         """
         connection.exec_driver_sql(_MAY_IDLE)
-        slot, refusal = self.check_position(connection, start), None
+        slot = self.check_position(connection, start)
+        stream = None
+        refusal = None
         try:
             stream = self._stream_from(connection, start, slot)
         except NoReplication as error:
-            stream, refusal = None, error
+            refusal = error
         if stream is None:
-            with self._peeked(connection, start, slot, up_to, count_max) as messages:
+            with self._peek_messages(connection, start, slot, up_to, count_max) as messages:
                 yield messages
         else:
             messages = Messages(stream.read(up_to, count_max))
@@ -436,89 +506,112 @@ class Server(Link):
                 messages.waiting.append("the server, which decodes its log or waits for a standby")
         # Only a peek that has worked shows that the server was not simply away.
         if refusal is not None:
-            if not self._stream_due_s:
-                text = f"reads slot {start.slot} by queries, which costs the server more CPU"
-                tell(f"Input {self.input} {text}, because {refusal}.", logger)
-            self._stream_due_s = time.monotonic() + _STREAM_AGAIN_S
+            self._postpone_streaming(start.slot, refusal)
+
+    def _postpone_streaming(self, slot: str, refusal: NoReplication) -> None:
+        """Try no replication connection for a while. The first time, tell the user why."""
+        if not self._next_stream_attempt_s:
+            text = f"reads slot {slot} by queries, which costs the server more CPU"
+            tell(f"Input {self.input} {text}, because {refusal}.", logger)
+        self._next_stream_attempt_s = time.monotonic() + _STREAM_AGAIN_S
 
     def _stream_from(
         self, connection: sql.Connection, start: Position, slot: Slot
     ) -> Stream | None:
-        lsn, wanted = start.lsn or 0, (start.slot, start.publication, self.declares)
+        """Return the open stream if it goes on at `start`, or else a new one. None means peek."""
+        options = (start.slot, start.publication, self.declares)
         stream = self._stream
         if (
-            stream
-            and stream.continues_at(lsn)
-            and (stream.pid, self._streamed) == (slot.pid, wanted)
+            stream is not None
+            and stream.continues_at(start.lsn or 0)
+            and stream.pid == slot.pid
+            and self._stream_options == options
         ):
             return stream
         self._end_stream()
-        if not self.in_run or time.monotonic() < self._stream_due_s:
+        if not self.in_run or time.monotonic() < self._next_stream_attempt_s:
             return None
-        settings = {row[0]: row[1] for row in connection.execute(_SET)}
+        self._start_stream(connection, start)
+        self._stream_options = options
+        self._saw_other_reader = False
+        return self._stream
+
+    def _start_stream(self, connection: sql.Connection, start: Position) -> None:
+        """Open a stream with the settings of `connection`, and check that it holds the slot."""
+        lsn = start.lsn or 0
+        settings = {row.name: row.setting for row in connection.execute(_SESSION_SETTINGS)}
         settings["client_encoding"] = sent_encoding(connection.connection.driver_connection)
-        is_ours = self.version >= _FAILOVER_FROM and _OWN_SLOT.fullmatch(start.slot)
-        fails_over = bool(is_ours and not connection.scalar(_FAILS_OVER, {"slot": start.slot}))
-        with ExitStack() as opened:
-            self._stream = stream = Stream(self.engine)
-            opened.callback(self._end_stream)
-            stream.start(start.slot, start.publication, lsn, settings, fails_over=fails_over)
+        enables_failover = False
+        if self.version >= _FAILOVER_FROM and _OWN_SLOT.fullmatch(start.slot):
+            enables_failover = not connection.scalar(_FAILS_OVER, {"slot": start.slot})
+        stream = Stream(self.engine)
+        self._stream = stream
+        try:
+            stream.start(start.slot, start.publication, lsn, settings, fails_over=enables_failover)
             # The server would start at a slot that was moved meanwhile, without an error.
             slot = self.check_slot(connection, start.slot, lsn)
             if slot.pid != stream.pid:
                 raise NoReplication("the URL leads to several servers. Point it at the primary")
-            opened.pop_all()
+        except BaseException:
+            self._end_stream()
+            raise
         stream.confirm(slot.confirmed_lsn)
-        self._streamed, self._was_shared = wanted, False
-        return stream
 
     @contextmanager
-    def _peeked(
+    def _peek_messages(
         self, connection: sql.Connection, start: Position, slot: Slot, up_to: int, count_max: int
     ) -> Iterator[Messages]:
-        name, lsn, count = start.slot, start.lsn or 0, 0
+        """Offer the messages by SQL. A preview reads a copy of the slot while a job holds it."""
+        lsn = start.lsn or 0
         if up_to <= lsn:
             yield Messages(iter(()))
             return
-        if slot.pid is not None and not self.in_run:
-            name = f"windowed_preview_{uuid4().hex}"
-            self._copy_slot(connection, start.slot, name)
+        slot_name = start.slot
+        reads_copy = slot.pid is not None and not self.in_run
+        if reads_copy:
+            slot_name = f"windowed_preview_{uuid4().hex}"
+            self._copy_slot(connection, start.slot, slot_name)
             self.check_slot(connection, start.slot, lsn)
-        # Otherwise the server would decode a whole backlog of wide rows for each window.
-        enough = 2 * self.filling_count or _PEEKED_MAX
-        # In a preview, the slot may begin with messages that have been read.
-        limit = min(count_max, _PEEKED_MAX, enough) if slot.confirmed_lsn == lsn else None
+        # In a preview, the slot may begin with old messages, which would use up any limit.
+        limit = None
+        if slot.confirmed_lsn == lsn:
+            limit = min(count_max, _PEEKED_MAX)
+            if self.full_window_messages:
+                # Otherwise the server would decode a whole backlog of wide rows for each window.
+                limit = min(limit, 2 * self.full_window_messages)
+        count = 0
 
-        def counted() -> Iterator[bytes]:
+        def peek_and_count() -> Iterator[bytes]:
             nonlocal count
-            for data in peek(connection, name, start.publication, up_to, limit):
+            for message in peek(connection, slot_name, start.publication, up_to, limit):
                 count += 1
-                yield data
+                yield message
 
-        messages = Messages(counted())
+        messages = Messages(peek_and_count())
         yield messages
         messages.is_cut = limit is not None and count >= limit
-        if name == start.slot:
-            # A slot that was moved just before the peek would have left changes out.
-            self.check_slot(connection, name, lsn)
+        if reads_copy:
+            connection.execute(sql.select(sql.func.pg_drop_replication_slot(slot_name)))
         else:
-            connection.execute(sql.select(sql.func.pg_drop_replication_slot(name)))
+            # A slot that was moved just before the peek would have left changes out.
+            self.check_slot(connection, slot_name, lsn)
 
     def pass_over(self, start_lsn: int | None, end_lsn: int | None) -> None:
         """Note that the transactions between these places are not worth reading again."""
         if self._stream is not None and start_lsn is not None and end_lsn is not None:
             self._stream.pass_over(start_lsn, end_lsn)
 
-    def decode_anew(self) -> None:
+    def restart_stream_at_next_read(self) -> None:
         """Begin a new session at the next read.
 
         If a transaction was writing while its table was published, some releases leave out the
         table's later changes for the rest of the session.
         """
-        self._streamed = None
+        self._stream_options = None
 
     def _end_stream(self) -> None:
-        stream, self._stream = self._stream, None
+        stream = self._stream
+        self._stream = None
         if stream is not None:
             stream.close()
 
@@ -526,16 +619,18 @@ class Server(Link):
         """Free the slot, and close the connection."""
         self._end_stream()
         self.drop()
-        self._stream_due_s, self._was_shared, self._checked_timelines = 0.0, False, None
+        self._next_stream_attempt_s = 0.0
+        self._saw_other_reader = False
+        self._checked_timelines = None
 
 
-def end_lsn(connection: sql.Connection, kind: str) -> int:
+def _current_lsn(connection: sql.Connection, kind: str) -> int:
     """Return the log's position of this kind: "flush" or "insert"."""
     select = f"SELECT pg_current_wal_{kind}_lsn() - '0/0'"
     return int(connection.exec_driver_sql(select).scalar_one())
 
 
-def visibility(connection: sql.Connection) -> Callable[[int], bool]:
+def current_visibility_test(connection: sql.Connection) -> Callable[[int], bool]:
     """Return a test of whether queries see a committed transaction already.
 
     A commit is in the log before it is visible, and for long if it waits for a standby.
@@ -546,16 +641,27 @@ def visibility(connection: sql.Connection) -> Callable[[int], bool]:
 
 
 def peek(
-    connection: sql.Connection, slot: str, publication: str, lsn: int, limit: int | None
+    connection: sql.Connection, slot: str, publication: str, up_to: int, limit: int | None
 ) -> Iterator[bytes]:
-    """Yield the messages up to `lsn`, or up to the first commit after `limit` of them."""
-    names = {"slot": slot, "publication": publication, "cursor": f"changes_{uuid4().hex}"}
-    connection.exec_driver_sql(_PEEK.format(end=lsn_text(lsn), limit=limit or "NULL", **names))
-    # The first FETCH decodes all messages.
+    """Yield a slot's messages by SQL, without consuming them.
+
+    They end at the LSN `up_to`, or at the first commit after `limit` messages.
+    """
+    cursor = f"changes_{uuid4().hex}"
+    declare = _PEEK.format(
+        cursor=cursor,
+        slot=slot,
+        publication=publication,
+        end=lsn_text(up_to),
+        limit=limit or "NULL",
+    )
+    fetch = _FETCH.format(cursor=cursor)
+    connection.exec_driver_sql(declare)
+    # The first FETCH decodes all messages, so only it needs their encoding.
     encoding = sent_encoding(connection.connection.driver_connection)
     connection.exec_driver_sql(f"SET LOCAL client_encoding = '{encoding}'")
-    rows: Any = connection.exec_driver_sql(_FETCH.format(**names)).scalars().all()
+    rows: Any = connection.exec_driver_sql(fetch).scalars().all()
     connection.exec_driver_sql("SET LOCAL client_encoding = 'UTF8'")
     while rows:
         yield from map(bytes, filter(None, rows))
-        rows = connection.exec_driver_sql(_FETCH.format(**names)).scalars().all()
+        rows = connection.exec_driver_sql(fetch).scalars().all()

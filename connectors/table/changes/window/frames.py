@@ -17,38 +17,46 @@ if TYPE_CHECKING:
 
 
 class Frames:
-    """The frames of one run."""
+    """The frames of one run. Without a Spark session, a frame is the Arrow table itself."""
 
     def __init__(self, spark: SparkSession | None) -> None:
         self._spark = spark
-        self._made: dict[int, tuple[Frame, pyarrow.Table]] = {}
-        self._idle: dict[str, tuple[object, Frame]] = {}
+        # This window's DataFrames and rows by `id`. Holding a frame keeps its id from being reused.
+        self._window_frames: dict[int, tuple[Frame, pyarrow.Table]] = {}
+        # The state and the empty frame of each idle table, and the rows of these frames by `id`.
+        self._idle_frames: dict[str, tuple[object, Frame]] = {}
         self._idle_rows: dict[int, pyarrow.Table] = {}
 
-    def of(self, rows: pyarrow.Table) -> Frame:
-        """Return a new frame with these rows."""
+    def make_frame(self, rows: pyarrow.Table) -> Frame:
+        """Return a new frame with these rows, and keep the rows for `take_rows`."""
         if self._spark is None:
             return rows
         frame = as_dataframe(self._spark, rows, spark_schema(rows.schema))
-        self._made[id(frame)] = frame, rows
+        self._window_frames[id(frame)] = (frame, rows)
         return frame
 
-    def idle(self, name: str, state: object, no_rows: Callable[[], pyarrow.Table]) -> Frame:
+    def idle_frame(
+        self, name: str, state: object, empty_rows: Callable[[], pyarrow.Table]
+    ) -> Frame:
         """Return the same empty frame for as long as a table has the same state."""
-        known = self._idle.get(name)
-        if known is None or known[0] is not state:
-            if known is not None:
-                self._idle_rows.pop(id(known[1]), None)
-            self._idle[name] = known = state, self.of(no_rows())
-            if (made := self._made.pop(id(known[1]), None)) is not None:
-                self._idle_rows[id(made[0])] = made[1]
-        return known[1]
+        if name in self._idle_frames:
+            cached_state, cached_frame = self._idle_frames[name]
+            if cached_state is state:
+                return cached_frame
+            self._idle_rows.pop(id(cached_frame), None)
+        frame = self.make_frame(empty_rows())
+        self._idle_frames[name] = (state, frame)
+        if (rows := self.take_rows(frame)) is not None:
+            self._idle_rows[id(frame)] = rows
+        return frame
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
-        """Hand over and forget the rows of a DataFrame."""
-        made = self._made.pop(id(frame), None)
-        return self._idle_rows.get(id(frame)) if made is None else made[1]
+        """Return the rows that a DataFrame was made from, and forget them unless it is idle."""
+        if id(frame) in self._window_frames:
+            _, rows = self._window_frames.pop(id(frame))
+            return rows
+        return self._idle_rows.get(id(frame))
 
     def clear(self) -> None:
         """Forget the rows of the last window."""
-        self._made.clear()
+        self._window_frames.clear()

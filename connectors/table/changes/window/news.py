@@ -7,21 +7,25 @@ copies that are under way, so that a window without parts names them too.
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import fields, replace
+from dataclasses import asdict, replace
 from typing import Any
 
 import pyarrow
 
 from connectors.table.changes.position.state import Note
-from connectors.table.changes.position.stored import packed, unpacked
+from connectors.table.changes.position.stored import (
+    compress_to_text,
+    decompress_text,
+)
 from connectors.table.errors import ColumnLeftOut, CopiedAgain, HistoryIncomplete, MigrationFollowed
 from windowlog.contracts import FrameNews, Migration, TableCopy
 from windowlog.errors import KitWarning
 from windowlog.values import Json, Plan
 
-_LISTS = ("dropped", "widened", "rewritten", "nullable")
-# A warning has the class of the first of these kinds that it has a note of.
-_CLASSES = {
+# The fields of `Migration` that are tuples of column names.
+_NAME_LISTS = ("dropped", "widened", "rewritten", "nullable")
+# The class of a warning by the kind of its most serious note, which comes first here.
+_WARNING_CLASSES = {
     "copy": CopiedAgain,
     "gap": HistoryIncomplete,
     "dropped": ColumnLeftOut,
@@ -29,72 +33,86 @@ _CLASSES = {
 }
 
 
-def news_json(news: FrameNews) -> dict[str, Json]:
-    """Return the entries of a part's detail."""
-    found: dict[str, Any] = {}
-    if (copy := news.copy) is not None:
-        found["copy"] = {each.name: getattr(copy, each.name) for each in fields(copy)}
-    if (migration := news.migration) is not None:
-        found["migration"] = {
-            **{name: list(getattr(migration, name)) for name in _LISTS},
-            "renamed": dict(migration.renamed),
-            "added": [[name, _constant_json(each)] for name, each in migration.added.items()],
-            "has_new_key": migration.has_new_key,
-        }
-    return found
+def news_to_json(news: FrameNews) -> dict[str, Json]:
+    """Return a frame's copy and migration as the entries of a part's detail."""
+    detail: dict[str, Json] = {}
+    if news.copy is not None:
+        detail["copy"] = asdict(news.copy)
+    if news.migration is not None:
+        detail["migration"] = _migration_to_json(news.migration)
+    return detail
 
 
 def news_of(plan: Plan, skipped: Collection[str]) -> dict[str, FrameNews]:
-    """Return the news of a logged plan. The copy of a skipped part is given up."""
+    """Return the copies and migrations of a logged plan. A skipped part's copy is given up."""
     end: Any = plan.end or {}
-    found = {
-        name: FrameNews(copy=TableCopy(position, cause, False, False, end["may_ask"]))
-        for name, (position, cause) in end.get("copies", {}).items()
-        if position is not None
-    }
+    by_frame = {}
+    for frame, (position, cause) in end.get("copies", {}).items():
+        if position is not None:
+            copy = TableCopy(position, cause, begins=False, ends=False, may_ask=end["may_ask"])
+            by_frame[frame] = FrameNews(copy=copy)
     for part in plan.parts:
         detail: Any = part.detail
-        news = found.get(part.id, FrameNews())
-        if "copy" in detail:
+        news = by_frame.get(part.id, FrameNews())
+        if part.id in skipped:
+            news = replace(news, copy=None)
+        elif "copy" in detail:
             news = replace(news, copy=TableCopy(**detail["copy"]))
         if "migration" in detail:
-            news = replace(news, migration=_migration(detail["migration"]))
-        found[part.id] = replace(news, copy=None) if part.id in skipped else news
-    return {name: news for name, news in found.items() if news.copy or news.migration}
+            news = replace(news, migration=_migration_from_json(detail["migration"]))
+        by_frame[part.id] = news
+    return {frame: news for frame, news in by_frame.items() if news.copy or news.migration}
 
 
-def warning_of(input_name: str, table: str, notes: Sequence[Note]) -> KitWarning:
-    """Return the one warning about what has happened to a table."""
+def build_warning(input_name: str, table: str, notes: Sequence[Note]) -> KitWarning:
+    """Join the notes about a table into one warning."""
+    changes = [note.text for note in notes if note.kind in ("followed", "dropped")]
+    copy_reasons = [note.text for note in notes if note.kind == "copy"]
+    gaps = [note.text for note in notes if note.kind == "gap"]
+    sentences = []
+    if changes:
+        sentences.append(f"table {table} has changed: {'; '.join(changes)}.")
+    if copy_reasons:
+        subject = "It" if sentences else f"table {table}"
+        sentences.append(f"{subject} is copied again, because {copy_reasons[0]}.")
+    if gaps:
+        subject = "Its history" if sentences else f"the history of table {table}"
+        sentences.append(f"{subject} {', and '.join(gaps)}.")
+    kinds = {note.kind for note in notes}
+    most_serious_kind = next(kind for kind in _WARNING_CLASSES if kind in kinds)
+    return _WARNING_CLASSES[most_serious_kind](f"Input {input_name}: {' '.join(sentences)}")
 
-    def said(*kinds: str) -> list[str]:
-        """Return the clauses of these kinds."""
-        return [note.text for note in notes if note.kind in kinds]
 
-    text = f"Input {input_name}: "
-    subject = f"table {table}"
-    if changes := said("followed", "dropped"):
-        text += f"{subject} has changed: {'; '.join(changes)}. "
-        subject = "It"
-    if reasons := said("copy"):
-        text += f"{subject} is copied again, because {reasons[0]}. "
-    if gaps := said("gap"):
-        whose = "Its history" if changes or reasons else f"the history of table {table}"
-        text += f"{whose} {', and '.join(gaps)}."
-    return next(each for kind, each in _CLASSES.items() if said(kind))(text.rstrip())
+def _migration_to_json(migration: Migration) -> dict[str, Any]:
+    return {
+        **{field: list(getattr(migration, field)) for field in _NAME_LISTS},
+        "renamed": dict(migration.renamed),
+        "added": [[name, _scalar_to_text(default)] for name, default in migration.added.items()],
+        "has_new_key": migration.has_new_key,
+    }
 
 
-def _constant_json(value: pyarrow.Scalar | None) -> str | None:
+def _migration_from_json(stored: Any) -> Migration:
+    values = dict(stored)
+    for field in _NAME_LISTS:
+        values[field] = tuple(stored[field])
+    values["added"] = {name: _scalar_from_text(text) for name, text in stored["added"]}
+    return Migration(**values)
+
+
+def _scalar_to_text(value: pyarrow.Scalar | None) -> str | None:
+    """Encode a value with its type, as a compressed Arrow stream of one row."""
     if value is None:
         return None
-    rows, stream = pyarrow.table({"value": pyarrow.repeat(value, 1)}), pyarrow.BufferOutputStream()
+    rows = pyarrow.table({"value": pyarrow.repeat(value, 1)})
+    stream = pyarrow.BufferOutputStream()
     with pyarrow.ipc.new_stream(stream, rows.schema) as writer:
         writer.write_table(rows)
-    return packed(stream.getvalue())
+    return compress_to_text(stream.getvalue())
 
 
-def _migration(stored: Any) -> Migration:
-    added = {
-        name: text and pyarrow.ipc.open_stream(unpacked(text)).read_all()[0][0]
-        for name, text in stored["added"]
-    }
-    return Migration(**stored | {name: tuple(stored[name]) for name in _LISTS} | {"added": added})
+def _scalar_from_text(text: str | None) -> pyarrow.Scalar | None:
+    if text is None:
+        return None
+    rows = pyarrow.ipc.open_stream(decompress_text(text)).read_all()
+    return rows.column(0)[0]

@@ -158,12 +158,12 @@ def test_a_large_value_is_not_taken_from_a_row_that_has_the_key_later(mirror, mo
         monkeypatch.undo()
         mirror.change("UPDATE orders SET id = 0 WHERE id = 1", insert(27, 27))
         mirror.change("UPDATE orders SET id = 1, body = body || 'new' WHERE id = 27")
-        return Copier.texts(*arguments)
+        return Copier.read_values(*arguments)
 
     def updated(*arguments):
         monkeypatch.undo()
         mirror.change("UPDATE orders SET state = 'paid' WHERE id = 1")
-        monkeypatch.setattr(Copier, "texts", late)
+        monkeypatch.setattr(Copier, "read_values", late)
         return Copier.next_rows(*arguments)
 
     begin_copy(mirror, 3)

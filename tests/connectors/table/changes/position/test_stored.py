@@ -64,7 +64,7 @@ def as_released(table):
     return found
 
 
-stored_json = stored._followed_json
+stored_json = stored._table_to_json
 
 
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.MigrationFollowed")

@@ -77,7 +77,7 @@ def test_a_copy_finds_the_stored_keys_of_each_type(mirror, tell, target, request
 @pytest.mark.filterwarnings("ignore::connectors.table.errors.CopiedAgain")
 def test_the_command_in_the_warning_of_an_older_log_removes_the_rows(mirror, tell, monkeypatch):
     copy_of = "connectors.table.changes.window.planner.TableCopy"
-    monkeypatch.setattr(copy_of, lambda *facts: TableCopy(*facts[:-1], may_ask=False))
+    monkeypatch.setattr(copy_of, lambda **fields: TableCopy(**fields | {"may_ask": False}))
     mirror.sink_options = {"evolve": "widen"}
     mirror.change("INSERT INTO orders VALUES (1, 'new')")
     mirror.run()

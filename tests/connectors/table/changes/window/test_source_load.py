@@ -22,7 +22,7 @@ def test_no_table_stays_locked_while_a_large_value_of_another_is_read(mirror, mo
         locked.append(mirror.change(LOCKED))
         return found
 
-    locked, texts, mirror.tables = [], Copier.texts, ["orders", "notes"]
+    locked, texts, mirror.tables = [], Copier.read_values, ["orders", "notes"]
     mirror.change(
         "CREATE TYPE mood AS ENUM ('calm'); ALTER TABLE orders ADD mood mood",
         f"INSERT INTO orders VALUES (1, 'a', repeat('x', {LARGE}))",
@@ -31,7 +31,7 @@ def test_no_table_stays_locked_while_a_large_value_of_another_is_read(mirror, mo
     mirror.run()
     mirror.change("ALTER TYPE mood RENAME VALUE 'calm' TO 'quiet'")
     mirror.change(*(f"UPDATE {name} SET state = 'b'" for name in ("orders", "notes", "orders")))
-    monkeypatch.setattr(Copier, "texts", read)
+    monkeypatch.setattr(Copier, "read_values", read)
     if not streams:
         monkeypatch.setattr(
             "connectors.table.changes.slot.server.Server._stream_from", lambda *_: None
