@@ -39,8 +39,9 @@ class Copier(PostgreSql):
     def __init__(self, server: Server, settings: Settings) -> None:
         super().__init__(server.engine, settings)
         self.link = server
-        self._awaited: set[str] | None = None
-        self._written: set[int] = set()
+        # The table or partitions whose writers a copy waits for, and those writers' transactions.
+        self._watched_oids: set[int] = set()
+        self._awaited_writers: set[str] | None = None
 
     def begin(self, connection: sql.Connection) -> None:
         """Use the settings with which the changes are read."""
@@ -52,97 +53,123 @@ class Copier(PostgreSql):
         return schema if self.link.declares else without_declarations(schema)
 
     def use_state(self, table: TableState) -> None:
-        """Read with these columns from now on."""
+        """Read with the columns, the key and the partitions of this state from now on."""
         assert table.definition is not None
-        self._followed, coverage = table, table.coverage
-        written = set(coverage.new) if table.awaits_partitions else set(coverage.partitions or ())
-        if (written := written or {table.definition.oid}) != self._written:
-            self._written, self._awaited = written, None
-        self._columns = {
-            each.name: Column(each.name, each.type, declared=declared_type(each))
-            for each in table.schema
-        }
+        self._state = table
+        coverage = table.coverage
+        partitions = coverage.new if table.awaits_partitions else coverage.partitions
+        watched_oids = set(partitions) if partitions else {table.definition.oid}
+        if watched_oids != self._watched_oids:
+            self._watched_oids = watched_oids
+            self._awaited_writers = None
+        columns = [
+            Column(field.name, field.type, declared=declared_type(field)) for field in table.schema
+        ]
+        self._columns = {column.name: column for column in columns}
         self._order = self._primary_key = list(table.definition.key)
-        self._relation = self._whole = self.relation(table.schema.names)
+        self._whole_table = self.relation(table.schema.names)
         if coverage.partitions is None:
             # A table that inherits from this one has changes of its own.
-            own = sql.select(self._whole).with_hint(self._whole, "ONLY", "postgresql")
-            self._relation = self._whole = own.subquery("own")
+            query = sql.select(self._whole_table).with_hint(self._whole_table, "ONLY", "postgresql")
+            self._whole_table = query.subquery("own")
+        self._relation = self._whole_table
 
-    def _keep_to_partitions(self) -> None:
-        """Have a copy read only its partitions, whatever has been attached since."""
-        coverage = self._followed.coverage
-        if coverage.partitions is None or self._followed.copying is None:
+    def _restrict_to_copied_partitions(self) -> None:
+        """Have a copy read only the partitions that it began with, and none attached since."""
+        coverage = self._state.coverage
+        if coverage.partitions is None or self._state.copying is None:
             return
         oids = oid_array(coverage.copied)
-        rows = sql.select(self._whole).where(sql.literal_column(f"tableoid = ANY ('{oids}')"))
+        query = sql.select(self._whole_table).where(
+            sql.literal_column(f"tableoid = ANY ('{oids}')")
+        )
         if coverage.part is not None:
-            # Unlike the ids, the bounds let the server skip the other partitions.
-            bounds = self._read(lambda each: each.scalars(_BOUNDS, {"oids": oids}).all())
-            within: list[Expression] = [sql.literal_column(f"({each})") for each in bounds]
-            rows = rows.where(sql.or_(sql.false(), *within))
-        self._relation = rows.subquery("own")
+            # Unlike the oids, the bounds let the server skip the other partitions.
+            bounds = self._read(
+                lambda connection: connection.scalars(_BOUNDS, {"oids": oids}).all()
+            )
+            conditions: list[Expression] = [sql.literal_column(f"({bound})") for bound in bounds]
+            query = query.where(sql.or_(sql.false(), *conditions))
+        self._relation = query.subquery("own")
 
     def earlier_writer(self) -> str | None:
-        """Name a transaction that was already writing at the first call, while there is one.
+        """Name an open transaction that was already writing to the table at the first call.
 
-        What it wrote before the table was published is in no change, so the copy must see it.
+        What it wrote before the table was published is in no change, so the copy must see it. Once
+        this returns None, the next call counts as the first again.
         """
-        rows = self._read(lambda c: c.execute(_WRITERS, {"oids": oid_array(self._written)}).all())
-        pids = {row[0]: row[1] for row in rows}
-        self._awaited = set(pids) if self._awaited is None else self._awaited & pids.keys()
-        if not self._awaited:
-            self._awaited = None
+        parameters = {"oids": oid_array(self._watched_oids)}
+        locks = self._read(lambda connection: connection.execute(_WRITERS, parameters).all())
+        pid_by_writer = {lock.virtualtransaction: lock.pid for lock in locks}
+        writers = set(pid_by_writer)
+        if self._awaited_writers is not None:
+            writers &= self._awaited_writers
+        if not writers:
+            self._awaited_writers = None
             return None
-        pid = pids[min(self._awaited)]
+        self._awaited_writers = writers
+        pid = pid_by_writer[min(writers)]
         return f"the transaction of pid {pid}" if pid else "a prepared transaction"
 
     def next_rows(
         self, after: Sequence[Value] | None
     ) -> tuple[pyarrow.Table | None, list[Value] | None]:
         """Return the rows after this key that fit a window, and their last key if more follow."""
-        self._keep_to_partitions()
-        rows = self._window([] if after is None else [Limit(">", after)], [])
-        last = None if rows is None else self.position_of(rows)
-        return rows, last if last is not None and self.count([Limit(">", last)], 1) else None
+        self._restrict_to_copied_partitions()
+        lower_limits = [] if after is None else [Limit(">", after)]
+        rows = self._window(lower_limits, [])
+        if rows is None:
+            return None, None
+        last_key = self.position_of(rows)
+        if self.count([Limit(">", last_key)], 1):
+            return rows, last_key
+        return rows, None
 
     def all_rows(self) -> tuple[pyarrow.Table, Snapshot]:
-        """Return all rows as one snapshot has them. Without a key, a copy cannot be continued."""
-        self._keep_to_partitions()
+        """Return all rows and their snapshot. Without a key, a copy cannot be read in pieces."""
+        self._restrict_to_copied_partitions()
 
-        def read(connection: sql.Connection) -> tuple[Spill, str, int]:
+        def session_pid(connection: sql.Connection) -> int:
+            return int(connection.scalar(_SESSION))
+
+        def read_in_one_snapshot(connection: sql.Connection) -> tuple[Spill, str, int]:
             connection.rollback()
             connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             self.begin(connection)
             rows = Spill()
             self.fetch_all(connection, list(self._columns.values()), rows.add)
-            return rows, connection.scalar(_SNAPSHOT), connection.scalar(_SESSION)
+            return rows, connection.scalar(_SNAPSHOT), session_pid(connection)
 
         while True:
-            rows, snapshot, session = self.link.run(f"read {self.settings.source}", read)
+            rows, snapshot, pid = self.link.run(
+                f"read {self.settings.source}", read_in_one_snapshot
+            )
             end_lsn = self.link.flush()
-            # A crash before that takes commits back, and gives their ids to other transactions.
-            if self.link.run("name the session", lambda each: each.scalar(_SESSION)) == session:
+            # A new session may mean that the server crashed before the flush. That takes commits
+            # back and gives their ids to other transactions, so the rows must be read again.
+            if self.link.run("name the session", session_pid) == pid:
                 return joined(rows.tables()), Snapshot(snapshot, end_lsn)
 
     def read_values(
         self, connection: sql.Connection, key: Sequence[str | None], names: Sequence[str]
     ) -> Sequence[str | None] | None:
-        """Return these values of a row as a change would have them, or None if it is gone."""
-        # A cast would drop the padding of char(n), and IS NOT NULL looks into a composite value.
-        texts = (
-            sql.case((sql.func.num_nonnulls(column) == 1, sql.func.concat(column)))
-            for column in (self._whole.c[name] for name in names)
-        )
-        equal = (
-            self._whole.c[name] == self.bound(Column(name, pyarrow.string()), str(text))
-            for name, text in zip(self._order, key, strict=True)
-        )
-        # As bytes, since the server refuses to send a text that is not UTF-8.
+        """Return these columns of one row as texts, as a change has them, or None if it is gone."""
         encoding = sent_encoding(connection.connection.driver_connection)
-        encoded = (sql.func.convert_to(text, sql.literal_column(f"'{encoding}'")) for text in texts)
-        found = connection.execute(sql.select(*encoded).where(*equal)).one_or_none()
-        return found and [v if v is None else str(v, errors="surrogateescape") for v in found]
+        selected = []
+        for name in names:
+            column = self._whole_table.c[name]
+            # A cast would drop the padding of char(n), and IS NOT NULL looks into a composite.
+            text = sql.case((sql.func.num_nonnulls(column) == 1, sql.func.concat(column)))
+            # The text is fetched as bytes, since the server refuses to send one that is not UTF-8.
+            selected.append(sql.func.convert_to(text, sql.literal_column(f"'{encoding}'")))
+        conditions = []
+        for name, key_text in zip(self._order, key, strict=True):
+            parameter = self.bound(Column(name, pyarrow.string()), str(key_text))
+            conditions.append(self._whole_table.c[name] == parameter)
+        row = connection.execute(sql.select(*selected).where(*conditions)).one_or_none()
+        if row is None:
+            return None
+        return [None if value is None else str(value, errors="surrogateescape") for value in row]
 
     def unsupported(self, column: Column, reason: object) -> Exception:
         """Build the error for a value that its column's type in a frame cannot hold."""
@@ -153,4 +180,4 @@ class Copier(PostgreSql):
     def close(self) -> None:
         """Forget the columns and the awaited transactions."""
         super().close()
-        self._awaited = None
+        self._awaited_writers = None
