@@ -281,7 +281,7 @@ class ChangeInput(
         before = self._read_position(after)
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
-                fetched = self._fetch_window(before, bounds)
+                planner = self._fetch_window(before, bounds)
             except (TableUnreadable, ChangesLost):
                 if attempts_left and self._tables.have_changed(before):
                     continue
@@ -293,9 +293,9 @@ class ChangeInput(
                 ):
                     raise
                 break
-            if fetched is not None:
-                self._waiting = [*self._tables.waiting, *fetched.waiting]
-                return self._record_window(fetched, before) or Plan((), after, bytes=0, records=0)
+            if planner is not None:
+                self._waiting = [*self._tables.waiting, *planner.waiting]
+                return self._record_window(planner, before) or Plan((), after, bytes=0, records=0)
         self._waiting = ["the end of a migration, or of another lock on a table"]
         return Plan((), after, bytes=0, records=0)
 
@@ -419,7 +419,9 @@ class ChangeInput(
         parts = {part.id: part.detail for part in plan.parts if part.id not in skipped}
         names = [frame for frame in parts if frame != _NO_ROWS]
         if not self.frames_vary:
-            names = [one for one in self.named_frames if context.needs_idle_frames or one in parts]
+            names = [
+                name for name in self.named_frames if context.needs_idle_frames or name in parts
+            ]
         self._frames.clear()
         self._aside.begin()
         frames: dict[str, Frame] = {}
@@ -532,15 +534,15 @@ class ChangeInput(
                 f"table {frame} is gone or left out", "Let the job run."
             )
         is_altered = partial(self._tables.have_changed, held, [frame])
-        with open_original(self._server, copier, tables[frame], held, is_altered) as found:
-            yield self._aside.expected(frame, found)
+        with open_original(self._server, copier, tables[frame], held, is_altered) as original:
+            yield self._aside.expected(frame, original)
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning" copies all tables again, and "copy:TABLE" one."""
         position = self._read_position(after)
         name = to.removeprefix("copy:")
         spellings = name.replace(".", "_"), frame_name(name)
-        name = next((one for one in spellings if one in position.tables), name)
+        name = next((spelling for spelling in spellings if spelling in position.tables), name)
         if to == "beginning" and after is None:
             return Seek(None, None, None)
         if to == "beginning":
@@ -560,17 +562,17 @@ class ChangeInput(
 
     def removal(self, position: Json) -> ProposedChange:
         """Offer to drop the slot, and the publication unless its name was given."""
-        found = self._read_position(position)
-        self._server.check_unused(found.slot)
-        own = None if self._publication else found.publication
-        if not (statements := self._server.drop_statements(found.slot, own)):
-            return [f"{self._server.name} has no slot {found.slot}"], None
+        current = self._read_position(position)
+        self._server.check_unused(current.slot)
+        publication = None if self._publication else current.publication
+        if not (statements := self._server.drop_statements(current.slot, publication)):
+            return [f"{self._server.name} has no slot {current.slot}"], None
 
         def remove() -> None:
-            for what, statement in statements.items():
-                self._server.execute(f"drop {what}", statement)
+            for description, statement in statements.items():
+                self._server.execute(f"drop {description}", statement)
 
-        lines = [f"{what} is dropped" for what in statements]
+        lines = [f"{description} is dropped" for description in statements]
         return [*lines, "the job can go on only with a new copy"], remove
 
     def close(self) -> None:
