@@ -15,8 +15,8 @@ from windowed_copy.endpoints import EACH_TOPIC, endpoints
 from windowed_copy.job import job_for
 from windowed_copy.job_file import JobFile
 from windowed_copy.line import Line
-from windowed_copy.shell import Shell
-from windowed_copy.stops import Advisor, Flags
+from windowed_copy.stops.advisor import Advisor, Flags
+from windowed_copy.stops.shell import Shell
 from windowed_copy.topics import with_plain_rows
 from windowlog.caller import calling
 from windowlog.errors import BadArgument, tell

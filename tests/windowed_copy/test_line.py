@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 
 from windowed_copy.job_file import Call, JobFile
 from windowed_copy.line import Line
-from windowed_copy.shell import quoted
-from windowed_copy.stops import Flags
+from windowed_copy.stops.advisor import Flags
+from windowed_copy.stops.shell import quoted
 from windowlog.words import Fix
 
 TEXTS = st.text("a'\"\\\n{}é\0\udc80 #")

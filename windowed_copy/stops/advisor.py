@@ -23,10 +23,15 @@ from windowed.errors import (
 )
 from windowed_copy.endpoints import Endpoint, bare, endpoint, endpoints, identifier, is_folder
 from windowed_copy.job_file import JobFile
-from windowed_copy.keys import likely_key
 from windowed_copy.line import Line, Mistake, Offer
-from windowed_copy.losses import as_other_job, drops_protection, offer_other_target, vet_overwrite
-from windowed_copy.shell import Shell
+from windowed_copy.stops.keys import likely_key
+from windowed_copy.stops.losses import (
+    as_other_job,
+    drops_protection,
+    offer_other_target,
+    vet_overwrite,
+)
+from windowed_copy.stops.shell import Shell
 from windowed_copy.topics import may_share_topics
 from windowlog.errors import BadArgument, KitError, UnknownArgument, WrongPipeline
 from windowlog.ownership.protection import IGNORE, RELOAD
