@@ -6,7 +6,7 @@ import inspect
 import os
 import re
 import sys
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import is_dataclass
 from difflib import get_close_matches
 from functools import wraps
@@ -37,6 +37,21 @@ def known_arguments(target: _Called) -> _Called:
     checked = _checking(getattr(target, constructor), target.__name__, is_value=is_value)
     setattr(target, constructor, checked)
     return cast("_Called", target)
+
+
+def check_keywords(function: Callable[..., Any], keywords: Iterable[str]) -> None:
+    """Raise UnknownArgument for a keyword that a function or class lacks, without calling it."""
+    parameters = signature_of(function).parameters.values()
+    if any(parameter.kind is parameter.VAR_KEYWORD for parameter in parameters):
+        return
+    known = [
+        parameter.name
+        for parameter in parameters
+        if parameter.kind in (parameter.POSITIONAL_OR_KEYWORD, parameter.KEYWORD_ONLY)
+    ]
+    for keyword in keywords:
+        if keyword not in known:
+            raise _unknown(function.__name__, keyword, known)
 
 
 def signature_of(function: Callable[..., Any]) -> inspect.Signature:

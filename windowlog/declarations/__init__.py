@@ -1,0 +1,34 @@
+"""What a connector tells `windowed copy` about itself. See docs/connector_packages.md."""
+
+from windowlog.declarations.abilities import (
+    DetectsFormat,
+    ReadsManyTables,
+    ReadsTopics,
+    WritesManyTables,
+)
+from windowlog.declarations.base import (
+    CopyRequest,
+    Declaration,
+    SourceDeclaration,
+    TargetDeclaration,
+)
+from windowlog.declarations.command_line import CommandLine, UsageError
+from windowlog.declarations.values import Call, EarlierRuns, Frames, LocalPath, Location
+
+__all__ = [
+    "Call",
+    "CommandLine",
+    "CopyRequest",
+    "Declaration",
+    "DetectsFormat",
+    "EarlierRuns",
+    "Frames",
+    "LocalPath",
+    "Location",
+    "ReadsManyTables",
+    "ReadsTopics",
+    "SourceDeclaration",
+    "TargetDeclaration",
+    "UsageError",
+    "WritesManyTables",
+]

@@ -1,0 +1,48 @@
+"""The names of tables and topics on the command line of `copy`."""
+
+from __future__ import annotations
+
+import keyword
+import re
+from collections.abc import Iterable
+
+EACH_TOPIC = "{topic}"
+EACH_TABLE = "{table}"
+
+_DEFAULT_SCHEMAS = ("public", "main")
+_TRANSFORM_PARAMETERS = ("window", "state")
+_IDENTIFIER_LENGTH_MAX = 50
+
+
+def is_pattern(name: str) -> bool:
+    """Tell whether a name has a wildcard, and so stands for all names that match it."""
+    return "*" in name or "?" in name
+
+
+def has_pattern(names: Iterable[str]) -> bool:
+    """Tell whether any of the names has a wildcard."""
+    return any(is_pattern(name) for name in names)
+
+
+def schema_of(table: str) -> str:
+    """Return the schema in a table's name, or an empty text."""
+    return table.rpartition(".")[0]
+
+
+def strip_schema(table: str) -> str:
+    """Return a table's name without its schema."""
+    return table.rpartition(".")[2]
+
+
+def strip_default_schema(table: str) -> str:
+    """Return `orders` for `public.orders` or `main.orders`, and any other name unchanged."""
+    return strip_schema(table) if schema_of(table) in _DEFAULT_SCHEMAS else table
+
+
+def make_identifier(text: str) -> str:
+    """Turn a text into a name that a transform's parameter can have. Logs store these names."""
+    name = re.sub(r"\W+", "_", text.lower()).strip("_")[:_IDENTIFIER_LENGTH_MAX]
+    is_reserved = keyword.iskeyword(name) or name in _TRANSFORM_PARAMETERS
+    if name.isidentifier() and not is_reserved:
+        return name
+    return f"rows_{name}".strip("_")
