@@ -1,0 +1,31 @@
+"""What Delta and Iceberg tables share as targets of `windowed copy`."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from windowlog.declarations import Location, TargetDeclaration
+from windowlog.declarations.places import split_words
+
+
+class LakeTarget(TargetDeclaration):
+    """A target that is written as `delta:PATH` or `iceberg:CATALOG`."""
+
+    takes_several_copies = True
+
+    def parse_location(self, text: str, options: dict[str, Any]) -> Location:
+        """Take all that follows the scheme as the place. It may be a URL itself."""
+        place = text.partition(":")[2].removeprefix("//")
+        return Location(place, options=options)
+
+    def split_place(self, place: str) -> list[str]:
+        """Return the names in the path, or the catalog's name."""
+        return split_words(place)
+
+    def explain_missing_source(self) -> str:
+        """Warn against reading the table's files instead."""
+        return (
+            f"The source is a table of {self.schemes[0].title()}. A lake table can only be the"
+            " target, as its files also hold deleted rows. Export its rows to plain files, or"
+            " select other files with a quoted glob."
+        )

@@ -1,0 +1,32 @@
+"""Declares `delta:PATH` as a target of `windowed copy`."""
+
+from __future__ import annotations
+
+from lake_sink.declaration import LakeTarget
+from windowlog.declarations import Call, CopyRequest, Frames, LocalPath, Location
+from windowlog.declarations.options import select_access_options
+from windowlog.declarations.places import name_rejects_folder, parse_local_path
+from windowlog.declarations.table_targets import WRITE_FLAGS, build_write_options
+
+
+class DeltaTarget(LakeTarget):
+    """Builds a DeltaSink."""
+
+    schemes = ("delta",)
+    flags = WRITE_FLAGS
+
+    def find_local_path(self, place: str) -> LocalPath | None:
+        """Return the table's folder, unless it is in a bucket."""
+        return parse_local_path(place)
+
+    def build_sink(self, request: CopyRequest, frames: Frames) -> Call:
+        """Return the sink of the table at the path."""
+        options = build_write_options(request, frames)
+        return Call("lake_sink.DeltaSink", (request.target.place,), options)
+
+    def build_rejects_sink(self, target: Location, sink_call: Call) -> Call | None:
+        """Return the sink of a second table, in a folder beside that of the target."""
+        folder = name_rejects_folder(target.place.rstrip("/"))
+        if folder is None:
+            return None
+        return Call(sink_call.function, (folder,), select_access_options(sink_call.options))

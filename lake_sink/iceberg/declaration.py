@@ -1,0 +1,34 @@
+"""Declares `iceberg:CATALOG` as a target of `windowed copy`."""
+
+from __future__ import annotations
+
+from lake_sink.declaration import LakeTarget
+from windowlog.declarations import Call, CopyRequest, Frames, Location
+from windowlog.declarations.options import select_access_options
+from windowlog.declarations.table_targets import (
+    WRITE_FLAGS,
+    build_write_options,
+    name_rejects_table,
+)
+
+
+class IcebergTarget(LakeTarget):
+    """Builds an IcebergSink."""
+
+    schemes = ("iceberg",)
+    flags = ("--table", *WRITE_FLAGS)
+    suggested_schema = "default"
+
+    def build_sink(self, request: CopyRequest, frames: Frames) -> Call:
+        """Return the sink of the table that --table names in the catalog."""
+        options = {
+            "catalog": request.target.place,
+            "table": request.target.tables[0],
+            **build_write_options(request, frames),
+        }
+        return Call("lake_sink.IcebergSink", options=options)
+
+    def build_rejects_sink(self, target: Location, sink_call: Call) -> Call:
+        """Return the sink of a second table in the same catalog."""
+        options = {"table": name_rejects_table(target), **select_access_options(sink_call.options)}
+        return Call(sink_call.function, options=options)
