@@ -1,187 +1,309 @@
-"""Refuses flags that would lose rows or do nothing together, and offers the line that works."""
+"""Refuses flags that a connector lacks or that do not fit together, and offers a working line."""
 
 from __future__ import annotations
 
-import os
-
-from windowed_copy.endpoints import EACH_TOPIC, Endpoint, identifier, is_pattern
-from windowed_copy.line import Line, Mistake
+from windowed_copy.corrections import apply_fix
+from windowed_copy.job_file import check_call_options
+from windowed_copy.request import reads_several_topics
+from windowlog.declarations import (
+    Call,
+    CommandLine,
+    CopyRequest,
+    Declaration,
+    ReadsManyTables,
+    ReadsTopics,
+    UsageError,
+    WritesManyTables,
+)
+from windowlog.declarations.command_line import FLAG_DEFAULTS, INPUT_ARGUMENT_FIELDS, flag_of
+from windowlog.declarations.names import EACH_TOPIC, has_pattern, is_pattern, make_identifier
 from windowlog.words import Fix
 
-_REPLACING = ("replace", "replace_by", "allow_empty")
+_KEY_FIELDS = ("key", "order_by", "deletes")
 
 
-def check(line: Line, source: Endpoint, target: Endpoint) -> None:
-    """Raise Mistake for the first flag that does not fit. Nothing is opened."""
-    _check_unused(line, source, target)
-    _check_mode_options(line, source, target)
-    if line.replaces:
-        _check_replacing(line, source, target)
-    _check_topics(line, source, target)
-    _check_tables(line, source, target)
-    if source.kind == "database" and not (line.changes or line.replaces):
-        _check_cursor(line, source, target)
+def check_flags(request: CopyRequest) -> None:
+    """Raise UsageError for the first flag that does not fit. Nothing is opened."""
+    line = request.line
+    if line.apply and not (line.start_over or line.take_over):
+        reason = "--apply only confirms --start-over or --take-over."
+        raise _build_flag_error(line, reason, "apply")
+    _check_selecting_flags(request)
+    _check_writing_flags(request)
+    _check_overwrite_options(request)
+    if line.replaces_rows:
+        _check_replacing(request, line)
+    if request.target.has_template:
+        _check_template(request)
+    if reads_several_topics(request):
+        _check_several_topics(request)
+    _check_source_table_is_named(request)
+    _check_target_table_is_named(request)
+    if request.source_takes_table and request.source.is_many:
+        _check_several_tables(request)
+    else:
+        _check_single_target_table(request)
+    _check_target_schema_pattern(line)
+    request.source_connector.check_request(request)
 
 
-def _check_unused(line: Line, source: Endpoint, target: Endpoint) -> None:
-    from_database = source.kind == "database"
-    names_source = from_database and not line.from_table
-    names_topics = source.kind == "topic" and bool(source.tables)
-    is_table = target.kind not in ("folder", "topic")
-    for flags, is_used, reason in (
-        (
-            ["apply"],
-            line.start_over or bool(line.take_over),
-            "only confirms --start-over or --take-over",
-        ),
-        (["from_table"], from_database, "needs a database as the source"),
-        (
-            ["exclude"],
-            from_database or names_topics,
-            "needs a database or topics as the source. Select files with a quoted glob instead",
-        ),
-        (
-            ["exclude_columns"],
-            from_database and line.changes,
-            "needs --changes and PostgreSQL. Name the columns to copy with --columns instead",
-        ),
-        (["table"], names_source or target.kind in ("database", "iceberg"), "needs a database"),
-        (["changes"], source.kind != "folder", "needs PostgreSQL or a topic of Debezium"),
-        (
-            ["key", "order_by", "deletes"],
-            is_table,
-            f"needs a table, and the target is a {target.kind}",
-        ),
-        (
-            ["deletes"],
-            source.kind == "topic" and bool(line.key) and not line.changes,
-            "is for a topic with --key and without --changes",
-        ),
-    ):
-        for flag in flags:
-            if getattr(line, flag) and not is_used:
-                offer = "copy without it", line.but(**{one: getattr(Line, one) for one in flags})
-                raise Mistake(f"--{flag.replace('_', '-')} {reason}.", offer)
+# ----------------------------------------------------------------------------
+# Flags that a connector has not declared
 
 
-def _check_mode_options(line: Line, source: Endpoint, target: Endpoint) -> None:
-    """Only the flags make the source give whole tables or files, which an overwrite needs."""
-    mode, by = str(target.options.get("mode")).lower(), target.options.get("by")
-    if mode in ("replace", "overwrite") or by:
-        by = by or line.replace_by
-        flag = "--replace-by" if by else "--replace"
-        fixed = line.fixed(Fix("", target={"mode": "overwrite", "by": by}))
-        if line.changes or source.kind == "topic":
-            _check_replacing(fixed, source, target)
-        what = "the groups that arrive" if by else "all rows of the target"
-        offer = f"replace {what} at each run", fixed.without("cursor")
-        raise Mistake(f"A copy replaces rows with {flag}, not with -t.", offer)
-    if line.allow_empty and not (line.replaces or line.start_over):
-        offer = "copy without it", line.without("allow_empty")
-        raise Mistake("--allow-empty needs --replace, --replace-by or --start-over.", offer)
+def check_input_flags(request: CopyRequest, input_call: Call) -> None:
+    """Refuse an undeclared flag, such as --cursor, that would become an argument of the input."""
+    for field in (*INPUT_ARGUMENT_FIELDS, "rename"):
+        if _is_undeclared(request.line, field, request.source_connector):
+            # If the input has no such argument either, that error lists those which it has.
+            check_call_options(input_call)
+            reason = _explain_refusal(request.source_connector, "source", flag_of(field))
+            # The offer is not printed for a flag that protects something, such as --columns.
+            raise _build_flag_error(request.line, f"{reason} Remove {flag_of(field)}.", field)
 
 
-def _check_replacing(line: Line, source: Endpoint, target: Endpoint) -> None:
-    flag = "--replace-by" if line.replace_by else "--replace"
-    adding = line.without(*_REPLACING)
-    loses = f"{flag} would delete earlier rows, because {{}} gives only new ones.".format
-    if line.changes:
-        raise Mistake(loses("--changes"), ("keep the target equal to the source", adding))
-    if source.kind == "topic":
-        raise Mistake(loses("a topic"), ("add the new rows", adding))
-    if "cursor" in source.options:
-        whole = "read the whole source at each run", line.without("cursor", "lag_s", "start")
-        raise Mistake(loses("--cursor"), whole, ("copy only the new rows", adding))
-    if target.kind == "topic":
-        raise Mistake("The records of a topic cannot be replaced.", ("add the rows", adding))
-    if line.replace and line.replace_by:
-        raise Mistake(
-            "--replace and --replace-by contradict each other.",
-            ("replace only the groups that arrive", line.but(replace=False)),
-            ("replace all rows", line.but(replace_by=())),
+def _check_selecting_flags(request: CopyRequest) -> None:
+    """Refuse flags that select tables, topics or columns where there are none to select."""
+    line = request.line
+    source_flags = request.source_connector.flags
+    if line.from_table and not request.source_takes_table:
+        raise _build_flag_error(line, "--from-table needs a database as the source.", "from_table")
+    source_has_names = request.source_takes_table or bool(request.source.tables)
+    if line.exclude and not ("--exclude" in source_flags and source_has_names):
+        reason = (
+            "--exclude needs a database or topics as the source. Select files with a quoted glob"
+            " instead."
         )
-    if line.key or line.order_by or "mode" in target.options:
-        raise Mistake(
+        raise _build_flag_error(line, reason, "exclude")
+    if line.exclude_columns and not ("--exclude-columns" in source_flags and line.changes):
+        reason = (
+            "--exclude-columns needs --changes and PostgreSQL. Name the columns to copy with"
+            " --columns instead."
+        )
+        raise _build_flag_error(line, reason, "exclude_columns")
+    table_names_source = request.source_takes_table and not line.from_table
+    if line.table and not (table_names_source or request.target_takes_table):
+        raise _build_flag_error(line, "--table needs a database.", "table")
+
+
+def _check_writing_flags(request: CopyRequest) -> None:
+    """Refuse undeclared flags that say how rows are written, other than those that replace."""
+    line = request.line
+    target_connector = request.target_connector
+    if _is_undeclared(line, "changes", request.source_connector):
+        reason = _explain_refusal(request.source_connector, "source", "--changes")
+        raise _build_flag_error(line, reason, "changes")
+    undeclared_fields = [
+        field
+        for field in (*_KEY_FIELDS, "changes", "evolve", "take_over", "if_deleted")
+        if _is_undeclared(line, field, target_connector)
+    ]
+    if undeclared_fields:
+        reason = _explain_refusal(target_connector, "target", flag_of(undeclared_fields[0]))
+        raise _build_flag_error(line, reason, *undeclared_fields)
+    if line.deletes and not (request.both_declare("--deletes") and line.key and not line.changes):
+        reason = "--deletes is for a topic with --key and without --changes."
+        raise _build_flag_error(line, reason, "deletes")
+
+
+def _is_undeclared(line: CommandLine, field: str, connector: Declaration) -> bool:
+    """Tell whether the user has typed this field's flag although the connector lacks it."""
+    return bool(getattr(line, field)) and flag_of(field) not in connector.flags
+
+
+def _explain_refusal(connector: Declaration, side: str, flag: str) -> str:
+    """Return the connector's own reason for lacking a flag, or else name the flags that it has."""
+    if reason := connector.explain_refusal(flag):
+        return reason
+    reason = f"The {side} {connector.schemes[0]}:// does not support {flag}."
+    if connector.flags:
+        reason += f" It supports {', '.join(connector.flags)}."
+    return reason
+
+
+def _build_flag_error(line: CommandLine, reason: str, *fields: str) -> UsageError:
+    """Return an error that offers the line without the flags of these fields."""
+    defaults = {field: FLAG_DEFAULTS[field] for field in fields}
+    return UsageError(reason, ("copy without it", line.with_flags(**defaults)))
+
+
+# ----------------------------------------------------------------------------
+# Replacing rows
+
+
+def _check_overwrite_options(request: CopyRequest) -> None:
+    """Refuse `-t mode=overwrite`, `-t by`, and --allow-empty in a copy that deletes nothing.
+
+    Only --replace and --replace-by make the source give the whole data that an overwrite needs.
+    """
+    line = request.line
+    options = request.target.options
+    if str(options.get("mode")).lower() in ("replace", "overwrite") or options.get("by"):
+        group_columns = options.get("by") or line.replace_by
+        flag = "--replace-by" if group_columns else "--replace"
+        replacing = apply_fix(line, Fix("", target={"mode": "overwrite", "by": group_columns}))
+        if line.changes or flag not in request.source_connector.flags:
+            _check_replacing(request, replacing)
+        replaced_rows = "the groups that arrive" if group_columns else "all rows of the target"
+        raise UsageError(
+            f"A copy replaces rows with {flag}, not with -t.",
+            (f"replace {replaced_rows} at each run", replacing.without("cursor")),
+        )
+    if line.allow_empty and not (line.replaces_rows or line.start_over):
+        raise UsageError(
+            "--allow-empty needs --replace, --replace-by or --start-over.",
+            ("copy without it", line.without("allow_empty")),
+        )
+
+
+def _check_replacing(request: CopyRequest, line: CommandLine) -> None:
+    """Refuse --replace or --replace-by in `line` if a connector or another flag rules it out."""
+    flag = "--replace-by" if line.replace_by else "--replace"
+    adding = line.without("replace", "replace_by", "allow_empty")
+    if line.changes:
+        raise UsageError(
+            f"{flag} would delete earlier rows, because --changes gives only new ones.",
+            ("keep the target equal to the source", adding),
+        )
+    if flag not in request.source_connector.flags:
+        reason = _explain_refusal(request.source_connector, "source", flag)
+        raise UsageError(reason, ("add the new rows", adding))
+    if "cursor" in request.source.options:
+        raise UsageError(
+            f"{flag} would delete earlier rows, because --cursor gives only new ones.",
+            ("read the whole source at each run", line.without("cursor", "lag_s", "start")),
+            ("copy only the new rows", adding),
+        )
+    if flag not in request.target_connector.flags:
+        reason = _explain_refusal(request.target_connector, "target", flag)
+        raise UsageError(reason, ("add the rows", adding))
+    if line.replace and line.replace_by:
+        raise UsageError(
+            "--replace and --replace-by contradict each other.",
+            ("replace only the groups that arrive", line.with_flags(replace=False)),
+            ("replace all rows", line.with_flags(replace_by=())),
+        )
+    if line.key or line.order_by or "mode" in request.target.options:
+        raise UsageError(
             f"{flag} writes the rows as they come, and takes no key or other mode.",
             ("replace the rows", line.without("key", "order_by", "mode")),
             ("keep the rows that the source no longer has", adding),
         )
-    if "scope" in source.options:
-        offer = "copy without it", line.without("scope")
-        raise Mistake(f"{flag} decides which files are read, so it takes no -s scope.", offer)
+    if "scope" in request.source.options:
+        raise UsageError(
+            f"{flag} decides which files are read, so it takes no -s scope.",
+            ("copy without it", line.without("scope")),
+        )
 
 
-def _check_topics(line: Line, source: Endpoint, target: Endpoint) -> None:
-    replaces_tables = source.kind == "database" and line.replaces and "query" not in source.options
-    if target.routes and not (source.kind == "topic" or line.changes or replaces_tables):
-        raise Mistake(
+# ----------------------------------------------------------------------------
+# The names of tables
+
+
+def _check_template(request: CopyRequest) -> None:
+    """Refuse a template in --table unless the source names its frames and the target takes many."""
+    line = request.line
+    reads_topics = isinstance(request.source_connector, ReadsTopics)
+    reads_tables = isinstance(request.source_connector, ReadsManyTables)
+    replaces_tables = line.replaces_rows and "query" not in request.source.options
+    if not (reads_topics or (reads_tables and (line.changes or replaces_tables))):
+        raise UsageError(
             "A template in --table needs topics, or a database with --changes or --replace. Name"
             " the table in full."
         )
-    if target.routes and source.kind == "database" and not line.from_table:
-        offer = "copy all tables", line.but(from_table=("*",))
-        raise Mistake("With a template in --table, --from-table names the source's tables.", offer)
-    if target.routes and target.kind != "database":
-        raise Mistake("A table for each topic needs a database as the target. Copy one at a time.")
-    if source.kind != "topic" or not source.is_many:
-        return
-    is_database = target.kind == "database"
-    offers = [("give each topic the table of its name", line.but(table=(EACH_TOPIC,)))]
-    if len(target.tables) > 1 or any(map(is_pattern, target.tables)):
-        reason = "With several topics, --table takes one table, or a template such as raw_{topic}."
-        raise Mistake(reason, *offers * is_database)
-    if line.changes and not target.routes:
-        reason = "With --changes, each topic needs a table of its own in a database."
-        raise Mistake(reason, *offers * is_database)
-
-
-def _check_tables(line: Line, source: Endpoint, target: Endpoint) -> None:
-    if source.kind == "database" and not source.tables and "query" not in source.options:
-        every = line.but(table=("*",), replace=not (line.changes or line.replace_by))
-        is_possible = target.kind == "database" and not (line.cursor or line.key)
-        offers = [("copy all tables", every)] * is_possible
-        raise Mistake("The source's table is not named: add --table NAME or --query.", *offers)
-    if target.kind in ("database", "iceberg") and not target.tables:
-        stem = os.path.splitext("".join(source.words[-1:]))[0]
-        name = identifier("rows" if "*" in source.place or source.kind != "folder" else stem)
-        name = f"default.{name}" if target.kind == "iceberg" else name
-        offer = f"call it {name}", line.but(table=(name,))
-        raise Mistake("The target's table needs a name.", offer)
-    if source.is_many and source.kind == "database":
-        _check_many(line, source, target)
-    elif len(target.tables) > 1 or (not line.from_table and any(map(is_pattern, target.tables))):
-        offers = [("fill the first", line.but(table=line.table[:1]))] * (len(line.table) > 1)
-        raise Mistake("This source fills one table, so --table takes one name.", *offers)
-    if line.from_table and any(map(is_pattern, line.table)):
-        schema, _, name = line.table[0].rpartition(".")
-        if len(line.table) > 1 or name != "*" or is_pattern(schema):
-            offer = "give the tables their own names", line.but(table=())
-            raise Mistake("With --from-table, a pattern in --table must be SCHEMA.*.", offer)
-
-
-def _check_many(line: Line, source: Endpoint, target: Endpoint) -> None:
-    if target.kind != "database":
-        raise Mistake("Several tables need a database as the target. Copy one at a time.")
-    if "cursor" in source.options or (line.key and not line.changes):
-        whole = line.without("cursor", "key", "order_by", "lag_s").but(replace=not line.changes)
-        raise Mistake("--cursor and --key are for one table.", ("copy the whole tables", whole))
-    is_found = line.exclude or any(map(is_pattern, line.from_table))
-    is_paired = not is_found and len(line.table) == len(line.from_table)
-    is_named = any(map(is_pattern, line.table[:1])) or target.routes
-    if line.from_table and line.table and not (is_paired or is_named):
-        raise Mistake(
-            "Several tables keep their names, so --table can only give their schema.",
-            ("put them into that schema", line.but(table=(f"{line.table[0]}.*",))),
-            ("put them into the default schema", line.but(table=())),
+    if reads_tables and not line.from_table:
+        raise UsageError(
+            "With a template in --table, --from-table names the source's tables.",
+            ("copy all tables", line.with_flags(from_table=("*",))),
+        )
+    if not isinstance(request.target_connector, WritesManyTables):
+        raise UsageError(
+            "A table for each topic needs a database as the target. Copy one at a time."
         )
 
 
-def _check_cursor(line: Line, source: Endpoint, target: Endpoint) -> None:
-    if "cursor" in source.options or line.key or "key" in target.options:
+def _check_several_topics(request: CopyRequest) -> None:
+    """Require one table or a template for several topics, and a template with --changes."""
+    target = request.target
+    offers = []
+    if isinstance(request.target_connector, WritesManyTables):
+        with_template = request.line.with_flags(table=(EACH_TOPIC,))
+        offers.append(("give each topic the table of its name", with_template))
+    if len(target.tables) > 1 or has_pattern(target.tables):
+        reason = "With several topics, --table takes one table, or a template such as raw_{topic}."
+        raise UsageError(reason, *offers)
+    if request.line.changes and not target.has_template:
+        reason = "With --changes, each topic needs a table of its own in a database."
+        raise UsageError(reason, *offers)
+
+
+def _check_source_table_is_named(request: CopyRequest) -> None:
+    line = request.line
+    if not request.source_takes_table or request.source.tables or "query" in request.source.options:
         return
-    reason = (
-        "The copy cannot tell which rows are new. For that, add --cursor with a column that every"
-        " insert and update raises, or --changes for PostgreSQL's change log."
+    offers = []
+    reads_many = isinstance(request.source_connector, ReadsManyTables)
+    writes_many = isinstance(request.target_connector, WritesManyTables)
+    if reads_many and writes_many and not (line.cursor or line.key):
+        needs_replace = not (line.changes or line.replace_by)
+        offers.append(("copy all tables", line.with_flags(table=("*",), replace=needs_replace)))
+    alternative = " or --query" if "--query" in request.source_connector.flags else ""
+    raise UsageError(f"The source's table is not named: add --table NAME{alternative}.", *offers)
+
+
+def _check_target_table_is_named(request: CopyRequest) -> None:
+    if not request.target_takes_table or request.target.tables:
+        return
+    table = make_identifier(request.source_connector.suggest_table(request.source))
+    if schema := request.target_connector.suggested_schema:
+        table = f"{schema}.{table}"
+    raise UsageError(
+        "The target's table needs a name.",
+        (f"call it {table}", request.line.with_flags(table=(table,))),
     )
-    whole = "replace all rows of the target at each run", line.but(replace=True)
-    raise Mistake(reason, *[whole] * (target.kind != "topic"))
+
+
+def _check_several_tables(request: CopyRequest) -> None:
+    """Refuse the connectors and flags that cannot copy a list or a pattern of tables."""
+    line = request.line
+    if not isinstance(request.source_connector, ReadsManyTables):
+        raise UsageError("This source reads one table. Name it in full, and copy one at a time.")
+    if not isinstance(request.target_connector, WritesManyTables):
+        raise UsageError("Several tables need a database as the target. Copy one at a time.")
+    if "cursor" in request.source.options or (line.key and not line.changes):
+        whole_tables = line.without("cursor", "key", "order_by", "lag_s")
+        raise UsageError(
+            "--cursor and --key are for one table.",
+            ("copy the whole tables", whole_tables.with_flags(replace=not line.changes)),
+        )
+    if not line.from_table or not line.table:
+        return
+    are_matched = bool(line.exclude) or has_pattern(line.from_table)
+    names_each_table = not are_matched and len(line.table) == len(line.from_table)
+    if not (names_each_table or is_pattern(line.table[0]) or request.target.has_template):
+        raise UsageError(
+            "Several tables keep their names, so --table can only give their schema.",
+            ("put them into that schema", line.with_flags(table=(f"{line.table[0]}.*",))),
+            ("put them into the default schema", line.with_flags(table=())),
+        )
+
+
+def _check_single_target_table(request: CopyRequest) -> None:
+    line = request.line
+    tables = request.target.tables
+    if len(tables) > 1 or (has_pattern(tables) and not line.from_table):
+        offers = []
+        if len(line.table) > 1:
+            offers.append(("fill the first", line.with_flags(table=line.table[:1])))
+        raise UsageError("This source fills one table, so --table takes one name.", *offers)
+
+
+def _check_target_schema_pattern(line: CommandLine) -> None:
+    if not line.from_table or not has_pattern(line.table):
+        return
+    schema, _, name = line.table[0].rpartition(".")
+    if len(line.table) > 1 or name != "*" or is_pattern(schema):
+        raise UsageError(
+            "With --from-table, a pattern in --table must be SCHEMA.*.",
+            ("give the tables their own names", line.with_flags(table=())),
+        )

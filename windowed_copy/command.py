@@ -4,32 +4,34 @@ from __future__ import annotations
 
 import os
 import shlex
-from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from windowed.commands.run import report
 from windowed.engine.run import forever
-from windowed_copy.endpoints import EACH_TOPIC, endpoints
-from windowed_copy.job import job_for
+from windowed.pipeline import Pipeline
+from windowed_copy.corrections import remove_start_over
+from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
-from windowed_copy.line import Line
-from windowed_copy.stops.advisor import Advisor, Flags
+from windowed_copy.request import parse_request, reads_several_topics
+from windowed_copy.stops.advisor import Advisor
 from windowed_copy.stops.shell import Shell
-from windowed_copy.topics import with_plain_rows
+from windowed_copy.stops.words import FlagWords
 from windowlog.caller import calling
+from windowlog.declarations import CommandLine, WritesManyTables
+from windowlog.declarations.names import EACH_TOPIC
 from windowlog.errors import BadArgument, tell
 
-Many = list[str] | None
+Repeated = list[str] | None
 
 
-def _option(metavar: str, text: str, *flags: str) -> Any:
-    return typer.Option(*flags, metavar=metavar, help=text, show_default=False)
+def _declare_option(metavar: str, help_text: str, *flags: str) -> Any:
+    return typer.Option(*flags, metavar=metavar, help=help_text, show_default=False)
 
 
-def _switch(flag: str, text: str) -> Any:
-    return typer.Option(flag, help=text)
+def _declare_switch(flag: str, help_text: str) -> Any:
+    return typer.Option(flag, help=help_text)
 
 
 Source = Annotated[
@@ -47,46 +49,64 @@ Target = Annotated[
     ),
 ]
 Table = Annotated[
-    Many, _option("NAME", "The table, a pattern, or raw_{table}. Repeatable.", "--table")
+    Repeated,
+    _declare_option("NAME", "The table, a pattern, or raw_{table}. Repeatable.", "--table"),
 ]
-FromTable = Annotated[Many, _option("NAME", "The source's table, if its name differs.")]
-Exclude = Annotated[Many, _option("PATTERN", "Leave these tables or topics out. Repeatable.")]
-Query = Annotated[str, _option("SQL", "Read this query instead of a table.")]
-Cursor = Annotated[str, _option("COLUMN", "Read only new rows, by this rising column.")]
-Changes = Annotated[bool, _switch("--changes", "Mirror PostgreSQL or a Debezium topic.")]
-Format = Annotated[str, _option("NAME", "The source's format, such as csv or json.", "--format")]
-Schema = Annotated[str, _option("DDL", "The source's columns: 'id bigint, day date'.")]
-Columns = Annotated[Many, _option("A,B", "Copy only these columns.")]
+FromTable = Annotated[Repeated, _declare_option("NAME", "The source's table, if its name differs.")]
+Exclude = Annotated[
+    Repeated, _declare_option("PATTERN", "Leave these tables or topics out. Repeatable.")
+]
+Query = Annotated[str, _declare_option("SQL", "Read this query instead of a table.")]
+Cursor = Annotated[str, _declare_option("COLUMN", "Read only new rows, by this rising column.")]
+Changes = Annotated[bool, _declare_switch("--changes", "Mirror PostgreSQL or a Debezium topic.")]
+Format = Annotated[
+    str, _declare_option("NAME", "The source's format, such as csv or json.", "--format")
+]
+Schema = Annotated[str, _declare_option("DDL", "The source's columns: 'id bigint, day date'.")]
+Columns = Annotated[Repeated, _declare_option("A,B", "Copy only these columns.")]
 ExcludeColumns = Annotated[
-    Many, _option("A,TABLE.B", "With --changes, keep these columns out of the mirror and the log.")
+    Repeated,
+    _declare_option(
+        "A,TABLE.B", "With --changes, keep these columns out of the mirror and the log."
+    ),
 ]
-Flatten = Annotated[bool, _switch("--flatten", "Make columns of nested JSON fields.")]
-Rename = Annotated[Many, _option("OLD=NEW", "Rename a topic's field. Repeatable.")]
-Key = Annotated[Many, _option("A,B", "Keep one row for each key.")]
-OrderBy = Annotated[str, _option("COLUMN", "Its greatest value wins for a key.")]
-Deletes = Annotated[str, _option("apply|ignore", "Whether a topic's tombstones delete rows.")]
-Replace = Annotated[bool, _switch("--replace", "Make the target equal to the source.")]
-ReplaceBy = Annotated[Many, _option("COLUMN", "Replace the rows of the values that arrive.")]
-AllowEmpty = Annotated[bool, _switch("--allow-empty", "Let an empty source empty the target.")]
-Evolve = Annotated[bool, _switch("--evolve", "Accept new columns and wider types.")]
+Flatten = Annotated[bool, _declare_switch("--flatten", "Make columns of nested JSON fields.")]
+Rename = Annotated[Repeated, _declare_option("OLD=NEW", "Rename a topic's field. Repeatable.")]
+Key = Annotated[Repeated, _declare_option("A,B", "Keep one row for each key.")]
+OrderBy = Annotated[str, _declare_option("COLUMN", "Its greatest value wins for a key.")]
+Deletes = Annotated[
+    str, _declare_option("apply|ignore", "Whether a topic's tombstones delete rows.")
+]
+Replace = Annotated[bool, _declare_switch("--replace", "Make the target equal to the source.")]
+ReplaceBy = Annotated[
+    Repeated, _declare_option("COLUMN", "Replace the rows of the values that arrive.")
+]
+AllowEmpty = Annotated[
+    bool, _declare_switch("--allow-empty", "Let an empty source empty the target.")
+]
+Evolve = Annotated[bool, _declare_switch("--evolve", "Accept new columns and wider types.")]
 SourceOption = Annotated[
-    Many, _option("NAME=VALUE", "An option of the source.", "--source-option", "-s")
+    Repeated, _declare_option("NAME=VALUE", "An option of the source.", "--source-option", "-s")
 ]
 TargetOption = Annotated[
-    Many, _option("NAME=VALUE", "An option of the target.", "--target-option", "-t")
+    Repeated, _declare_option("NAME=VALUE", "An option of the target.", "--target-option", "-t")
 ]
-Follow = Annotated[bool, _switch("--follow", "Keep waiting for new data.")]
-Log = Annotated[str, _option("PLACE", "The log's folder or URL. Default: .windowed/")]
-Name = Annotated[str, _option("NAME", "Names a second copy into one target.", "--name")]
-Print = Annotated[bool, _switch("--print", "Print the job's file, and copy nothing.")]
+Follow = Annotated[bool, _declare_switch("--follow", "Keep waiting for new data.")]
+Log = Annotated[str, _declare_option("PLACE", "The log's folder or URL. Default: .windowed/")]
+Name = Annotated[str, _declare_option("NAME", "Names a second copy into one target.", "--name")]
+Print = Annotated[bool, _declare_switch("--print", "Print the job's file, and copy nothing.")]
 TakeOver = Annotated[
-    Many, _option("NAME", "Let it delete others' rows in this target. Repeatable.")
+    Repeated, _declare_option("NAME", "Let it delete others' rows in this target. Repeatable.")
 ]
 IfDeleted = Annotated[
-    str, _option("reload|ignore", "What to do if another job has deleted its rows.")
+    str, _declare_option("reload|ignore", "What to do if another job has deleted its rows.")
 ]
-StartOver = Annotated[bool, _switch("--start-over", "Show what beginning again would delete.")]
-Apply = Annotated[bool, _switch("--apply", "With --start-over or --take-over: delete, and copy.")]
+StartOver = Annotated[
+    bool, _declare_switch("--start-over", "Show what beginning again would delete.")
+]
+Apply = Annotated[
+    bool, _declare_switch("--apply", "With --start-over or --take-over: delete, and copy.")
+]
 
 
 def copy(
@@ -126,6 +146,7 @@ def copy(
     """Copy files, topics or tables into a target, exactly once.
 
     The same command in the same working directory copies only what is new, also after a kill.
+    Installed packages can add sources and targets, which are written as SCHEME://PLACE.
 
     \b
     Examples, in which $PG is postgresql://USER@HOST/DATABASE:
@@ -161,74 +182,109 @@ def copy(
       -t format=csv               Write a folder as CSV instead of Parquet.
       -t partition_by=day         Partition a folder or a lake table.
     """  # noqa: D301 (\\b keeps the lines of a paragraph as they are)
-    typed = {flag.rstrip("_"): value for flag, value in locals().items() if flag != "context"}
-    line = Line().but(
-        **{k: tuple(v) if isinstance(v, list) else v for k, v in typed.items() if v is not None}
-    )
-    advisor = Advisor(line, Shell(context.find_root().info_name or "windowed", dict(os.environ)))
+    line = _build_command_line(locals())
+    shell = Shell(program=context.find_root().info_name or "windowed", variables=dict(os.environ))
+    advisor = Advisor(line, shell)
     try:
-        with calling(words=Flags(line)):
-            try:
-                _copy(line, advisor)
-            except BadArgument as error:
-                _copy(with_plain_rows(advisor.line, error), advisor)
+        with calling(words=FlagWords(line)):
+            _copy_with_fallback(line, advisor)
     except typer.Exit:
         raise
     except Exception as error:
-        tell(advisor.stop(error))
+        tell(advisor.explain_stop(error))
         raise typer.Exit(1) from error
 
 
-def _copy(line: Line, advisor: Advisor) -> None:
-    job, path = job_for(line)
-    pipeline = job.load(path)
+def _build_command_line(parameters: dict[str, Any]) -> CommandLine:
+    """Turn the parameters of `copy` into a CommandLine."""
+    fields: dict[str, Any] = {}
+    for parameter, value in parameters.items():
+        if parameter != "context" and value is not None:
+            fields[parameter.rstrip("_")] = tuple(value) if isinstance(value, list) else value
+    return CommandLine(**fields)
+
+
+def _copy_with_fallback(line: CommandLine, advisor: Advisor) -> None:
+    """Run the command. If an argument is refused, the source may give another command to run."""
+    source_connector = parse_request(line).source_connector
+    try:
+        _run_command(line, advisor)
+    except BadArgument as error:
+        # The advisor's line lacks a --start-over that has already been done.
+        fallback_line = source_connector.fall_back(advisor.line, error)
+        if fallback_line is None:
+            raise
+        _run_command(fallback_line, advisor)
+
+
+def _run_command(line: CommandLine, advisor: Advisor) -> None:
+    """Print the job, show what a start-over would delete, or save the job and run it."""
+    job = build_job(line)
+    pipeline = job.load_pipeline()
     if line.print:
-        typer.echo(job.text, nl=False)
-        _tell_of_secrets(job)
+        _print_job(job)
         return
     if line.start_over:
-        steps = pipeline.start_over(apply=line.apply, allow_empty=line.allow_empty)
-        deleted = "".join(f"\n  * {step}" for step in steps)
+        _start_over(pipeline, line, advisor)
         if not line.apply:
-            typer.echo(f"Nothing was changed. With --apply:{deleted}")
-            typer.echo(advisor.offer("do that and copy everything again", line.but(apply=True)))
             return
-        typer.echo(f"Starting over:{deleted}")
-        advisor.line = line.continuing()
-    notice = _save(job, path, advisor)
-    if line.cursor and not line.key and "mode" not in line.target_options:
-        notice.append("Rows are appended. If updates raise the cursor, each adds a row; see --key.")
-    source, target = endpoints(line)
-    if (
-        source.is_many
-        and source.kind == "topic"
-        and target.kind == "database"
-        and not target.routes
-    ):
-        notice.append(f"All topics share one table. For a table each, pass --table '{EACH_TOPIC}'.")
-    # A stop is read best without them, but a run that follows has no end.
-    if line.follow and notice:
-        tell("\n".join(notice))
+    notices = _save_job(job, advisor) + _list_flag_notices(line)
+    # Notices come after the run, so that they do not hide an error. With --follow, it has no end.
+    if notices and line.follow:
+        tell("\n".join(notices))
     summary = pipeline.run(until=forever() if line.follow else None)
-    if notice and not line.follow:
-        tell("\n".join(notice))
+    if notices and not line.follow:
+        tell("\n".join(notices))
     report(summary, follows=line.follow)
 
 
-def _save(job: JobFile, path: Path, advisor: Advisor) -> list[str]:
-    """Save the job for the other commands, and return what the user should know of that."""
-    try:
-        is_new = job.save(path)
-    except OSError as error:
-        return [
-            f"{path} was not saved ({error.strerror}). Other commands need a file from --print."
-        ]
-    advisor.saved = job, path
-    return [f"Other commands, such as `windowed show`, know this copy as {path}"] * is_new
-
-
-def _tell_of_secrets(job: JobFile) -> None:
+def _print_job(job: JobFile) -> None:
+    """Print the job's file, and tell the user which variables it needs."""
+    typer.echo(job.text, nl=False)
     if job.secrets:
         tell("The job's file has no passwords. Before you use it, set them in place of the stars:")
-    for variable, shown in job.hidden.items():
-        tell(f"  export {variable}={shlex.quote(shown)}")
+    for variable, masked_value in job.masked_secrets.items():
+        tell(f"  export {variable}={shlex.quote(masked_value)}")
+
+
+def _start_over(pipeline: Pipeline, line: CommandLine, advisor: Advisor) -> None:
+    """Print the steps of a start-over. They are carried out only with --apply."""
+    steps = pipeline.start_over(apply=line.apply, allow_empty=line.allow_empty)
+    step_list = "".join(f"\n  * {step}" for step in steps)
+    if line.apply:
+        typer.echo(f"Starting over:{step_list}")
+        advisor.line = remove_start_over(line)
+    else:
+        confirmed = line.with_flags(apply=True)
+        typer.echo(f"Nothing was changed. With --apply:{step_list}")
+        typer.echo(advisor.format_offer("do that and copy everything again", confirmed))
+
+
+def _save_job(job: JobFile, advisor: Advisor) -> list[str]:
+    """Save the job for the other commands. Return a notice if it is new or could not be saved."""
+    try:
+        is_new = job.save()
+    except OSError as error:
+        return [
+            f"{job.path} was not saved ({error.strerror}). Other commands need a file from --print."
+        ]
+    advisor.saved_job = job
+    if is_new:
+        return [f"Other commands, such as `windowed show`, know this copy as {job.path}"]
+    return []
+
+
+def _list_flag_notices(line: CommandLine) -> list[str]:
+    """Return notices about flags that are valid, but may not do what the user expects."""
+    request = parse_request(line)
+    notices = []
+    if line.cursor and not line.key and "mode" not in line.target_options:
+        notices.append(
+            "Rows are appended. If updates raise the cursor, each adds a row; see --key."
+        )
+    takes_template = isinstance(request.target_connector, WritesManyTables)
+    if reads_several_topics(request) and takes_template and not request.target.has_template:
+        notices.append(
+            f"All topics share one table. For a table each, pass --table '{EACH_TOPIC}'."
+        )
+    return notices

@@ -9,15 +9,21 @@ from __future__ import annotations
 import ast
 import importlib.util
 import os
+import pkgutil
 import re
 import sys
-from contextlib import suppress
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from windowed.own_packages import SAVED_JOB_HEADER
 from windowed.pipeline import LOCATED, Pipeline
+from windowlog.arguments import check_keywords
+from windowlog.declarations import Call
+from windowlog.declarations.options import contains_secret, is_secret_name
+from windowlog.errors import KitError
 from windowlog.redaction import as_argument
 
 _WIDTH = 80  # This leaves room for the name in front of a value.
@@ -35,99 +41,146 @@ pipeline = Pipeline(
     protection={protection},
 )
 '''
-_SAVED = "# Each `windowed copy` replaces this file. For one that you can edit, use --print.\n"
-
-
-@dataclass(frozen=True)
-class Call:
-    """A call of a class or function, which is named as PACKAGE.NAME."""
-
-    function: str
-    arguments: tuple[Any, ...] = ()
-    options: dict[str, Any] = field(default_factory=dict)
 
 
 class JobFile:
     """A pipeline as text.
 
     Attributes:
+        text: The Python code.
+        path: Where `save` puts the file.
         secrets: The environment variables that the text reads, with their values.
-        hidden: The same, with stars for what is secret.
+        masked_secrets: The same variables, with stars for the secret part of each value.
     """
 
     def __init__(
-        self, name: str, inputs: dict[str, Call], sinks: dict[str, Call], log: str, protection: Call
+        self,
+        name: str,
+        inputs: dict[str, Call],
+        sinks: dict[str, Call],
+        log: str,
+        protection: Call,
+        path: Path,
     ) -> None:
+        self.path = path
         self.secrets: dict[str, str] = {}
-        self.hidden: dict[str, str] = {}
-        self._imports = {"windowed": {"Pipeline"}}
-        parts = {
-            "name": _quoted(name),
-            "inputs": self._code(inputs, "WINDOWED_SOURCE", 1),
-            "sinks": self._code(sinks, "WINDOWED_TARGET", 1),
-            "log": self._code(log, "WINDOWED_LOG", 1),
-            "protection": self._code(protection, "WINDOWED_TARGET", 1),
+        self.masked_secrets: dict[str, str] = {}
+        self._connector_calls = [*inputs.values(), *sinks.values()]
+        # For each name that the text imports, the MODULE.NAME that it stands for.
+        self._imports = {"Pipeline": "windowed.Pipeline"}
+        arguments = {
+            "name": _render_literal(name),
+            "inputs": self._render_value(inputs, "WINDOWED_SOURCE"),
+            "sinks": self._render_value(sinks, "WINDOWED_TARGET"),
+            "log": self._render_value(log, "WINDOWED_LOG"),
+            "protection": self._render_value(protection, "WINDOWED_TARGET"),
         }
-        lines = ["import os\n"] * bool(self.secrets) + [
-            f"from {package} import {', '.join(sorted(names))}"
-            for package, names in sorted(self._imports.items())
-        ]
-        self.text = _TEMPLATE.format(imports="\n".join(lines), **parts)
+        self.text = _TEMPLATE.format(imports=self._render_imports(), **arguments)
 
-    def _code(self, value: Any, variable: str, depth: int, key: object = "") -> str:
-        def inner(each: Any, key: object = "") -> str:
-            suffix = f"_{key}" if key and not isinstance(each, Call) else ""
-            return self._code(each, variable + suffix, depth + 1, key)
-
-        if isinstance(value, Call):
-            package, _, name = value.function.partition(".")
-            self._imports.setdefault(package, set()).add(name)
-            named = [f"{key}={inner(each, key)}" for key, each in value.options.items()]
-            return _bracketed(f"{name}(", [*map(inner, value.arguments), *named], ")", depth)
-        if isinstance(value, dict):
-            pairs = [f"{_quoted(key)}: {inner(each, key)}" for key, each in value.items()]
-            return _bracketed("{", pairs, "}", depth)
-        if isinstance(value, list | tuple):
-            return _bracketed("[", [*map(inner, value)], "]", depth)
-        if isinstance(value, str) and is_secret(key, value):
-            variable = re.sub(r"[^A-Z0-9]", "_", variable.upper())
-            while self.secrets.setdefault(variable, value) != value:
-                variable += "_"
-            self.hidden[variable] = "***" if is_secret(key, "") else str(as_argument(value))
-            return f'os.environ["{variable}"]'
-        return _quoted(value)
-
-    def load(self, path: Path) -> Pipeline:
-        """Build the pipeline. The commands in its errors name `path`."""
-        module = sys.modules[f"{LOCATED}copy"] = ModuleType(f"{LOCATED}copy")
-        module.__file__ = str(path)
-        before = {name: os.environ[name] for name in self.secrets if name in os.environ}
-        os.environ.update(self.secrets)
+    def load_pipeline(self) -> Pipeline:
+        """Run the text and return its pipeline. The commands in its errors name `path`."""
+        module = ModuleType(f"{LOCATED}copy")
+        module.__file__ = str(self.path)
+        sys.modules[module.__name__] = module
         try:
-            exec(compile(self.text, "<copy>", "exec"), vars(module))
-        finally:
-            for name in self.secrets:
-                del os.environ[name]
-            os.environ.update(before)
+            with _temporary_environment(self.secrets):
+                exec(compile(self.text, "<copy>", "exec"), vars(module))
+        except TypeError as error:
+            if not isinstance(error, KitError):
+                # Another package's connector answers a misspelt -s or -t with Python's own error.
+                for call in self._connector_calls:
+                    check_call_options(call)
+            raise
         pipeline: Pipeline = module.pipeline
         return pipeline
 
-    def save(self, path: Path) -> bool:
-        """Replace the file in one step if it differs. Return whether it did."""
-        data = (_SAVED + self.text).encode()
+    def save(self) -> bool:
+        """Replace the file in one step if it differs. Return whether it was written."""
+        path = self.path
+        content = (SAVED_JOB_HEADER + self.text).encode()
         with suppress(FileNotFoundError):
-            if path.read_bytes() == data:
+            if path.read_bytes() == content:
                 return False
         path.parent.mkdir(parents=True, exist_ok=True)
         temporary = path.with_name(f".{path.name}.{os.getpid()}")
-        temporary.write_bytes(data)
+        temporary.write_bytes(content)
         temporary.replace(path)
         # Python would trust its cache for a file of the same size from the same second.
         Path(importlib.util.cache_from_source(str(path.resolve()))).unlink(missing_ok=True)
         return True
 
+    def _render_value(self, value: Any, variable: str, depth: int = 1, key: object = "") -> str:
+        """Return a value as Python code, and note the imports and secrets that the code needs.
 
-def saved_target(path: Path) -> str | None:
+        Args:
+            value: A literal, a path, a Call, or a list or dict of these.
+            variable: The beginning of the environment variable's name for a secret in the value.
+            depth: The level of indentation.
+            key: The keyword or dict key under which the value stands, if any.
+        """
+        if isinstance(value, Call):
+            return self._render_call(value, variable, depth)
+        if key:
+            variable = f"{variable}_{key}"
+        if isinstance(value, dict):
+            entries = [
+                f"{_render_literal(name)}: {self._render_value(entry, variable, depth + 1, name)}"
+                for name, entry in value.items()
+            ]
+            return _join_in_brackets("{", entries, "}", depth)
+        if isinstance(value, list | tuple):
+            items = [self._render_value(item, variable, depth + 1) for item in value]
+            return _join_in_brackets("[", items, "]", depth)
+        if isinstance(value, os.PathLike):
+            value = os.fspath(value)
+        if isinstance(value, str) and (is_secret_name(key) or contains_secret(value)):
+            return f'os.environ["{self._add_secret(value, variable, key)}"]'
+        return _render_literal(value)
+
+    def _render_call(self, call: Call, variable: str, depth: int) -> str:
+        name = self._add_import(call.function)
+        keywords = [
+            f"{keyword}={self._render_value(value, variable, depth + 1, keyword)}"
+            for keyword, value in call.options.items()
+        ]
+        positional = [self._render_value(value, variable, depth + 1) for value in call.arguments]
+        return _join_in_brackets(f"{name}(", [*positional, *keywords], ")", depth)
+
+    def _add_secret(self, secret: str, variable: str, key: object) -> str:
+        """Note a secret, and return the name of a variable that holds no other secret."""
+        variable = make_variable_name(variable)
+        while self.secrets.get(variable, secret) != secret:
+            variable += "_"
+        self.secrets[variable] = secret
+        self.masked_secrets[variable] = "***" if is_secret_name(key) else str(as_argument(secret))
+        return variable
+
+    def _add_import(self, function: str) -> str:
+        """Note the import of MODULE.NAME, and return a name that no other import has."""
+        name = function.rpartition(".")[2]
+        while self._imports.get(name, function) != function:
+            name += "_"
+        self._imports[name] = function
+        return name
+
+    def _render_imports(self) -> str:
+        names_by_module: dict[str, list[str]] = {}
+        for alias, function in self._imports.items():
+            module, _, name = function.rpartition(".")
+            clause = name if alias == name else f"{name} as {alias}"
+            names_by_module.setdefault(module, []).append(clause)
+        lines = ["import os\n"] if self.secrets else []
+        for module, names in sorted(names_by_module.items()):
+            lines.append(f"from {module} import {', '.join(sorted(names))}")
+        return "\n".join(lines)
+
+
+def check_call_options(call: Call) -> None:
+    """Raise UnknownArgument if the call has an option that its class or function lacks."""
+    check_keywords(pkgutil.resolve_name(call.function), call.options)
+
+
+def read_saved_target(path: Path) -> str | None:
     """Return the first argument of a saved job's sink, without running the file."""
     with suppress(OSError, SyntaxError, ValueError):
         for node in ast.walk(ast.parse(path.read_bytes())):
@@ -139,18 +192,36 @@ def saved_target(path: Path) -> str | None:
     return None
 
 
-def is_secret(name: object, value: str) -> bool:
-    """Tell whether an argument is a password or key, or has one in it."""
-    return as_argument({name: value}) != {name: value}
+def make_variable_name(text: str) -> str:
+    """Turn a text into the name of an environment variable."""
+    return re.sub(r"[^A-Z0-9]", "_", text.upper())
 
 
-def _quoted(value: object) -> str:
-    text = repr(value)
-    return f'"{text[1:-1]}"' if isinstance(value, str) and '"' not in text else text
+@contextmanager
+def _temporary_environment(variables: Mapping[str, str]) -> Iterator[None]:
+    earlier_values = {name: os.environ[name] for name in variables if name in os.environ}
+    os.environ.update(variables)
+    try:
+        yield
+    finally:
+        for name in variables:
+            del os.environ[name]
+        os.environ.update(earlier_values)
 
 
-def _bracketed(start: str, items: list[str], end: str, depth: int) -> str:
-    line, indent = f"{start}{', '.join(items)}{end}", "    " * depth
-    if len(indent + line) <= _WIDTH:
-        return line
-    return "\n".join([start, *(f"{indent}    {item}," for item in items), indent + end])
+def _render_literal(value: object) -> str:
+    """Return a value's `repr`, with double quotes around a text where that is possible."""
+    code = repr(value)
+    if isinstance(value, str) and '"' not in code:
+        return f'"{code[1:-1]}"'
+    return code
+
+
+def _join_in_brackets(opening: str, items: list[str], closing: str, depth: int) -> str:
+    """Put the items on one line if they fit, and otherwise each on a line of its own."""
+    indent = "    " * depth
+    single_line = f"{opening}{', '.join(items)}{closing}"
+    if len(indent + single_line) <= _WIDTH:
+        return single_line
+    item_lines = [f"{indent}    {item}," for item in items]
+    return "\n".join([opening, *item_lines, indent + closing])

@@ -3,15 +3,17 @@
 import ast
 import shlex
 import subprocess
+from pathlib import Path
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from windowed_copy.job_file import Call, JobFile
-from windowed_copy.line import Line
-from windowed_copy.stops.advisor import Flags
-from windowed_copy.stops.shell import quoted
+from windowed_copy.corrections import apply_fix
+from windowed_copy.job_file import JobFile
+from windowed_copy.stops.shell import quote_word
+from windowed_copy.stops.words import FlagWords
+from windowlog.declarations import Call, CommandLine
 from windowlog.words import Fix
 
 TEXTS = st.text("a'\"\\\n{}é\0\udc80 #")
@@ -22,21 +24,23 @@ LOOKALIKES = st.sampled_from(["", "0", "00", "1.50", "true", "None", "[1]", "\t"
 @pytest.mark.slow
 @given(VALUES)
 def test_any_value_stays_a_literal(value):
-    text = JobFile("n", {"i": Call("m.F", (), {"given": value})}, {}, "log", Call("m.P")).text
+    text = JobFile(
+        "n", {"i": Call("m.F", (), {"given": value})}, {}, "log", Call("m.P"), Path()
+    ).text
     [found] = [node for node in ast.walk(ast.parse(text)) if getattr(node, "arg", "") == "given"]
     assert ast.literal_eval(found.value) == value
 
 
 @given(LOOKALIKES | TEXTS | st.booleans() | st.none() | st.integers() | st.lists(TEXTS, max_size=2))
 def test_the_value_of_a_fix_is_read_back_unchanged(value):
-    flag, pair = shlex.split(Flags(Line()).passing(Fix("", source={"options.x": value})))
-    found = Line(source_option=(pair,)).source_options["options"]["x"]
+    flag, pair = shlex.split(FlagWords(CommandLine()).passing(Fix("", source={"options.x": value})))
+    found = CommandLine(source_option=(pair,)).source_options["options"]["x"]
     assert (flag, found, type(found)) == ("-s", value, type(value))
 
 
 def test_a_shell_reads_quoted_words_back():
     words = ["", "a b", "it's", "'$HOME'", "'`x`'", "'\\n'", '"\'"', "*", "~", "a;b", "'!", "#"]
-    line = f"printf '%s\\0' {' '.join(map(quoted, words))}"
+    line = f"printf '%s\\0' {' '.join(map(quote_word, words))}"
     assert subprocess.check_output(["sh", "-c", line], text=True).split("\0")[:-1] == words
 
 
@@ -53,12 +57,12 @@ def test_a_shell_reads_quoted_words_back():
     ],
 )
 def test_a_fix_is_spelled_with_the_flags_that_exist(source, target, flags):
-    assert Flags(Line()).passing(Fix("", source, target)) == flags
+    assert FlagWords(CommandLine()).passing(Fix("", source, target)) == flags
 
 
 def test_a_fix_replaces_what_was_typed():
-    typed = Line(source_option=("types=string", "options.sep=;", "options.header=true"))
-    fixed = typed.fixed(Fix("", source={"types.zip": "int", "options.header": False}))
+    typed = CommandLine(source_option=("types=string", "options.sep=;", "options.header=true"))
+    fixed = apply_fix(typed, Fix("", source={"types.zip": "int", "options.header": False}))
     assert fixed.source_options == {
         "types": {"zip": "int"},
         "options": {"sep": ";", "header": False},

@@ -7,8 +7,8 @@ import pytest
 
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, SHOP, rows
-from windowed_copy.job import job_for
-from windowed_copy.line import Line, Mistake
+from windowed_copy.job import build_job
+from windowlog.declarations import CommandLine, UsageError
 
 PG = "postgresql://db/shop"
 
@@ -32,14 +32,14 @@ def fill(url, *tables):
     ],
 )
 def test_the_names_of_the_targets_tables(target, from_table, table, template):
-    job, _ = job_for(Line(PG, target, from_table, table, changes=True))
+    job = build_job(CommandLine(PG, target, from_table, table, changes=True))
     assert f'table="{template}"' in job.text
 
 
 @pytest.mark.parametrize("pattern", ["public.*", "*", "crm.*", "*.*"])
 def test_a_mirror_cannot_write_the_tables_that_it_reads(pattern):
-    with pytest.raises(Mistake, match="the source itself"):
-        job_for(Line(PG, PG, table=(pattern,), changes=True))
+    with pytest.raises(UsageError, match="the source itself"):
+        build_job(CommandLine(PG, PG, table=(pattern,), changes=True))
 
 
 def test_a_mirror_grows_from_one_table_to_a_whole_schema(copy, source, monkeypatch):

@@ -8,12 +8,13 @@ from decimal import Decimal
 
 import pytest
 
+from connectors.kafka.declaration import KafkaSource, build_topic_pattern
 from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, record
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
-from windowed_copy.endpoints import endpoints
-from windowed_copy.line import Line
-from windowed_copy.topics import may_share_topics, pattern_of
+from windowed_copy.corrections import apply_fix
+from windowed_copy.request import parse_request
+from windowlog.declarations import CommandLine
 from windowlog.errors import TargetNotEmpty
 from windowlog.words import Fix
 
@@ -134,8 +135,8 @@ def test_a_pattern_of_other_topics_is_offered_a_second_copy(copy, shop):
     ],
 )
 def test_patterns_overlap_unless_their_texts_rule_it_out(topics, earlier, expected):
-    source, _ = endpoints(Line(f"{NOWHERE}/{topics}", LITE))
-    assert may_share_topics(source, f"topics {earlier}") == expected
+    source = parse_request(CommandLine(f"{NOWHERE}/{topics}", LITE)).source
+    assert KafkaSource().may_share_topics(source, f"topics {earlier}") == expected
 
 
 def test_only_other_topics_are_offered_a_second_copy(copy, shop):
@@ -265,7 +266,9 @@ def test_lines_that_cannot_work_are_refused(copy, line, reason, offer):
     ],
 )
 def test_a_pattern_has_the_wildcards_of_a_shell(topics, exclude, matched):
-    pattern = pattern_of(endpoints(Line(f"{NOWHERE}/{topics}", LITE))[0], exclude)
+    pattern = build_topic_pattern(
+        parse_request(CommandLine(f"{NOWHERE}/{topics}", LITE)).source, exclude
+    )
     names = ["shop.a", "shop.old", "shopping", "a", "_schemas"]
     assert [name for name in names if re.fullmatch(pattern, name)] == matched.split()
 
@@ -282,5 +285,5 @@ def test_a_pattern_has_the_wildcards_of_a_shell(topics, exclude, matched):
     ],
 )
 def test_the_fixes_of_a_topic_become_flags(source, changes):
-    line = Line(rename=("a=b",))
-    assert line.fixed(Fix("", source=source)) == line.but(**changes)
+    line = CommandLine(rename=("a=b",))
+    assert apply_fix(line, Fix("", source=source)) == line.with_flags(**changes)

@@ -10,16 +10,18 @@ from windowlog.errors import KitError
 from windowlog.log import WindowLog
 
 
-def likely_key(copy: Pipeline) -> str | None:
+def guess_key_column(pipeline: Pipeline) -> str | None:
     """Return the column of the source's first window that looks like its key, if one does."""
+    from jdbc_sink import JdbcSink
     from windowed.lacking_rows import guess_key
 
-    [name] = copy.inputs
+    [input_name] = pipeline.inputs
     trial = Pipeline(
-        copy.name,
-        inputs=copy.inputs,
-        transform=lambda **frames: frames[name],
-        sinks={"rows": _nowhere()},
+        pipeline.name,
+        inputs=pipeline.inputs,
+        transform=lambda **frames: frames[input_name],
+        # A pipeline needs a sink, but a preview writes nothing to it.
+        sinks={"rows": JdbcSink("sqlite:///:memory:", table="rows")},
         log=WindowLog.in_memory(),
     )
     try:
@@ -28,9 +30,3 @@ def likely_key(copy: Pipeline) -> str | None:
     except KitError:
         return None
     return guess_key(rows)
-
-
-def _nowhere() -> Any:
-    from jdbc_sink import JdbcSink
-
-    return JdbcSink("sqlite:///:memory:", table="rows")

@@ -4,113 +4,175 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator
-from dataclasses import replace
-from itertools import count, islice
+from dataclasses import dataclass, replace
 from uuid import uuid4
 
 from windowed.checking import collecting
 from windowed.components import close_quietly
 from windowed.engine import lifecycle, owners
-from windowed_copy.endpoints import EACH_TABLE, bare, endpoints, identifier, is_folder
-from windowed_copy.job import job_for
-from windowed_copy.line import Line, Mistake, Offer
+from windowed.errors import WouldDelete
+from windowed_copy.corrections import add_take_over, remove_start_over
+from windowed_copy.job import build_job
+from windowed_copy.paths import detect_database_url
+from windowed_copy.request import parse_request
+from windowed_copy.schemes import is_database_url
+from windowlog.declarations import CommandLine, CopyRequest, UsageError
+from windowlog.declarations.command_line import Offer
+from windowlog.declarations.names import EACH_TABLE, make_identifier, schema_of, strip_schema
 from windowlog.errors import KitError
 from windowlog.findings import Findings
 from windowlog.ownership.guard import Verdict
 from windowlog.ownership.rulings import Ruling, judge_all_rows, request_for
 
-# Each keeps data out of the target, or keeps stored data as it is.
-_PROTECTING = ("exclude", "exclude_columns", "columns", "query", "insert_only")
+# Each of these keeps data out of the target, or keeps stored data as it is.
+_PROTECTING_ARGUMENTS = ("exclude", "exclude_columns", "columns", "query", "insert_only")
+_PROTECTING_PAIRS = {"other_rows=keep", "deletes=ignore"}
 _NAMES_TRIED = 20
 
 
-def drops_protection(typed: Line, offered: Line) -> bool:
+@dataclass(frozen=True)
+class VettedOffer:
+    """The form of an offer that loses nothing, and the form that says what it loses."""
+
+    safe: Offer | None = None
+    losing: Offer | None = None
+
+
+def drops_protection(typed: CommandLine, offered: CommandLine) -> bool:
     """Tell whether an offer lacks a flag with which the user protects something."""
-    return not _protections(typed) <= _protections(offered)
+    return bool(_find_protections(typed) - _find_protections(offered))
 
 
-def _protections(line: Line) -> set[str]:
-    found = {argument for argument in _PROTECTING if line.typed(argument)}
-    options = {*line.source_option, *line.target_option, f"deletes={line.deletes}"}
-    return found | (options & {"other_rows=keep", "deletes=ignore"})
+def _find_protections(line: CommandLine) -> set[str]:
+    arguments = {argument for argument in _PROTECTING_ARGUMENTS if line.fields_that_set(argument)}
+    pairs = {*line.source_option, *line.target_option, f"deletes={line.deletes}"}
+    return arguments | (pairs & _PROTECTING_PAIRS)
 
 
-def judge_line(line: Line) -> list[Ruling] | None:
-    """Return what the guard says of a command's targets, or None if it cannot be asked."""
+def allows_more_deletes(typed: CommandLine, offered: CommandLine, error: Exception) -> bool:
+    """Tell whether an offer allows a delete that the typed command does not."""
+    added_pairs = set(offered.target_option) - set(typed.target_option)
+    # A mirror that joins another job's table overwrites the rows that have its own keys.
+    joins_table = isinstance(error, WouldDelete) and "other_rows=keep" in added_pairs
+    removes_rows = "other_rows=remove" in added_pairs
+    takes_over = bool(set(offered.take_over) - set(typed.take_over))
+    # A start-over with --apply is offered only for a target that has no rows to lose.
+    starts_over = offered.start_over and not (typed.start_over or offered.apply)
+    allows_empty = offered.allow_empty and not typed.allow_empty
+    return joins_table or removes_rows or takes_over or starts_over or allows_empty
+
+
+def vet_overwrite(purpose: str, line: CommandLine) -> VettedOffer:
+    """Ask what an offer to replace rows would delete. If it loses rows, look for another target."""
+    rulings = _ask_guard(line)
+    if rulings is None:
+        return VettedOffer(losing=(f"{purpose}, which deletes any rows that the target has", line))
+    losses = [ruling for ruling in rulings if ruling.verdict is not Verdict.GO]
+    if not losses:
+        return VettedOffer(safe=(purpose, line))
+    lost_rows = losses[0].lost_rows
+    if line.replace_by:
+        lost_rows = f"up to {lost_rows}"
+    if len(losses) > 1:
+        lost_rows += f", and rows of {len(losses) - 1} more table(s)"
+    guarded_targets = [ruling.target.name for ruling in losses if ruling.verdict is Verdict.STOP]
+    return VettedOffer(
+        safe=offer_other_target(line),
+        losing=(f"{purpose}, which deletes {lost_rows}", add_take_over(line, guarded_targets)),
+    )
+
+
+def _ask_guard(line: CommandLine) -> list[Ruling] | None:
+    """Return the guard's ruling on deleting the rows of each of a command's targets.
+
+    Nothing is changed. The result is None if the targets cannot be read.
+    """
     try:
-        job, path = job_for(line)
-        parts = replace(job.load(path).parts, is_copy=True)
-    except (KitError, Mistake):
-        return []  # The command stops there too.
+        request = parse_request(line)
+        parts = replace(build_job(line).load_pipeline().parts, is_copy=True)
+    except (KitError, UsageError):
+        return []  # The command itself would stop here, before it deletes anything.
     try:
+        if "--take-over" not in request.target_connector.flags:
+            return None  # Such a sink does not tell the guard which rows it has.
         with collecting(Findings(parts.pipeline), parts.retry):
             facts = lifecycle.open_and_read(parts, str(uuid4()), observes=True)
             targets = owners.survey_sinks(parts)
-            others = [
-                judge_all_rows(one, request_for(one))
-                for one in targets
-                if not one.mode.replaces_all
+            other_rulings = [
+                judge_all_rows(target, request_for(target))
+                for target in targets
+                if not target.mode.replaces_all
             ]
-            return [*owners.judge_overwrites(parts, facts, targets), *others]
+            return [*owners.judge_overwrites(parts, facts, targets), *other_rulings]
     except KitError:
         return None
     finally:
         close_quietly(parts)
 
 
-def vet_overwrite(why: str, line: Line) -> tuple[Offer | None, Offer | None]:
-    """Return a safe and a losing form of an offer to replace rows, as far as each exists."""
-    rulings = judge_line(line)
-    if rulings is None:
-        return None, (f"{why}, which deletes any rows that the target has", line)
-    if not (losses := [ruling for ruling in rulings if ruling.verdict is not Verdict.GO]):
-        return (why, line), None
-    more = f", and rows of {len(losses) - 1} more table(s)" if losses[1:] else ""
-    lost = f"{'up to ' * bool(line.replace_by)}{losses[0].lost_rows}{more}"
-    names = tuple(ruling.target.name for ruling in losses if ruling.verdict is Verdict.STOP)
-    return offer_other_target(line), (f"{why}, which deletes {lost}", line.taking_over(names))
+# ----------------------------------------------------------------------------
+# Another target
 
 
-def as_other_job(line: Line, name: str) -> Line:
+def make_separate_job(line: CommandLine, name: str) -> CommandLine:
     """Return the line of a copy that has this name, and a log of its own."""
-    name = f"{name}_2" if name == line.name else name
+    if name == line.name:
+        name = f"{name}_2"
+    log = line.log
     # Only a database keeps several logs under one address.
-    log = f"{line.log.rstrip('/')}-{name}" if line.log and is_folder(line.log) else line.log
-    return line.but(name=name, log=log)
+    if log and not (is_database_url(log) or detect_database_url(log)):
+        log = f"{log.rstrip('/')}-{name}"
+    return line.with_flags(name=name, log=log)
 
 
-def offer_other_target(line: Line) -> Offer | None:
+def offer_other_target(line: CommandLine) -> Offer | None:
     """Offer the same copy into a target that has no rows, as a job of its own."""
-    line = line.continuing().but(take_over=())
-    for name, moved in islice(_other_targets(line), _NAMES_TRIED):
-        if line.name or line.log:  # Otherwise the target names the job.
-            moved = as_other_job(moved, identifier(f"{line.name} {name}"))
-        rulings = judge_line(moved)
+    line = remove_start_over(line).with_flags(take_over=())
+    for target_name, candidate in _propose_other_targets(line):
+        if line.name or line.log:  # Otherwise the new target gives the job a new name and log.
+            candidate = make_separate_job(candidate, make_identifier(f"{line.name} {target_name}"))
+        rulings = _ask_guard(candidate)
         if rulings is None:
             return None
         if all(ruling.verdict is Verdict.GO and ruling.target.claim is None for ruling in rulings):
-            return f"keep the stored rows, and copy into {name}", moved
+            return f"keep the stored rows, and copy into {target_name}", candidate
     return None
 
 
-def _other_targets(line: Line) -> Iterator[tuple[str, Line]]:
-    source, target = endpoints(line)
-    from_table = tuple(source.tables) if source.kind == "database" and not line.query else ()
-    if source.is_many:
-        # A template stops by itself at a table that has rows.
-        prefix = identifier(os.path.splitext("".join(source.words[-1:]))[0])
-        schema, dot, _ = "".join(line.table[:1] if line.from_table else ()).rpartition(".")
-        template = (
-            f"{schema}{dot}{prefix}_{bare(target.tables[0]) if target.routes else EACH_TABLE}"
-        )
-        yield template, line.but(from_table=from_table, table=(template,))
+def _propose_other_targets(line: CommandLine) -> Iterator[tuple[str, CommandLine]]:
+    """Yield names such as `orders_2` and `orders_3`, each with the line that writes there."""
+    request = parse_request(line)
+    reads_named_tables = request.source_takes_table and not line.query
+    from_table = tuple(request.source.tables) if reads_named_tables else ()
+    if request.source.is_many:
+        # One proposal is enough, because a template stops by itself at a table that has rows.
+        template = _build_prefixed_template(request)
+        yield template, line.with_flags(from_table=from_table, table=(template,))
         return
-    for number in count(2):
-        if target.kind in ("database", "iceberg"):
-            table = f"{target.tables[0]}_{number}"
-            yield table, line.but(from_table=from_table, table=(table,))
+    for number in range(2, 2 + _NAMES_TRIED):
+        if request.target_takes_table:
+            table = f"{request.target.tables[0]}_{number}"
+            yield table, line.with_flags(from_table=from_table, table=(table,))
         else:
-            above, slash, name = line.target.rstrip("/").rpartition("/")
-            stem, dot, ending = name.partition(".")
-            place = f"{above}{slash}{stem or 'rows'}_{number}{dot * bool(stem)}{ending.strip('.')}"
-            yield place, line.but(target=place)
+            place = _add_number_to_path(line.target, number)
+            yield place, line.with_flags(target=place)
+
+
+def _build_prefixed_template(request: CopyRequest) -> str:
+    """Return a template that puts the source's name before each table, such as `crm_{table}`."""
+    line = request.line
+    target = request.target
+    source_words = request.source_connector.split_place(request.source.place)
+    source_name = os.path.splitext(source_words[-1])[0] if source_words else ""
+    table_part = strip_schema(target.tables[0]) if target.has_template else EACH_TABLE
+    template = f"{make_identifier(source_name)}_{table_part}"
+    schema = schema_of(line.table[0]) if line.from_table and line.table else ""
+    return f"{schema}.{template}" if schema else template
+
+
+def _add_number_to_path(path: str, number: int) -> str:
+    """Return `out_2.csv` for `out.csv`, and `rows_2` for a path without a name, such as `.`."""
+    parent, slash, name = path.rstrip("/").rpartition("/")
+    stem, dot, suffixes = name.partition(".")
+    numbered_stem = f"{stem}_{number}{dot}" if stem else f"rows_{number}"
+    return parent + slash + numbered_stem + suffixes.strip(".")

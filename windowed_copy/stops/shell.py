@@ -4,19 +4,34 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from windowed_copy.job_file import is_secret
-from windowed_copy.line import Line
+from windowed_copy.job_file import make_variable_name
+from windowlog.declarations import CommandLine
+from windowlog.declarations.command_line import FLAG_DEFAULTS, flag_of
+from windowlog.declarations.options import contains_secret, is_secret_name
 
-# After a port, the @ belongs to a setting or a path.
-_LOGIN = re.compile(r"([\w+:]+://[^/:?;\[@]*:)(?!\d{1,5}[/?,;])([^@]+)(@[^@]*)")
+# After a port, an @ belongs to a setting or a path.
+_URL_WITH_PASSWORD = re.compile(
+    r"(?P<before>[\w+:]+://[^/:?;\[@]*:)(?!\d{1,5}[/?,;])(?P<password>[^@]+)(?P<after>@[^@]*)"
+)
+_VARIABLE_PREFIXES = {"-s": "SOURCE", "-t": "TARGET"}
+
+
+@dataclass(frozen=True)
+class ShellCommand:
+    """A command to paste, and the variables that the user must set before it can be run."""
+
+    text: str
+    unset_variables: Sequence[str]
 
 
 @dataclass(frozen=True)
 class Shell:
     """The user's shell.
+
+    A method that takes `unset_variables` appends each variable that it has had to invent.
 
     Attributes:
         program: How the user has called the kit.
@@ -26,57 +41,72 @@ class Shell:
     program: str
     variables: Mapping[str, str]
 
-    def command(self, line: Line) -> tuple[str, list[str]]:
-        """Return the command, and the variables that the user must set before it can be run."""
-        unset: list[str] = []
-        words = [self.program, "copy"]
-        for side, text in (("SOURCE", line.source), ("TARGET", line.target)):
-            words.append(self._place(text, side, unset))
-        return " ".join([*words, *self.flags(line, unset)]), unset
+    def spell_command(self, line: CommandLine) -> ShellCommand:
+        """Return the whole `copy` command."""
+        unset_variables: list[str] = []
+        words = [
+            self.program,
+            "copy",
+            self._spell_text(line.source, "SOURCE", unset_variables),
+            self._spell_text(line.target, "TARGET", unset_variables),
+            *self.spell_flags(line, unset_variables),
+        ]
+        return ShellCommand(" ".join(words), unset_variables)
 
-    def flags(self, line: Line, unset: list[str]) -> Iterator[str]:
-        """Yield the words after the source and the target."""
-        for flag, value in line.flags():
-            yield flag
-            if value is None:
-                continue
-            path, equals, text = value.partition("=")
-            if flag in ("-s", "-t") and equals:
-                name = f"{'SOURCE' if flag == '-s' else 'TARGET'}_{path}"
-                if is_secret(path.rpartition(".")[2], ""):
-                    yield f"{quoted(path)}={self._variable(text, name, unset)}"
-                elif is_secret("", text):
-                    yield f"{quoted(path)}={self._place(text, name, unset)}"
-                else:
-                    yield quoted(value)
-            else:
-                yield self._place(value, flag.strip("-"), unset)
+    def spell_flags(self, line: CommandLine, unset_variables: list[str]) -> list[str]:
+        """Return the words after the source and the target."""
+        words = []
+        for field in FLAG_DEFAULTS:
+            flag = flag_of(field)
+            value = getattr(line, field)
+            if value is True:
+                words.append(flag)
+            elif value:
+                texts = value if isinstance(value, tuple) else [value]
+                for text in texts:
+                    words += [flag, self._spell_flag_value(flag, text, unset_variables)]
+        return words
 
-    def _place(self, text: str, name: str, unset: list[str]) -> str:
-        if not is_secret("", text):
-            return quoted(text)
+    def _spell_flag_value(self, flag: str, text: str, unset_variables: list[str]) -> str:
+        """Quote what follows a flag. In a NAME=VALUE pair of -s or -t, only the value is hidden."""
+        if flag not in _VARIABLE_PREFIXES or "=" not in text:
+            return self._spell_text(text, flag.strip("-"), unset_variables)
+        path, _, value = text.partition("=")
+        label = f"{_VARIABLE_PREFIXES[flag]}_{path}"
+        if is_secret_name(path.rpartition(".")[2]):
+            return f"{quote_word(path)}={self._refer_to_secret(value, label, unset_variables)}"
+        if contains_secret(value):
+            return f"{quote_word(path)}={self._spell_text(value, label, unset_variables)}"
+        return quote_word(text)
+
+    def _spell_text(self, text: str, label: str, unset_variables: list[str]) -> str:
+        """Quote a text. If it has a secret, a variable stands for its password or for all of it."""
+        if not contains_secret(text):
+            return quote_word(text)
         for variable, value in sorted(self.variables.items()):
             if value == text and variable.isidentifier():
                 return f'"${variable}"'
-        login = _LOGIN.fullmatch(text)
-        if login is None or is_secret("", login[1][:-1] + login[3]):
-            return self._variable(text, f"WINDOWED_{name}", unset)
-        password = self._variable(login[2], f"{name}_PASSWORD", unset)
-        return quoted(login[1]) + password + quoted(login[3])
+        url = _URL_WITH_PASSWORD.fullmatch(text)
+        if url is None or contains_secret(url["before"].removesuffix(":") + url["after"]):
+            return self._refer_to_secret(text, f"WINDOWED_{label}", unset_variables)
+        password = self._refer_to_secret(url["password"], f"{label}_PASSWORD", unset_variables)
+        return quote_word(url["before"]) + password + quote_word(url["after"])
 
-    def _variable(self, secret: str, name: str, unset: list[str]) -> str:
-        name = re.sub(r"[^A-Z0-9]", "_", name.upper())
+    def _refer_to_secret(self, secret: str, label: str, unset_variables: list[str]) -> str:
+        """Return a reference to a variable that has the secret, or to a new one named `label`."""
+        new_variable = make_variable_name(label)
         for variable, value in sorted(self.variables.items()):
             # To name a variable such as USER would give the password away.
-            is_fit = variable == name or (is_secret(variable, "") and variable.isidentifier())
-            if value == secret and is_fit:
+            is_meant_for_secrets = is_secret_name(variable) and variable.isidentifier()
+            if value == secret and (variable == new_variable or is_meant_for_secrets):
                 return f'"${variable}"'
-        unset.append(name)
-        # The shell refuses to run the command while the variable is empty.
-        return f'"${{{name}:?}}"'
+        unset_variables.append(new_variable)
+        # With `:?`, the shell refuses to run the command while the variable is empty.
+        return f'"${{{new_variable}:?}}"'
 
 
-def quoted(word: str) -> str:
-    """Quote a word, in double quotes where these are easier to read."""
-    is_plain = "'" in word and not re.search(r'["$`\\!]', word)
-    return f'"{word}"' if is_plain else shlex.quote(word)
+def quote_word(word: str) -> str:
+    """Quote a word for a shell, in double quotes where these are easier to read."""
+    if "'" in word and not re.search(r'["$`\\!]', word):
+        return f'"{word}"'
+    return shlex.quote(word)

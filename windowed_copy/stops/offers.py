@@ -1,0 +1,190 @@
+"""Lists the corrected `copy` commands that answer each kind of error."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any
+
+from windowed.errors import (
+    CannotStartOver,
+    InputChanged,
+    LedgerLost,
+    LogServesOther,
+    NothingToReload,
+    Refused,
+    RowsDeleted,
+    TargetChanged,
+    WouldDelete,
+)
+from windowed_copy.corrections import add_take_over, apply_fix, remove_start_over, rename_option
+from windowed_copy.job_file import JobFile
+from windowed_copy.request import parse_request
+from windowed_copy.stops.keys import guess_key_column
+from windowed_copy.stops.losses import make_separate_job, offer_other_target
+from windowlog.declarations import CommandLine, ReadsTopics, UsageError
+from windowlog.declarations.command_line import Offer
+from windowlog.declarations.names import make_identifier, strip_schema
+from windowlog.errors import KitError, UnknownArgument, WrongPipeline
+from windowlog.ownership.protection import IGNORE, RELOAD
+from windowlog.ownership.sharing import KEEPING
+from windowlog.words import Fix
+
+# A file that was read has been cut short, edited or replaced.
+_FILE_CHANGED_CODES = ("FI3", "FI4", "FI8")
+# What the log or the sink has stored is damaged, or cannot be read again.
+_HISTORY_LOST_CODES = ("FI7", "FS7", "WL4", "WL12", "WL23")
+_FOLDER_TAKEN_CODE = "FS1"
+
+
+def list_offers(line: CommandLine, error: Exception, saved_job: JobFile | None) -> Iterator[Offer]:
+    """Yield the commands that may get past an error, the best first. Some may lose data."""
+    if isinstance(error, UsageError):
+        yield from error.offers
+    if not isinstance(error, KitError):
+        return
+    if error.code in _FILE_CHANGED_CODES and not line.replaces_rows:
+        yield from _offers_for_changed_file(line, saved_job)
+        return
+    if error.values.get("outgrown"):
+        yield _offer_start_over(line)
+    for fix in error.fixes:
+        yield fix.why, apply_fix(line, fix)
+    yield from _offers_by_error_class(line, error)
+
+
+def has_rows_to_lose(error: Refused) -> bool:
+    """Tell whether starting over would delete rows that the user has not given up already."""
+    if error.values.get("unfinished"):
+        return False
+    return bool(error.values.get("has_rows", True))
+
+
+def _offers_by_error_class(line: CommandLine, error: KitError) -> Iterator[Offer]:
+    match error:
+        case UnknownArgument():
+            yield _offer_for_unknown_option(line, error)
+        case WrongPipeline() if line.log:
+            other_log = f"{line.log.rstrip('/')}-2"
+            yield "give this copy a log of its own", line.with_flags(log=other_log)
+        case WouldDelete():
+            yield from _offers_for_endangered_rows(line, error)
+        case RowsDeleted():
+            yield from _offers_for_deleted_rows(line, error)
+        case CannotStartOver():
+            yield from _offers_for_refused_start_over(line, error)
+        case Refused():
+            yield from _offers_for_refused_run(line, error)
+        case _ if error.code == _FOLDER_TAKEN_CODE and not error.fixes:
+            if other_target := offer_other_target(line):
+                yield other_target
+        case _ if error.code in _HISTORY_LOST_CODES:
+            yield _offer_start_over(line)
+
+
+def _offers_for_changed_file(line: CommandLine, saved_job: JobFile | None) -> Iterator[Offer]:
+    """Offer the target's modes in which a file may be edited: --replace and --key."""
+    target_flags = parse_request(line).target_connector.flags
+    if "--replace" in target_flags:
+        replacing = apply_fix(line, Fix("", target={"mode": "overwrite"}))
+        yield "replace all rows of the target with those of the files, at each run", replacing
+    if "--key" in target_flags and not line.key:
+        key = guess_key_column(saved_job.load_pipeline()) if saved_job else None
+        key_text = f"{key}, if that is their key" if key else "a key, which you name as COLUMN"
+        # The copy must start over, because the rows that it has appended may repeat a key.
+        yield (
+            f"delete all rows (this only shows them), and then merge changed files by {key_text}",
+            line.with_flags(key=(key or "COLUMN",), start_over=True),
+        )
+
+
+def _offer_for_unknown_option(line: CommandLine, error: UnknownArgument) -> Offer:
+    """Offer to correct a misspelt -s or -t, or else to leave the option or flag out."""
+    argument = str(error.values["argument"])
+    nearest_name = error.values.get("nearest")
+    is_flag = argument in line.fields_that_set(argument)
+    if nearest_name and not is_flag:
+        # Leaving it out is not offered, because it may have been meant to protect something.
+        return f"set {nearest_name} instead", rename_option(line, argument, str(nearest_name))
+    return "copy without it", line.without(argument)
+
+
+def _offers_for_endangered_rows(line: CommandLine, error: WouldDelete) -> Iterator[Offer]:
+    """Offer to spare the rows that the copy would delete, to delete them, or to share the table."""
+    values: Any = error.values
+    has_other_tables = values["is_matched"] and values["owns_others"]
+    if has_other_tables and not parse_request(line).target.has_template:
+        endangered_tables = [strip_schema(frame) for frame in values["frames"]]
+        excluding = line.with_flags(exclude=(*line.exclude, *endangered_tables))
+        yield "keep those rows, and copy only the other tables", excluding
+    # A sink with a template finds free names by itself, and gives them as fixes.
+    if not error.fixes and (other_target := offer_other_target(line)):
+        yield other_target
+    yield "delete those rows (this only shows them)", add_take_over(line, values["names"])
+    if line.changes and not line.start_over:
+        purpose = "share the table, which overwrites the stored rows that have the source's keys"
+        yield purpose, apply_fix(line, KEEPING)
+
+
+def _offers_for_deleted_rows(line: CommandLine, error: RowsDeleted) -> Iterator[Offer]:
+    """Offer to bring back the rows that another job has deleted, or to go on without them."""
+    if error.values["obstacle"]:
+        yield _offer_start_over(line.with_flags(if_deleted=""))
+    else:
+        yield "load them again, as far as the source has them", line.with_flags(if_deleted=RELOAD)
+    yield "go on without them", line.with_flags(if_deleted=IGNORE)
+
+
+def _offers_for_refused_start_over(line: CommandLine, error: CannotStartOver) -> Iterator[Offer]:
+    if isinstance(error, LogServesOther):
+        yield _offer_separate_job(line)
+        return
+    yield "continue the copy instead", remove_start_over(line)
+    if isinstance(error, NothingToReload):
+        if line.fields_that_set("start"):
+            yield "begin again from the source's oldest data", line.without("start")
+        yield "delete all rows of the target anyway", line.with_flags(allow_empty=True)
+
+
+def _offers_for_refused_run(line: CommandLine, error: Refused) -> Iterator[Offer]:
+    """Offer to start over when the log does not fit. A separate job may come first."""
+    log_may_serve_other_target = isinstance(error, TargetChanged) or (
+        isinstance(error, LedgerLost) and bool(line.log)
+    )
+    if has_rows_to_lose(error):
+        # Only the log can tell a second source from the same one, whose rows would repeat.
+        if isinstance(error, InputChanged) and (second_copy := _offer_second_copy(line, error)):
+            yield second_copy
+        yield _offer_start_over(line)
+    elif log_may_serve_other_target and not error.values.get("unfinished"):
+        yield _offer_separate_job(line)
+        yield _offer_start_over(line)
+    else:
+        yield "copy everything again", line.with_flags(start_over=True, apply=True)
+
+
+def _offer_second_copy(line: CommandLine, error: InputChanged) -> Offer | None:
+    """Offer to add the new source under another name, unless that would delete or repeat rows."""
+    request = parse_request(line)
+    source = request.source
+    connector = request.source_connector
+    if line.replace or not request.target_connector.takes_several_copies:
+        return None
+    logged_place = str(error.values["earlier_place"])
+    if isinstance(connector, ReadsTopics) and connector.may_share_topics(source, logged_place):
+        return None
+    name_words = source.tables[:1] or connector.split_place(source.place)[-1:]
+    name = make_identifier("_".join(name_words))
+    return "add this source's rows, if it is a second source", make_separate_job(line, name)
+
+
+def _offer_separate_job(line: CommandLine) -> Offer:
+    """Offer the same copy as a new job, which is named after its target."""
+    request = parse_request(line)
+    place_words = request.target_connector.split_place(request.target.place)
+    name = make_identifier("_".join([*place_words[-1:], *line.table[:1]]))
+    return "give this target a name and a log of its own", make_separate_job(line, name)
+
+
+def _offer_start_over(line: CommandLine) -> Offer:
+    purpose = "delete all rows of the target and begin again (this only shows them)"
+    return purpose, line.with_flags(start_over=True, apply=False)

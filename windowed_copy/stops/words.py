@@ -1,0 +1,44 @@
+"""Makes the kit's messages speak of flags, where a program's would speak of arguments."""
+
+from __future__ import annotations
+
+from windowed_copy.corrections import apply_fix
+from windowed_copy.stops.shell import Shell
+from windowlog.declarations import CommandLine
+from windowlog.declarations.command_line import OPTION_FIELDS, flag_of
+from windowlog.words import Fix, Words
+
+
+class FlagWords(Words):
+    """The terms of the command line."""
+
+    has_flags = True
+    pipeline = "copy"
+    in_transform = "in a transform (see --print)"
+    key = "--key"
+    order_by = "--order-by"
+    schema = "--schema"
+    log = "--log"
+    upsert = "--key COLUMN"
+    ignore_conflicts = "-t on_conflict=ignore"
+    start = "run the copy"
+    confirm_mode = "run again"
+    without_ledger = "begin again with --start-over"
+    without_recording = without_ledger
+
+    def __init__(self, line: CommandLine) -> None:
+        self._line = line
+
+    def argument(self, name: str) -> str:
+        """Return the flag that has set an argument, or the plain name if none or several have."""
+        fields = self._line.fields_that_set(name)
+        if len(fields) != 1:
+            return name
+        [field] = fields
+        return f"{flag_of(field)} {name}" if field in OPTION_FIELDS else flag_of(field)
+
+    def passing(self, fix: Fix) -> str:
+        """Spell the arguments of a fix as flags."""
+        line = apply_fix(CommandLine(), fix)
+        shell = Shell(program="", variables={})
+        return " ".join(shell.spell_flags(line, unset_variables=[]))
