@@ -74,6 +74,7 @@ nav:
       - Delta Lake and Iceberg: lake.md
       - Row histories: history.md
       - Your own sink: adding_a_sink.md
+      - Connectors in a package: connector_packages.md
   - Databases:
       - Connecting: connecting.md
       - PostgreSQL: postgresql.md
@@ -107,6 +108,7 @@ nav:
       - Existing jobs: reference/jobs.md
       - Inputs: reference/inputs.md
       - Sinks: reference/sinks.md
+      - Declarations: reference/declarations.md
       - Log and storage: reference/storage.md
       - Monitoring: reference/monitoring.md
       - Testing: reference/testing.md

@@ -13,7 +13,7 @@ from tests.docs.blocks import DOCS
 
 PUBLIC = (
     *PRODUCT, "windowed.monitoring", "windowed.testing", "windowed.testing.services",
-    "windowlog.storage",
+    "windowlog.declarations", "windowlog.storage",
 )  # fmt: skip
 TEXT = "".join(page.read_text() for page in sorted(DOCS.glob("reference/*.md")))
 ENTRIES = dict(re.findall(r"^::: (\S+)\n(?:    options: (.*))?", TEXT, re.MULTILINE))

@@ -1,0 +1,25 @@
+"""Takes the input and the sink from the manual. A package of your own does not need this file."""
+
+from pathlib import Path
+
+from setuptools import setup  # type: ignore[import-untyped]
+from setuptools.command.build_py import build_py  # type: ignore[import-untyped]
+
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+PAGE_BY_MODULE = {"input.py": "adding_an_input.md", "sink.py": "adding_a_sink.md"}
+
+
+class BuildWithManual(build_py):  # type: ignore[misc]
+    """Adds the first Python block of each page to the package."""
+
+    def run(self) -> None:
+        """Copy the package's own files, and write the two modules beside them."""
+        super().run()
+        for module, page in PAGE_BY_MODULE.items():
+            text = (DOCS / page).read_text(encoding="utf-8")
+            code = text.split("```python\n")[1].partition("```")[0]
+            Path(self.build_lib, "example_connectors", module).write_text(code, encoding="utf-8")
+
+
+if __name__ == "__main__":
+    setup(packages=["example_connectors"], cmdclass={"build_py": BuildWithManual})
