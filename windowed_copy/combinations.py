@@ -10,8 +10,8 @@ from windowlog.declarations import (
     CommandLine,
     CopyRequest,
     Declaration,
+    NamesTopics,
     ReadsManyTables,
-    ReadsTopics,
     UsageError,
     WritesManyTables,
 )
@@ -203,7 +203,7 @@ def _check_replacing(request: CopyRequest, line: CommandLine) -> None:
 def _check_template(request: CopyRequest) -> None:
     """Refuse a template in --table unless the source names its frames and the target takes many."""
     line = request.line
-    reads_topics = isinstance(request.source_connector, ReadsTopics)
+    reads_topics = isinstance(request.source_connector, NamesTopics)
     reads_tables = isinstance(request.source_connector, ReadsManyTables)
     replaces_tables = line.replaces_rows and "query" not in request.source.options
     if not (reads_topics or (reads_tables and (line.changes or replaces_tables))):

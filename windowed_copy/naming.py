@@ -14,7 +14,7 @@ from pathlib import Path
 from windowed_copy.job_file import read_saved_target
 from windowed_copy.paths import is_same_place
 from windowed_copy.request import is_mirror
-from windowlog.declarations import CopyRequest, LocalPath, ReadsTopics
+from windowlog.declarations import CopyRequest, LocalPath, NamesTopics
 from windowlog.declarations.names import make_identifier, strip_schema
 from windowlog.templates import filled
 
@@ -50,7 +50,7 @@ class CopyNames:
         request = self._request
         if is_mirror(request):
             return "changes"
-        if request.target.has_template and isinstance(request.source_connector, ReadsTopics):
+        if request.target.has_template and isinstance(request.source_connector, NamesTopics):
             return "topics"
         return self._title
 

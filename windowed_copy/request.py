@@ -10,8 +10,8 @@ from windowlog.declarations import (
     CommandLine,
     CopyRequest,
     Location,
+    NamesTopics,
     ReadsManyTables,
-    ReadsTopics,
     UsageError,
     WritesManyTables,
 )
@@ -52,7 +52,7 @@ def parse_request(line: CommandLine) -> CopyRequest:
 
 def reads_several_topics(request: CopyRequest) -> bool:
     """Tell whether the source is a list or a pattern of topics."""
-    return isinstance(request.source_connector, ReadsTopics) and request.source.is_many
+    return isinstance(request.source_connector, NamesTopics) and request.source.is_many
 
 
 def is_mirror(request: CopyRequest) -> bool:
@@ -187,7 +187,7 @@ def _check_names_differ(line: CommandLine, tables: list[str]) -> None:
 def writes_own_source(request: CopyRequest) -> bool:
     """Tell whether the copy would write a table or topic that it reads."""
     connector = request.source_connector
-    if isinstance(connector, ReadsTopics) and connector.matches_target(request):
+    if isinstance(connector, NamesTopics) and connector.matches_target(request):
         return True
     if "query" in request.source.options or not _sides_share_table_name(request):
         return False

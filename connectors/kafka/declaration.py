@@ -12,7 +12,7 @@ from windowlog.declarations import (
     CopyRequest,
     Frames,
     Location,
-    ReadsTopics,
+    NamesTopics,
     TargetDeclaration,
     UsageError,
 )
@@ -29,7 +29,7 @@ _UPSERT_ONLY_OPTIONS = {"delete", "insert_only"}
 _KEYED_WINDOW_BYTES = 2**30
 
 
-class KafkaSource(ReadsTopics):
+class KafkaSource(NamesTopics):
     """Builds a KafkaInput."""
 
     schemes = ("kafka",)

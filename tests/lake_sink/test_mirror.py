@@ -8,7 +8,7 @@ import pytest
 from lake_sink import apply_changes, history
 from lake_sink.errors import TableUnsuitable
 from lake_sink.sink import LakeSink
-from tests.connectors.table.changes.conftest import logical, mirror, source, tell  # noqa: F401 (fixtures)
+from tests.connectors.table.changes.conftest import logical, mirror, source, tell  # noqa: F401
 from tests.connectors.table.changes.test_mirror import insert
 from tests.connectors.table.gear import Killed
 from tests.connectors.table.test_types import POSTGRESQL

@@ -21,7 +21,7 @@ from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
 from windowed_copy.stops.keys import guess_key_column
 from windowed_copy.stops.losses import make_separate_job, offer_other_target
-from windowlog.declarations import CommandLine, ReadsTopics, UsageError
+from windowlog.declarations import CommandLine, NamesTopics, UsageError
 from windowlog.declarations.command_line import Offer
 from windowlog.declarations.names import make_identifier, strip_schema
 from windowlog.errors import KitError, UnknownArgument, WrongPipeline
@@ -170,7 +170,7 @@ def _offer_second_copy(line: CommandLine, error: InputChanged) -> Offer | None:
     if line.replace or not request.target_connector.takes_several_copies:
         return None
     logged_place = str(error.values["earlier_place"])
-    if isinstance(connector, ReadsTopics) and connector.may_share_topics(source, logged_place):
+    if isinstance(connector, NamesTopics) and connector.may_share_topics(source, logged_place):
         return None
     name_words = source.tables[:1] or connector.split_place(source.place)[-1:]
     name = make_identifier("_".join(name_words))

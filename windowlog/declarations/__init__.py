@@ -2,8 +2,8 @@
 
 from windowlog.declarations.abilities import (
     DetectsFormat,
+    NamesTopics,
     ReadsManyTables,
-    ReadsTopics,
     WritesManyTables,
 )
 from windowlog.declarations.base import (
@@ -26,7 +26,7 @@ __all__ = [
     "LocalPath",
     "Location",
     "ReadsManyTables",
-    "ReadsTopics",
+    "NamesTopics",
     "SourceDeclaration",
     "TargetDeclaration",
     "UsageError",

@@ -17,7 +17,7 @@ class ReadsManyTables(SourceDeclaration):
         """Ask the source for the tables that match `source.tables` and none of `excluded`."""
 
 
-class ReadsTopics(SourceDeclaration):
+class NamesTopics(SourceDeclaration):
     """A source whose location names topics, which may come and go while the copy runs.
 
     If the target has a template, the input gives one frame for each topic.

@@ -109,6 +109,7 @@ def visibility_test(snapshot: str) -> Callable[[int], bool]:
     running_xids = {int(xid) % _XIDS for xid in running.split(",") if xid}
 
     def is_visible(xid: int) -> bool:
+        """Tell whether the snapshot sees what this transaction has committed."""
         # The change log has only the low 32 bits of an id, so the ids wrap around.
         began_before_snapshot = (xid - first_future_xid) % _XIDS >= _XIDS // 2
         return began_before_snapshot and xid not in running_xids
