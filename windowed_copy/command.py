@@ -248,7 +248,7 @@ def _print_job(job: JobFile) -> None:
 
 
 def _start_over(pipeline: Pipeline, line: CommandLine, advisor: Advisor) -> None:
-    """Print the steps of a start-over. They are carried out only with --apply."""
+    """Start over if the line has --apply, which deletes rows. In any case, print the steps."""
     steps = pipeline.start_over(apply=line.apply, allow_empty=line.allow_empty)
     step_list = "".join(f"\n  * {step}" for step in steps)
     if line.apply:
