@@ -7,7 +7,6 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.loads.spools import folder_beside
 from jdbc_sink.modes import Mode, with_statements
 from jdbc_sink.routing import Template
@@ -15,6 +14,7 @@ from jdbc_sink.rows import ONLY
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from windowlog.access.hdfs.paths import HdfsPlace, parse_folder
 from windowlog.access.local_paths import FILE_URL, HOME, check_local_path
+from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.access.urls import (
     naming_argument,
     redacted,

@@ -89,7 +89,7 @@ class Connections:
     @property
     def missing(self) -> bool:
         """Whether the database is a file that connecting would create."""
-        return not self._keep and self._database.is_missing(self._engine)
+        return not self._keep and self._database.sessions.is_missing(self._engine)
 
     def run(self, work: Callable[[Connection], _Result], *, reads: bool = False) -> _Result:
         """Do repeatable work in a transaction, and again while a server is unavailable."""
@@ -128,7 +128,9 @@ class Connections:
         """Return what a server's error means, if that is known."""
         if self._database.in_file or isinstance(error, KitError):
             return None
-        return diagnose(error) or (UNREACHABLE if self._database.is_transient(error) else None)
+        return diagnose(error) or (
+            UNREACHABLE if self._database.errors.is_transient(error) else None
+        )
 
     def raise_if_known(self, error: Exception) -> None:
         """Raise the kit's error for a known trouble of a server."""
@@ -173,7 +175,7 @@ class Connections:
 
     def watching(self, rows: int = 0) -> AbstractContextManager[None]:
         """Tell the user if statements take long, since the database waits for locks in silence."""
-        if not self._database.waits_for_locks:
+        if not self._database.transactions.waits_for_locks:
             return nullcontext()
         backoff = Backoff(self.lock_wait_s, self.name, logger)
         return backoff.watching(STILL_RUNNING, work_s=rows / _SLOWEST_ROWS_PER_S)
@@ -189,7 +191,9 @@ class Connections:
             commit_wait_s = Backoff(self.lock_wait_s).timeout_s
             # A file fails at once on a lock, and that wait is told as it is repeated.
             with nullcontext() if self._database.in_file else self.watching():
-                self._retry_or_refuse(lambda: self._database.begin(connection, commit_wait_s))
+                self._retry_or_refuse(
+                    lambda: self._database.transactions.begin(connection, commit_wait_s)
+                )
         except BaseException:
             self.drop()
             raise
@@ -204,10 +208,10 @@ class Connections:
 
     def _open(self) -> Connection:
         if self.missing and not self._engine.url.query:
-            self._database.create_file(Path(str(self._engine.url.database)))
+            self._database.sessions.create_file(Path(str(self._engine.url.database)))
         connection = self._engine.connect()
         try:
-            flaw = self._database.check_settings(connection, self._schemas)
+            flaw = self._database.sessions.check_settings(connection, self._schemas)
             if flaw is not None:
                 raise self._unusable(*flaw)
         except BaseException:
@@ -225,7 +229,7 @@ class Connections:
         except Exception as error:  # noqa: BLE001 (drivers raise their own)
             self.raise_if_known(error)
             reason = _driver_message(error)
-            remedy = _REMEDY_KEPT if self._keep else self._database.remedy(reason)
+            remedy = _REMEDY_KEPT if self._keep else self._database.errors.remedy(reason)
             raise self._unusable(reason, remedy) from self._cause(error)
 
     def _retry_on_lock(self, attempt: Callable[[], _Result]) -> _Result:
@@ -235,7 +239,7 @@ class Connections:
             try:
                 return attempt()
             except Exception as error:
-                holder = self._database.lock_holder(self._engine, _driver_message(error))
+                holder = self._database.errors.lock_holder(self._engine, _driver_message(error))
                 if holder is None:
                     raise
                 if not backoff.wait(f"it is locked by {holder}"):
@@ -257,7 +261,7 @@ class Connections:
     def after_large_window(self) -> None:
         """Let the database free memory, unless it is in memory or the user's own connection."""
         if self._connection is not None and not self._keep:
-            self._database.after_large_window(self._connection)
+            self._database.sessions.after_large_window(self._connection)
             self.release()
 
     def release_if_due(self) -> None:
@@ -280,7 +284,7 @@ class Connections:
         """Close the connection at the end of a run."""
         self.drop()
         with suppress(OSError):
-            self._database.after_close(self._engine)
+            self._database.sessions.after_close(self._engine)
 
 
 def _waiting_option() -> str:

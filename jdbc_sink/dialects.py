@@ -41,7 +41,7 @@ def database_of(given: Any, password: Password = None) -> tuple[Database, Engine
         database = supported.get(given.dialect.name, Generic())
     else:
         database = next(
-            (each for each in supported.values() if each.is_own_connection(given)), None
+            (kind for kind in supported.values() if kind.sessions.is_own_connection(given)), None
         )
     if database is None:
         allowed = (
@@ -54,7 +54,7 @@ def database_of(given: Any, password: Password = None) -> tuple[Database, Engine
     if database.in_file and password is not None:
         allowed = "A database in a file has no password. Remove password="
         raise BadArgument(argument="password", value="***", allowed=allowed)
-    return database, *database.engine(given, password)
+    return database, *database.sessions.engine(given, password)
 
 
 def _supported() -> dict[str, Database]:

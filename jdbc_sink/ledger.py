@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import TableName
 from jdbc_sink.errors import LedgerUnsuitable
 from jdbc_sink.ledger_notes import Notes, joined_positions, split_positions
 from jdbc_sink.ledger_site import RUN, Site
+from windowlog.access.sql.databases.names import TableName
 from windowlog.stored_modes import modes_by_table
 from windowlog.wiring import Held, SinkIdentity
 
@@ -201,11 +201,11 @@ class Ledger:
             self.notes = Notes(site.schemas)
             if site.ledger != self.name:
                 self._build(site.ledger)
-        if self._database.is_view(connection, self.name):
+        if self._database.catalog.is_view(connection, self.name):
             raise self._unsuitable("it is a view")
-        if not self._database.is_table(connection, self.name):
+        if not self._database.catalog.is_table(connection, self.name):
             return False
-        found = self._database.columns(connection, self.name)
+        found = self._database.catalog.columns(connection, self.name)
         lacking = [column.name for column in self.table.columns if column.name not in found]
         if lacking:
             raise self._unsuitable(f"it has no column {', '.join(lacking)}")
@@ -217,14 +217,14 @@ class Ledger:
     def create(self, connection: Connection) -> None:
         """Create the table unless it exists."""
         if not self.exists(connection):
-            self._refuse(self._database.schema_findings(connection, self.name))
-            self._refuse(self._database.name_findings(connection, self.name))
-            self._database.create_schema(connection, self.name)
+            self._refuse(self._database.checks.schema_findings(connection, self.name))
+            self._refuse(self._database.checks.name_findings(connection, self.name))
+            self._database.ddl.create_schema(connection, self.name)
             self.table.create(connection, checkfirst=False)
         self._check(connection)
 
     def _check(self, connection: Connection) -> None:
-        self._refuse(self._database.table_findings(connection, self.name, ()))
+        self._refuse(self._database.checks.table_findings(connection, self.name, ()))
 
     def _refuse(self, findings: list[str]) -> None:
         if findings:
@@ -239,7 +239,7 @@ class Ledger:
         if not self.exists(connection):
             return None
         self._check(connection)
-        query = self._database.locked(self._select) if locked else self._select
+        query = self._database.transactions.locking_query(self._select) if locked else self._select
         found = self._one(connection, query, self._key)
         job = found
         if self._is_run:
@@ -268,11 +268,11 @@ class Ledger:
 
     def _use(self, notes: Notes) -> None:
         self.notes = notes
-        self._database.old_session = notes.old_session
+        self._database.sessions.old_session = notes.old_session
 
     def _first_notes(self) -> Notes:
         """Return the notes of a row that a released version wrote."""
-        in_utc = self._database.began_in_utc
+        in_utc = self._database.sessions.began_in_utc
         # Those versions never rounded, and may well have created the table.
         zone, old_session = "UTC" if in_utc else None, in_utc or not self._time_zone
         return Notes(self._schemas, zone, old_session, own_types=True)
@@ -401,7 +401,10 @@ class Ledger:
 
     def has_same_columns(self, connection: Connection, other: TableName) -> bool:
         """Tell whether another table is a ledger too."""
-        return set(self.table.columns.keys()) <= self._database.columns(connection, other).keys()
+        return (
+            set(self.table.columns.keys())
+            <= self._database.catalog.columns(connection, other).keys()
+        )
 
     def insert(self, connection: Connection, held: Held) -> int:
         """Insert this sink's row and return 1. If it exists, return 0; the caller rolls back."""
@@ -576,19 +579,19 @@ def _table(name: TableName, database: Database) -> sql.Table:
     return sql.Table(
         name.name,
         sql.MetaData(),
-        sql.Column("pipeline", database.exact_text(200), primary_key=True),
-        sql.Column("sink", database.exact_text(200), primary_key=True),
-        sql.Column("log_id", database.exact_text(36), nullable=False),
+        sql.Column("pipeline", database.types.exact_text(200), primary_key=True),
+        sql.Column("sink", database.types.exact_text(200), primary_key=True),
+        sql.Column("log_id", database.types.exact_text(36), nullable=False),
         sql.Column("window_id", sql.BigInteger, nullable=False, autoincrement=False),
-        sql.Column("digest", database.exact_text(64), nullable=False),
-        sql.Column("run_id", database.exact_text(36), nullable=False),
-        sql.Column("target", database.compared_text(), nullable=False),
-        sql.Column("mode", database.compared_text(), nullable=False),
-        sql.Column("positions", database.exact_text(None), nullable=False),
+        sql.Column("digest", database.types.exact_text(64), nullable=False),
+        sql.Column("run_id", database.types.exact_text(36), nullable=False),
+        sql.Column("target", database.types.compared_text(), nullable=False),
+        sql.Column("mode", database.types.compared_text(), nullable=False),
+        sql.Column("positions", database.types.exact_text(None), nullable=False),
         sql.Column("skips", sql.Integer, nullable=False),
         sql.Column("updated_at", sql.DateTime, nullable=False),
         schema=name.schema,
-        **database.table_options,
+        **database.ddl.table_options,
     )
 
 

@@ -11,8 +11,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.ledger import LedgerRow
+from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.ownership.claims import Claim, Writer, inherit_claim
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ def read_claims(
     own: Claims = {}
     others: dict[TableName, list[Writer]] = defaultdict(list)
     for name in _ledgers_near(connection, database, ledger, places):
-        home = database.place_of(connection, name).schema
+        home = database.catalog.place_of(connection, name).schema
         for row in ledger.sink_rows(connection, name):
             claims = _claims_in(row, home)
             if name == ledger.name and ledger.is_own(row):
@@ -49,11 +49,11 @@ def _ledgers_near(
     """A job keeps its ledger beside its tables, or else in the default schema."""
     if ledger.exists(connection):
         yield ledger.name
-    own = database.place_of(connection, ledger.name)
-    near = {fold(database.default_schema(connection)), *(place.schema for place in places)}
+    own = database.catalog.place_of(connection, ledger.name)
+    near = {fold(database.catalog.default_schema(connection)), *(place.schema for place in places)}
     if near == {own.schema}:
         return
-    for schema in database.schemas_with(connection, ledger.name.name):
+    for schema in database.catalog.schemas_with(connection, ledger.name.name):
         name = TableName(ledger.name.name, schema)
         if fold(schema) in near - {own.schema} and ledger.has_same_columns(connection, name):
             yield name

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import LedgerInDoubt
 from jdbc_sink.ledger_notes import Notes, notes_in
+from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -62,9 +62,9 @@ class Search:
         connection, database, name = self.connection, self.database, self.ledger.name
         homes = set(places.values())
         beside = homes.pop() if len(homes) == 1 else default
-        if not (database.has_search_path or any(table.schema for table in self.tables)):
+        if not (database.catalog.has_search_path or any(table.schema for table in self.tables)):
             return default
-        existing: list[str] = database.schemas_with(connection, name)
+        existing: list[str] = database.catalog.schemas_with(connection, name)
         doubts = []
         for schema in dict.fromkeys([default, beside, *existing]):
             rows = (
@@ -89,10 +89,10 @@ class Search:
                 Fix("keep a ledger of its own", target={"ledger_table": str(new)}),
             )
         new = TableName(name, beside)
-        if beside == default or database.may_create(connection, new):
+        if beside == default or database.checks.may_create(connection, new):
             return beside
         # A missing schema is created with the ledger, or else refused before anything is stored.
-        return default if database.has_schema(connection, new) else beside
+        return default if database.catalog.has_schema(connection, new) else beside
 
     def _rows(self, schema: str, *, is_near: bool) -> list[tuple[str, Notes | None]]:
         """Return the sink's row, or else those that it may have had under another name."""
@@ -100,13 +100,17 @@ class Search:
             return self._read(schema)
         except sql.exc.DBAPIError as error:
             # MySQL lists other people's ledgers even if they cannot be read, or were just dropped.
-            if is_near or self.database.has_search_path or self.database.is_transient(error):
+            if (
+                is_near
+                or self.database.catalog.has_search_path
+                or self.database.errors.is_transient(error)
+            ):
                 raise
             return []
 
     def _read(self, schema: str) -> list[tuple[str, Notes | None]]:
         name = TableName(self.ledger.name, schema)
-        if not set(_COLUMNS) <= self.database.columns(self.connection, name).keys():
+        if not set(_COLUMNS) <= self.database.catalog.columns(self.connection, name).keys():
             return []
         quoted = sql.text(name.quoted(self.connection).replace(":", r"\:"))
         pipeline, sink, target, positions = (sql.column(each, sql.Text) for each in _COLUMNS)
@@ -135,7 +139,7 @@ class Search:
             if (fold(place), _bare(table)) in ours:
                 return True
             exists = self._exists(_bare(table), place)
-            if not self.database.has_search_path and not named:
+            if not self.database.catalog.has_search_path and not named:
                 verdicts.append(False)  # It was beside its ledger, in a database of its own.
             elif notes or named or table not in places:
                 # A table that is gone may have been moved or renamed to one of ours.
@@ -147,10 +151,10 @@ class Search:
         return True if any(verdicts) else None if None in verdicts else False
 
     def _schema(self, table: TableName) -> str | None:
-        return self.database.schema_of(self.connection, table)
+        return self.database.catalog.schema_of(self.connection, table)
 
     def _exists(self, name: str, schema: str) -> bool:
-        return fold(schema) in map(fold, self.database.schemas_with(self.connection, name))
+        return fold(schema) in map(fold, self.database.catalog.schemas_with(self.connection, name))
 
 
 def _bare(table: str) -> str:

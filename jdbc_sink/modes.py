@@ -10,7 +10,6 @@ from difflib import get_close_matches
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
-from jdbc_sink.databases.base import fold
 from jdbc_sink.statements import (
     Terms,
     accumulate_statements,
@@ -20,6 +19,7 @@ from jdbc_sink.statements import (
     key_deletion,
     upsert_statements,
 )
+from windowlog.access.sql.databases.names import fold
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Database, Deletion
+    from jdbc_sink.databases.base import Database
+    from jdbc_sink.databases.parts.statements import Deletion
     from windowlog.window import Window
 
 _SHOWN_COLUMNS = 12
@@ -135,7 +136,7 @@ class Accumulate(Mode):
             if column not in wanted:
                 yield f"column {column} is neither key nor accumulated"
         for column in self.sums():
-            if column in kinds and database.sum_type(kinds[column]) is None:
+            if column in kinds and database.types.sum_type(kinds[column]) is None:
                 yield f"column {column} is {kinds[column]}, which cannot be added"
         compared = [column for column, how in self.combine if how in ("min", "max")]
         yield from _unordered(kinds, database, compared)
@@ -212,7 +213,7 @@ def _unordered(
     kinds: Mapping[str, str], database: Database, compared: Sequence[str]
 ) -> Iterator[str]:
     for column in compared:
-        if column in kinds and not database.has_order(kinds[column]):
+        if column in kinds and not database.types.has_order(kinds[column]):
             yield f"column {column} is {kinds[column]}, which cannot be ordered"
 
 

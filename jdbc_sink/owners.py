@@ -6,8 +6,8 @@ again after the DELETE: a job whose rows that statement has seen has committed i
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
@@ -28,7 +28,6 @@ from windowlog.access.sql.locating import (
     locate_by_asking,
     locate_by_url,
 )
-from windowlog.access.sql.servers import discard_connection
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.groups import count_by_group
 from windowlog.ownership.rulings import Replacement, Ruling, refuse_losses, tell_of_loss
@@ -38,12 +37,13 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.connections import Connections
-    from jdbc_sink.databases.base import Database, TableName
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.ledger import Ledger
     from jdbc_sink.rows import Rows
     from jdbc_sink.tables import Tables
     from jdbc_sink.writing.rejects import Staged
     from jdbc_sink.writing.table import TargetTable
+    from windowlog.access.sql.databases.names import TableName
     from windowlog.contracts import SinkContext
     from windowlog.location import Location
     from windowlog.window import Window
@@ -138,26 +138,18 @@ class Owners:
         self, connection: Connection, frames: Iterable[str]
     ) -> dict[str, Target]:
         """Describe tables with every job whose rows this transaction may have deleted."""
-        with self._newest_view(connection) as newest:
+        if self._context.protection is None:
+            # A program's own engine may have no second connection for a newer view.
+            return self.survey_in(connection, frames)
+        with self._database.transactions.newest_view(connection) as newest:
             return self.survey_in(newest, frames)
-
-    @contextmanager
-    def _newest_view(self, connection: Connection) -> Iterator[Connection]:
-        """MySQL's DELETE sees newer rows than its SELECT. Locking the ledger would deadlock."""
-        has_old_view = connection.dialect.name in ("mysql", "mariadb")
-        # A program's own engine may have no second connection.
-        if not has_old_view or self._context.protection is None:
-            yield connection
-            return
-        second = connection.engine.connect()
-        try:
-            yield second
-        finally:
-            discard_connection(second)
 
     def _places(self, connection: Connection, frames: Iterable[str]) -> dict[str, TableName]:
         names = {frame: self._tables.mode_of(frame)[0] for frame in frames}
-        return {frame: self._database.place_of(connection, name) for frame, name in names.items()}
+        return {
+            frame: self._database.catalog.place_of(connection, name)
+            for frame, name in names.items()
+        }
 
     def _try_count(self, count: Callable[[Connection], int | None]) -> int | None:
         with suppress(DatabaseUnusable, DatabaseFailed):  # An overwrite needs no right to read.
@@ -195,7 +187,7 @@ class Owners:
         return write_claims(paused, self._home(connection))
 
     def _home(self, connection: Connection) -> str | None:
-        return self._database.place_of(connection, self._ledger.name).schema
+        return self._database.catalog.place_of(connection, self._ledger.name).schema
 
     # ------------------------------------------------------------------------
     # A window
@@ -284,7 +276,7 @@ class Owners:
 
 def may_hide_rows(connection: Connection, table: TargetTable) -> bool:
     """Tell whether row-level security may hide rows from this user."""
-    security = table.database.row_security(connection, table.name)
+    security = table.database.checks.row_security(connection, table.name)
     return security.may_hide_rows
 
 

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from jdbc_sink.databases.base import fold
 from jdbc_sink.ledger import UNFINISHED
 from jdbc_sink.mirrors.changes import DERIVED
 from jdbc_sink.starting_over import takes_reload
 from jdbc_sink.writing.preflight import RowTrial
 from jdbc_sink.writing.rejects import Staged
+from windowlog.access.sql.databases.names import fold
 from windowlog.access.sql.rights import need_rights
 from windowlog.caller import words
 from windowlog.errors import TableRenewed
@@ -40,23 +40,26 @@ def check_rights(findings: Findings, run: Committer, connection: Connection) -> 
     if run.letters is not None:
         needs[run.letters.name] = ["INSERT"]
     for name in needs:
-        for finding in database.schema_findings(connection, name):
+        for finding in database.checks.schema_findings(connection, name):
             findings.add("error", f"Table {name} cannot be created: {finding}.")
     needs |= {
         name: _rights(mode, starts_over=run.context.starts_over)
         for name, mode in run.tables.known
         if mode.makes_table
     }
-    missing = [name for name in needs if not database.has_schema(connection, name)]
+    missing = [name for name in needs if not database.catalog.has_schema(connection, name)]
     for schema in {
-        name.schema for name in missing if not database.schema_findings(connection, name)
+        name.schema for name in missing if not database.checks.schema_findings(connection, name)
     }:
         findings.add("ok", f"A run would create schema {schema}.")
     for name, rights in needs.items():
         if name not in missing:
-            is_new = not (database.is_table(connection, name) or database.is_view(connection, name))
+            is_new = not (
+                database.catalog.is_table(connection, name)
+                or database.catalog.is_view(connection, name)
+            )
             need_rights(findings, connection, str(name), ["CREATE"] * is_new + rights)
-    if run.letters is not None and database.is_table(connection, run.letters.name):
+    if run.letters is not None and database.catalog.is_table(connection, run.letters.name):
         run.letters.prepare(connection, run.context.sink)
     if run.ledger.exists(connection):
         run.tables.refuse_rivals(connection, run.ledger, run.context.run_id)
@@ -99,7 +102,9 @@ def _check_definition(findings: Findings, run: Committer, key: str, connection: 
     planned = ", ".join(f"{each.name} {each.type}" for each in (target.planned or {}).values())
     if not target.mode.makes_table:
         findings.add("unchecked", f"Your own SQL or function for table {name} was not run.")
-    elif not target.exists(connection) and target.database.is_table(connection, target.name):
+    elif not target.exists(connection) and target.database.catalog.is_table(
+        connection, target.name
+    ):
         if not takes_reload(run, connection, key, target):
             text = (
                 f"table {name} is created again as ({planned}), without the grants, indexes and"
@@ -113,7 +118,7 @@ def _check_definition(findings: Findings, run: Committer, key: str, connection: 
             findings.add("ok", f"A run would alter table {name} to have {planned}.")
         given = set(map(fold, writer.kinds))
         defaulted = [each.name for folded, each in target.stored.items() if folded not in given]
-        if planned or target.database.has_search_path:
+        if planned or target.database.catalog.has_search_path:
             need_rights(findings, connection, name, ["ALTER"] * bool(planned), defaulted)
         rest = "other unique indexes, " if target.mode.key else ""
         text = f"Any {rest}CHECK constraints, foreign keys, triggers, policies and column rights"

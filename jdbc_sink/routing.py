@@ -11,8 +11,8 @@ from dataclasses import dataclass
 from itertools import count
 from typing import TYPE_CHECKING
 
-from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.errors import TableShared
+from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.caller import words
 from windowlog.errors import TargetNotEmpty, warn
 from windowlog.ownership.guard import Request
@@ -64,7 +64,7 @@ class Template:
         """Raise TableShared if the table of a new frame has another use, or is `taken`."""
         any_target = targets[new[0]]
         database, users = any_target.database, dict[str, str]()
-        home = database.default_schema(connection)
+        home = database.catalog.default_schema(connection)
         others = [(name, "the sink itself") for name in self.reserved]
         for frame, ruling in taken.items():
             others.append((targets[frame].name, f"{rows_text(ruling.rows)} {ruling.whose}"))
@@ -78,7 +78,7 @@ class Template:
 
         def is_free(name: str) -> bool:
             table = TableName(name, self.name.schema)
-            return fold(name) not in users and not database.is_table(connection, table)
+            return fold(name) not in users and not database.catalog.is_table(connection, table)
 
         names = {}
         for frame in clashes:
@@ -124,7 +124,7 @@ def refuse_unfit_names(connection: Connection, targets: Mapping[str, TargetTable
     for frame, target in targets.items():
         if not target.exists(connection):
             option = words().passing(Fix("", target={"table_names": {frame: "NAME"}}))
-            findings = target.database.name_findings(connection, target.name)
+            findings = target.database.checks.name_findings(connection, target.name)
             target.refuse(findings, f"Name the table of {frame} with {option}.")
 
 

@@ -26,7 +26,6 @@ from jdbc_sink.arguments import (
     spool_place,
 )
 from jdbc_sink.connections import Connections
-from jdbc_sink.databases.base import TableName
 from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import TableShared, ZoneKept
 from jdbc_sink.ledger import REDO, Ledger, row_name
@@ -50,6 +49,7 @@ from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
 from windowlog.access.hdfs.paths import HdfsPlace
+from windowlog.access.sql.databases.names import TableName
 from windowlog.access.sql.jdbc_properties import with_properties
 from windowlog.access.sql.rights import need_file
 from windowlog.access.sql.server_urls import SERVER_ZONE, url_time_zone
@@ -293,7 +293,9 @@ class JdbcSink(
         self.tables, self.routes = self._tables.names, self._tables.template is not None
         # The user's own code would meet texts and numbers that stand for other values.
         self.lacks = (
-            database.lacks | NOT_IN_PYTHON if self._tables.runs_custom_code else database.lacks
+            database.values.lacks | NOT_IN_PYTHON
+            if self._tables.runs_custom_code
+            else database.values.lacks
         )
         self.has_dead_letters = letters is not None
         self._letters = (
@@ -305,7 +307,7 @@ class JdbcSink(
 
     def _make_loads(self, load: str, spool: Any, engine: Engine, *, keep: bool) -> Loads:
         database, tables = self._database, None
-        if spool is None and database.task_loader() is not None:
+        if spool is None and database.loader.task_loader() is not None:
             tables = StagingTables(engine, database, self._connections, self._ledger_name.schema)
         file = engine.url.database if database.in_file and not keep else None
         return Loads(
@@ -367,7 +369,7 @@ class JdbcSink(
         if self.routes and context.batch_run is not None:
             allowed = "A batch job needs to know its tables. Name them in tables="
             raise BadArgument(argument="table", value=self._arguments["table"], allowed=allowed)
-        self._database.refuse_open_transaction(self._arguments["database"], context.sink)
+        self._database.sessions.refuse_open_transaction(self._arguments["database"], context.sink)
         self._connections.drop()
         self._unstage()
         self._sweeps = bool(context.batch_run)
@@ -375,7 +377,7 @@ class JdbcSink(
         queues = context.batch_run is not None and wait_s == LOCK_WAIT_S
         self._connections.lock_wait_s = BATCH_LOCK_WAIT_S if queues else wait_s
         self._tables.reset(context)
-        self._database.old_session = False
+        self._database.sessions.old_session = False
         self._open_loads(context, self._ledger_name)
         self._ledger = Ledger(
             self._ledger_name,
@@ -498,7 +500,7 @@ class JdbcSink(
         follows = self._tables.follows_migrations(table)
         if not follows or self._connections.missing:
             return follows
-        is_view = partial(self._database.is_view, table=self._tables.target_of(table).name)
+        is_view = partial(self._database.catalog.is_view, table=self._tables.target_of(table).name)
         return not self._connections.run(is_view, reads=True)
 
     def announce(self, window: Window, news: SinkNews) -> None:
@@ -520,7 +522,7 @@ class JdbcSink(
             return
         context, trial = committer.context, partial(self._connections.transaction, reads=True)
         row = self._ledger.table, context.pipeline, context.sink
-        self._connections.retry_on_outage(lambda: self._database.check_ledger(trial, *row))
+        self._connections.retry_on_outage(lambda: self._database.sessions.check_ledger(trial, *row))
         has_new_tables = self._route(schema if isinstance(schema, Mapping) else ())
 
         def create(connection: Connection) -> tuple[Ready, Held | None, str]:
@@ -599,7 +601,7 @@ class JdbcSink(
         """Prepare the tables, and return the job's zone. That of the ledger goes before it."""
         given = self._time_zone or self._url_zone or context.time_zone or "UTC"
         if given == SERVER_ZONE:
-            given = self._database.server_zone(connection)
+            given = self._database.sessions.server_zone(connection)
         stored, refusal = self._ledger.notes.zone, None
         try:
             wanted = checked_zone("time_zone", given)

@@ -17,10 +17,11 @@ import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink.connections import one_line
-from jdbc_sink.databases.base import Origin, TableName, execute, fold
 from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
 from jdbc_sink.owners import may_hide_rows
 from jdbc_sink.writing.clearing import Clearing
+from windowlog.access.sql.databases.catalog import Origin
+from windowlog.access.sql.databases.names import TableName, execute, fold
 from windowlog.access.urls import redacted
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request
@@ -30,9 +31,10 @@ from windowlog.rows.widening import is_wider
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, Database
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.transaction import Committer
     from jdbc_sink.writing.table import TargetTable
+    from windowlog.access.sql.databases.catalog import Column
     from windowlog.contracts import ProposedChange
 
 # ----------------------------------------------------------------------------
@@ -49,13 +51,13 @@ def propose_emptying(run: Committer) -> ProposedChange:
 
 def _describe(run: Committer, connection: Connection) -> Iterator[str]:
     tables = _children_first(run, connection)
-    place = partial(run.database.place_of, connection)
+    place = partial(run.database.catalog.place_of, connection)
     own_places = {place(table.name) for table in tables.values()}
     for frame, target in run.owners.survey_in(connection, tables).items():
         if (count := target.count_rows()) == 0:
             continue
         line = describe_start_over(target, count, f"{target.label} in {run.connections.name}")
-        dependents = run.database.dependents(connection, tables[frame].name)
+        dependents = run.database.checks.find_dependents(connection, tables[frame].name)
         if others := [str(name) for name in dependents if place(name) not in own_places]:
             line += f". A foreign key also deletes or changes rows of {', '.join(others)}"
         yield line
@@ -66,15 +68,15 @@ def _describe(run: Committer, connection: Connection) -> Iterator[str]:
 def check_emptying(run: Committer, connection: Connection) -> None:
     """Raise what would fail a start-over once its old log is gone. The caller rolls back."""
     database = run.database
-    place = partial(database.place_of, connection)
+    place = partial(database.catalog.place_of, connection)
     tables = _children_first(run, connection)
     own_places = {place(table.name) for table in tables.values()}
     for frame in tables.keys() - _find_truncatable(run, connection, tables):
         table = tables[frame]
         clearing = Clearing(connection, table, {}, 0)
         clearing.refuse_hidden_rows()
-        referrers = set(map(place, database.referrers(connection, table.name)))
-        cascading = set(map(place, database.dependents(connection, table.name)))
+        referrers = set(map(place, database.catalog.referrers(connection, table.name)))
+        cascading = set(map(place, database.checks.find_dependents(connection, table.name)))
         # Only the attempt shows whether a row refers to this table. Own tables are emptied first.
         if referrers - cascading and referrers.isdisjoint(own_places - {place(table.name)}):
             with _explaining_references(table):
@@ -97,7 +99,7 @@ def _group_into_transactions(
     """DuckDB lets go of a referenced row only after the commit that deletes the referring one."""
     groups: list[dict[str, TargetTable]] = []
     for frame, table in _children_first(run, connection).items():
-        if not groups or run.database.referrers(connection, table.name):
+        if not groups or run.database.catalog.referrers(connection, table.name):
             groups.append({})
         groups[-1][frame] = table
     return groups
@@ -188,7 +190,7 @@ def _find_droppable(
 ) -> list[str]:
     """Return the tables that the kit has created, and that no view, foreign key or job needs."""
     database = run.database
-    place = partial(database.place_of, connection)
+    place = partial(database.catalog.place_of, connection)
     names = {fold(table.name.name) for table in tables.values()}
     # Another pipeline that has written the table would stop if it were missing.
     needed = {
@@ -198,10 +200,10 @@ def _find_droppable(
     def is_droppable(table: TargetTable) -> bool:
         if not table.takes_rows(connection) or place(table.name) in needed:
             return False
-        referrers = set(map(place, database.referrers(connection, table.name)))
-        if referrers - {place(table.name)} or database.has_views(connection, table.name):
+        referrers = set(map(place, database.catalog.referrers(connection, table.name)))
+        if referrers - {place(table.name)} or database.catalog.has_views(connection, table.name):
             return False
-        return database.origin(connection, table.name) is not Origin.OTHER
+        return database.catalog.origin(connection, table.name) is not Origin.OTHER
 
     return [frame for frame, table in tables.items() if is_droppable(table)]
 
@@ -209,7 +211,7 @@ def _find_droppable(
 def _drop_if_empty(table: TargetTable, connection: Connection) -> bool:
     if not table.exists(connection):
         return False
-    with table.database.sole_use(connection, table.name):
+    with table.database.transactions.sole_use(connection, table.name):
         has_data = may_hide_rows(connection, table) or table.has_rows(connection)
         loss = Loss(Owner.UNKNOWN, Request.NONE, has_data, is_optional=True)
         if is_allowed := guard.decide(loss).allows:
@@ -248,7 +250,7 @@ def drop_outdated(
 def takes_reload(run: Committer, connection: Connection, frame: str, planned: TargetTable) -> bool:
     """Tell whether the stored table has what a new one would. The user may have added to it."""
     database = planned.database
-    stored = database.columns(connection, planned.name)
+    stored = database.catalog.columns(connection, planned.name)
     wanted = planned.planned or {}
     if wanted.keys() - stored.keys() or not all(
         stored[name].optional for name in stored.keys() - wanted.keys()
@@ -257,7 +259,7 @@ def takes_reload(run: Committer, connection: Connection, frame: str, planned: Ta
     if not all(_holds_type(database, stored[name], wanted[name]) for name in wanted):
         return False
     key = set(map(fold, planned.mode.key or planned.source_key))
-    if key == set(map(fold, database.primary_key(connection, planned.name))):
+    if key == set(map(fold, database.catalog.primary_key(connection, planned.name))):
         return True
     claim = run.owners.survey_in(connection, [frame])[frame].claim
     return not key and claim is not None and claim.is_keyless
@@ -267,8 +269,8 @@ def _holds_type(database: Database, stored: Column, wanted: Column) -> bool:
     """A column may have grown with later windows, as it will again in the reload."""
     if stored.type == wanted.type:
         return True
-    present = database.arrow_type(stored.type)
-    needed = database.arrow_type(wanted.type)
+    present = database.types.arrow_type(stored.type)
+    needed = database.types.arrow_type(wanted.type)
     if pyarrow.types.is_boolean(needed):  # MySQL's catalog calls it TINYINT.
-        return database.fits(wanted.type, stored.type)
+        return database.types.fits(wanted.type, stored.type)
     return is_wider(present, needed) and not pyarrow.types.is_floating(present)

@@ -1,6 +1,6 @@
 """Builds the SQL of the write modes.
 
-Whatever differs between databases comes from a method of `Database`.
+Whatever differs between databases comes from `Database.statements`.
 """
 
 from __future__ import annotations
@@ -9,7 +9,10 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 
-from jdbc_sink.databases.base import Column, Database, Deletion, Merge, fold
+from jdbc_sink.databases.base import Database
+from jdbc_sink.databases.parts.statements import Deletion, Merge
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.names import fold
 from windowlog.rows.modes import WriteMode
 
 # A helper column. Frames must not use this name.
@@ -55,7 +58,9 @@ class Terms:
         conditions = []
         for key in keys:
             stored, given = f"{old}.{self.quote(key)}", f"{new}.{self.quote(key)}"
-            same = f"{stored} = {self.database.lookup_sql(given, self.stored[fold(key)])}"
+            same = (
+                f"{stored} = {self.database.statements.lookup_sql(given, self.stored[fold(key)])}"
+            )
             if exact and self.ordered(old, key) != stored:
                 # The column's collation may take another key for this one.
                 same += f" AND {self.ordered(old, key)} = {self.ordered(new, key)}"
@@ -67,12 +72,12 @@ class Terms:
 
     def is_untyped(self, column: str) -> bool:
         """Return whether the frame's column has no type, and so only NULLs."""
-        return self.kinds[column] == self.database.placeholder_type
+        return self.kinds[column] == self.database.types.placeholder_type
 
     def ordered(self, relation: str, column: str) -> str:
         """Return SQL for the column that sorts as it does in Spark."""
         name = self.quote(column) if not relation else f"{relation}.{self.quote(column)}"
-        return self.database.order_sql(name, self.kinds[column])
+        return self.database.statements.order_sql(name, self.kinds[column])
 
 
 # ----------------------------------------------------------------------------
@@ -114,9 +119,13 @@ def insert_first_sql(terms: Terms, keys: Sequence[Sequence[str]], *, again: bool
     if again:
         source += f" AND NOT ({' AND '.join(f'({each})' for each in lacks)})"
     for key, is_null in zip(keys, lacks, strict=True):
-        values = (terms.database.lookup_sql(terms.quote(n), terms.stored[fold(n)]) for n in key)
+        values = (
+            terms.database.statements.lookup_sql(terms.quote(n), terms.stored[fold(n)]) for n in key
+        )
         rank = f"row_number() OVER (PARTITION BY {', '.join(values)} ORDER BY numbered.{RANK})"
-        numbered = f"SELECT {names}, {terms.database.row_number_sql} AS {RANK} FROM {source}"
+        numbered = (
+            f"SELECT {names}, {terms.database.statements.row_number_sql} AS {RANK} FROM {source}"
+        )
         source = (
             f"(SELECT {names}, {rank} AS {RANK} FROM ({numbered}) numbered) ranked"
             f" WHERE {RANK} = 1 OR {is_null}"
@@ -132,7 +141,9 @@ def null_columns_sql(terms: Terms) -> str:
 
 def surplus_rows_sql(terms: Terms, key: Sequence[str]) -> str:
     """Build a query for the number of rows that repeat a unique key of an earlier row."""
-    values = (terms.database.lookup_sql(terms.quote(n), terms.stored[fold(n)]) for n in key)
+    values = (
+        terms.database.statements.lookup_sql(terms.quote(n), terms.stored[fold(n)]) for n in key
+    )
     has_key = " AND ".join(f"{terms.quote(name)} IS NOT NULL" for name in key)
     groups = f"{terms.source} WHERE {has_key} GROUP BY {', '.join(values)}"
     return f"SELECT sum(n - 1) FROM (SELECT count(*) AS n FROM {groups}) counted"
@@ -174,7 +185,7 @@ def insert_window_sql(terms: Terms, column: str) -> str:
 def repeated_key_sql(terms: Terms, keys: Sequence[str], order_by: str | None = None) -> str:
     """Build a query that returns a row if any key occurs twice with the same `order_by`."""
     group = terms.names(keys) + (f", {terms.ordered('', order_by)}" if order_by else "")
-    return terms.database.first_row_sql(
+    return terms.database.statements.first_row_sql(
         f"SELECT 1 FROM {terms.source} GROUP BY {group} HAVING count(*) > 1"
     )
 
@@ -183,7 +194,7 @@ def _ranked(terms: Terms, keys: Sequence[str], order_by: str | None, function: s
     """The rows with `rank()` or `row_number()` inside their key, the greatest `order_by` first."""
     order = ""
     if order_by is not None:
-        order = f" ORDER BY {terms.database.descending_sql(terms.ordered('', order_by))}"
+        order = f" ORDER BY {terms.database.statements.descending_sql(terms.ordered('', order_by))}"
     rank = f"{function} OVER (PARTITION BY {terms.names(keys)}{order}) AS {RANK}"
     return f"(SELECT {terms.names(terms.columns)}, {rank} FROM {terms.source}) ranked"
 
@@ -214,13 +225,15 @@ def ambiguous_key_sql(
         source = f"{_ranked(terms, keys, order_by, 'rank()')} WHERE {RANK} = 1"
     names = terms.names(keys)
     others = {terms.quote(column): terms.kinds[column] for column in columns if column not in keys}
-    exact = {name: terms.database.distinct_sql(name, kind) for name, kind in others.items()}
+    exact = {
+        name: terms.database.statements.distinct_sql(name, kind) for name, kind in others.items()
+    }
     conflict = "count(*) > 1"
     if flag is not None:
         exact[terms.quote(flag)] = _is_delete(terms, flag)
         conflict += f" AND min({terms.quote(flag)}) = 0"
     different = ", ".join((names, *(f"{value} AS {name}" for name, value in exact.items())))
-    return terms.database.first_row_sql(
+    return terms.database.statements.first_row_sql(
         f"SELECT {names} FROM (SELECT DISTINCT {different} FROM {source}) rows_of_key"
         f" GROUP BY {names} HAVING {conflict}"
     )
@@ -270,7 +283,7 @@ def upsert_statements(
         same_key=partial(terms.same_key, keys),
         serials=terms.serials,
     )
-    return terms.database.merge_statements(merge)
+    return terms.database.statements.merge_statements(merge)
 
 
 def accumulate_statements(
@@ -294,7 +307,7 @@ def accumulate_statements(
         same_key=partial(terms.same_key, keys),
         serials=terms.serials,
     )
-    return terms.database.merge_statements(merge)
+    return terms.database.statements.merge_statements(merge)
 
 
 def _combined(terms: Terms, column: str, how: str | None) -> str:
@@ -302,11 +315,15 @@ def _combined(terms: Terms, column: str, how: str | None) -> str:
     if how is None:
         return name
     if how == "sum":
-        value = database.sum_sql(name, kind)
+        value = database.statements.sum_sql(name, kind)
     elif how == "last":
-        value = database.extreme_sql("max", f"CASE WHEN {RANK} = 1 THEN {name} END", kind)
+        value = database.statements.extreme_sql(
+            "max", f"CASE WHEN {RANK} = 1 THEN {name} END", kind
+        )
     else:
-        value = database.extreme_sql(how, database.order_sql(name, kind), kind)
+        value = database.statements.extreme_sql(
+            how, database.statements.order_sql(name, kind), kind
+        )
     return f"{value} AS {name}"
 
 
@@ -323,7 +340,7 @@ def _merged(
             return new
         return f"CASE WHEN {_not_older(terms, order_by, *relations)} THEN {new} ELSE {old} END"
     if how == "sum":
-        value = terms.database.add_sql(old, new, terms.kinds[column])
+        value = terms.database.statements.add_sql(old, new, terms.kinds[column])
     else:
         stored, given = (terms.ordered(relation, column) for relation in relations)
         sign = "<" if how == "min" else ">"

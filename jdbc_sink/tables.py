@@ -12,7 +12,6 @@ import pyarrow.compute as compute
 import sqlalchemy as sql
 
 from jdbc_sink.connections import one_line
-from jdbc_sink.databases.base import TableName, execute, fold
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.loads.choice import Loads, Request
@@ -28,6 +27,7 @@ from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sif
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.table import TargetTable
 from jdbc_sink.writing.writer import Writer
+from windowlog.access.sql.databases.names import TableName, execute, fold
 from windowlog.access.urls import redacted
 from windowlog.errors import warn
 from windowlog.ownership.guesses import Preview
@@ -301,7 +301,7 @@ class Tables:
 
     def _early_writers(self) -> list[Writer]:
         writers = [] if self.template else list(self.ready.writers.values())
-        is_possible = len(writers) == 1 and self._database.task_loader() is not None
+        is_possible = len(writers) == 1 and self._database.loader.task_loader() is not None
         return [each for each in writers if is_possible and (each.direct or each.parses)]
 
     def identity(self) -> SinkIdentity:
@@ -325,8 +325,10 @@ class Tables:
         count, is_all = 0, True
         for target in self._targets.values():
             name = target.name
-            is_all &= target.mode.makes_table and not self._database.is_view(connection, name)
-            if self._database.is_table(connection, name):
+            is_all &= target.mode.makes_table and not self._database.catalog.is_view(
+                connection, name
+            )
+            if self._database.catalog.is_table(connection, name):
                 table = sql.table(name.name, schema=name.schema)
                 some = sql.select(sql.literal_column("1", sql.Integer).label("one")).select_from(
                     table
@@ -373,7 +375,7 @@ class Tables:
         for key in filter(given.__contains__, self.mirrors):
             check_side_effects(connection, self._targets[key], given[key])
         replaced = [name for name, mode in self.known if isinstance(mode, Overwrite)]
-        referred = (self._database.referrers(connection, name) for name in replaced)
+        referred = (self._database.catalog.referrers(connection, name) for name in replaced)
         order = list(self.parents_first(connection)) if len(replaced) > 1 and any(referred) else ()
         ready = Ready(self.schemas(schema), {}, {}, order)
         refused: list[TargetUnsuitable] = []
@@ -397,7 +399,7 @@ class Tables:
         for key in ready.schemas:
             self._seen[key] = connection
             if (target := self._targets[key]).planned is None:
-                ready.definitions[key] = self._database.definition(connection, target.name)
+                ready.definitions[key] = self._database.catalog.definition(connection, target.name)
         return ready
 
     def accept(self, fresh: Ready) -> None:
@@ -419,11 +421,11 @@ class Tables:
         database, rest, found = self._database, dict(self._targets), {}
         if len(rest) <= 1:
             return rest
-        keys = {database.place_of(connection, each.name): key for key, each in rest.items()}
+        keys = {database.catalog.place_of(connection, each.name): key for key, each in rest.items()}
         parents: dict[str | None, set[str]] = defaultdict(set)
         for key, target in rest.items():
-            for child in database.referrers(connection, target.name):
-                parents[keys.get(database.place_of(connection, child))].add(key)
+            for child in database.catalog.referrers(connection, target.name):
+                parents[keys.get(database.catalog.place_of(connection, child))].add(key)
         while rest:
             free = (key for key in rest if (parents[key] - {key}).isdisjoint(rest))
             key = next(free, next(iter(rest)))
@@ -434,7 +436,7 @@ class Tables:
         """Delete the old rows before the first `append`, if the sink `replaces_early`."""
         (writer,) = self.ready.writers.values()
         if writer.target.mode.replaces_all:
-            self._database.lock_for_overwrite(connection, writer.target.name)
+            self._database.transactions.lock_for_overwrite(connection, writer.target.name)
             writer.clearing(connection, window).delete_all()
 
     def append(self, connection: Connection, rows: Rows, window: Window, *, checks: bool) -> None:
@@ -448,7 +450,7 @@ class Tables:
     def recheck(self, connection: Connection, frames: Iterable[str] = ()) -> None:
         """Check the frames' tables, or else all, if they were altered since `prepare`."""
         for key in frames if self.template else [*frames] or self.ready.definitions:
-            if self._database.concurrent_ddl or connection is not self._seen[key]:
+            if self._database.transactions.concurrent_ddl or connection is not self._seen[key]:
                 self._recheck(connection, key)
                 self._seen[key] = connection
 
@@ -458,20 +460,20 @@ class Tables:
         target = replace(self._targets[key], in_window=True, stored={})
         if not target.mode.makes_table:
             return
-        if database.definition(connection, target.name) in ("", ready.definitions[key]):
+        if database.catalog.definition(connection, target.name) in ("", ready.definitions[key]):
             return
         writer = self._writer(connection, target, ready.schemas[key], self._previews.get(key))
         if not writer.accepts_rows_of(ready.writers[key]):
             types = [each.finding for each in writer.conversions.values()]
             target.refuse([*types, "it was altered while the rows were computed: start again"])
         ready.writers[key] = writer
-        ready.definitions[key] = database.definition(connection, target.name)
+        ready.definitions[key] = database.catalog.definition(connection, target.name)
 
     def _check_distinct(self, connection: Connection) -> None:
         """Refuse a table that is named twice, once with its schema and once without."""
         seen: dict[tuple[str, str], TargetTable] = {}
         for target in self._targets.values() if len(self._modes) > 1 else ():
-            schema = target.name.schema or self._database.default_schema(connection)
+            schema = target.name.schema or self._database.catalog.default_schema(connection)
             other = seen.setdefault((fold(schema), fold(target.name.name)), target)
             if other is not target:
                 target.refuse([f"it is table {other.name}, which tables= fills already"])
@@ -493,8 +495,14 @@ class Tables:
         self, connection: Connection, target: TargetTable, exempt: Iterable[TargetTable]
     ) -> list[TableName]:
         database = self._database
-        ours = {replace(e.name, schema=database.schema_of(connection, e.name)) for e in exempt}
-        return [each for each in database.dependents(connection, target.name) if each not in ours]
+        ours = {
+            replace(e.name, schema=database.catalog.schema_of(connection, e.name)) for e in exempt
+        }
+        return [
+            each
+            for each in database.checks.find_dependents(connection, target.name)
+            if each not in ours
+        ]
 
     def _warn_of_dependents(self, connection: Connection, target: TargetTable) -> None:
         others = (each for each in self._targets.values() if each.name != target.name)
@@ -508,7 +516,7 @@ class Tables:
     def _migrated(self, connection: Connection, key: str, columns: pyarrow.Schema) -> Writer:
         """Follow the table's migration if it has one, and return its writer."""
         target, due = self._targets[key], self.migrations.due.get(key)
-        if not (due and columns.names and self._database.is_table(connection, target.name)):
+        if not (due and columns.names and self._database.catalog.is_table(connection, target.name)):
             # A mirror reads its stored rows, with the new columns, before its transaction begins.
             if key in self._previews and key not in self._derived:
                 target = target.deferring()
@@ -549,8 +557,10 @@ class Tables:
         )
         database, sent = self._database, converted_schema(columns, conversions)
         casts = bool(target.casts(connection, kinds))
-        direct = appends and not casts and database.can_append(connection, target.name, kinds)
-        parses = appends and casts and database.can_parse(connection, target.name, sent)
+        direct = (
+            appends and not casts and database.loader.can_append(connection, target.name, kinds)
+        )
+        parses = appends and casts and database.loader.can_parse(connection, target.name, sent)
         size = self._rows_per_statement
         return Writer(target, kinds, size, never_null, conversions, checks, checked, direct, parses)
 
@@ -642,7 +652,7 @@ class Tables:
         """Raise TargetUnsuitable if this sink and another would delete each other's rows."""
         if not any(isinstance(mode, ReplaceWindow) for _, mode in self._modes.values()):
             return
-        home = self._database.default_schema(connection)
+        home = self._database.catalog.default_schema(connection)
         mine = window_columns(self._modes.values(), home)
         for pipeline, sink, target, mode in ledger.others_beside(connection, run_id):
             for place in filter(mine.__contains__, stored_window_columns(target, mode, home)):
@@ -701,7 +711,7 @@ class Tables:
             for key, writer in writers.items()
             if _empties(writer.target.mode, staged[key], window)
         }
-        for statement in self._database.emptying_statements(connection, [*emptied.values()]):
+        for statement in self._database.ddl.emptying_statements(connection, [*emptied.values()]):
             execute(connection, statement)
         # Tables come before those that refer to them, so they are emptied in reverse.
         for key, writer in reversed(writers.items()):
@@ -726,7 +736,7 @@ class Tables:
 
     def _overwrite(self, clearing: Clearing, rows: Rows, window: Window) -> None:
         target = clearing.target
-        self._database.lock_for_overwrite(clearing.connection, target.name)
+        self._database.transactions.lock_for_overwrite(clearing.connection, target.name)
         try:
             if target.mode.by:
                 clearing.delete_groups(rows, target.mode.by)

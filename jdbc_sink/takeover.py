@@ -16,10 +16,10 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.casts.times import INSTANT, is_instant, offsets_s
-from jdbc_sink.databases.base import fold
 from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.errors import TimestampsShifted, ZoneDiffers
 from jdbc_sink.policy import checked_zone
+from windowlog.access.sql.databases.names import fold
 from windowlog.caller import words
 from windowlog.errors import KitError, warn
 from windowlog.rows.conversion import is_text
@@ -80,7 +80,7 @@ def warn_if_spark_shifted(connections: Connections, writer: Writer, spark: Any) 
         return
     zone = zone or target.policy.zone
     [offset_s] = offsets_s(pyarrow.array([datetime.now(UTC)], INSTANT), zone).to_pylist()
-    if offset_s == database.offset_s:
+    if offset_s == database.sessions.offset_s:
         return
     writer_name = "a JDBC driver" if words().has_flags else "df.write.jdbc"
     for name in columns if spark is None else _with_values(connections, writer, columns):
@@ -91,7 +91,7 @@ def warn_if_spark_shifted(connections: Connections, writer: Writer, spark: Any) 
         text = (
             f"The server's time zone is not {zone}. The sink stores the true instants in the"
             f" TIMESTAMP column {name}, but {writer_name} may have shifted those of older rows by"
-            f" {(offset_s - database.offset_s) / 3600:+g} hours."
+            f" {(offset_s - database.sessions.offset_s) / 3600:+g} hours."
         )
         warn(TimestampsShifted(text if words().has_flags else text + advice))
 
@@ -103,9 +103,11 @@ def _with_values(connections: Connections, writer: Writer, names: Sequence[str])
     one_row = sql.select(sql.literal_column("1", sql.Integer).label("one")).select_from(table)
 
     def filled(connection: sql.Connection) -> Iterator[str]:
-        stored = database.columns(connection, target.name) if target.exists(connection) else {}
+        stored = (
+            database.catalog.columns(connection, target.name) if target.exists(connection) else {}
+        )
         for folded, column in stored.items():
-            kind = database.arrow_type(column.type)
+            kind = database.types.arrow_type(column.type)
             # The user's own statements can put the values into any column.
             is_local = arrow.is_timestamp(kind) and not is_instant(kind)
             if folded in map(fold, names) if target.mode.makes_table else is_local:

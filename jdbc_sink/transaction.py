@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.connections import Begun, Connections, one_line
-from jdbc_sink.databases.base import NeedsMemory
+from jdbc_sink.databases.parts.sessions import NeedsMemory
 from jdbc_sink.errors import (
     CommitsLost,
     DatabaseUnavailable,
@@ -261,7 +261,7 @@ class Committer:
             if not isinstance(error, sql.exc.DBAPIError):
                 raise
             self.connections.raise_if_known(error)
-            if not self.database.is_write_conflict(error):
+            if not self.database.errors.is_write_conflict(error):
                 raise
             # Another driver updated the row first.
             moved = 0
@@ -286,7 +286,7 @@ class Committer:
             if self.redo:
                 self.letters.delete(connection, self.context, window.id)
             self.letters.insert(connection, staged.rejects, self.context, window.id)
-            self.database.check_deferred(connection)
+            self.database.transactions.check_deferred(connection)
         if self._moves_last:
             self._finish(connection, window, staged)
         self.owners.claim_window(connection, window, staged)
@@ -297,7 +297,9 @@ class Committer:
                 row_bytes = size_bytes // max(1, sum(each.num_rows for each in rows.values()))
                 targets = (self.tables.ready.writers[key].target for key in rows)
                 keyed = [target.name for target in targets if target.mode.key]
-                stack.enter_context(self.database.large_window(connection, row_bytes, keyed))
+                stack.enter_context(
+                    self.database.sessions.large_window(connection, row_bytes, keyed)
+                )
             self.tables.write(connection, rows, window, self._own_rows(window))
 
     def _finish(self, connection: Connection, window: Window, staged: Staged) -> None:
@@ -363,7 +365,7 @@ class Committer:
     def _is_data_error(self, error: Exception | None) -> bool:
         if not isinstance(error, sql.exc.DBAPIError) or self.connections.trouble(error):
             return False
-        return self.database.is_data_error(error)
+        return self.database.errors.is_data_error(error)
 
     def _sifted(self, window: Window, staged: Staged) -> Staged:
         """Separate accepted from rejected rows by trial writes that are rolled back."""
@@ -376,7 +378,7 @@ class Committer:
         try:
             self._write_rows(connection, window, rows)
             if deferred:
-                self.database.check_deferred(connection)
+                self.database.transactions.check_deferred(connection)
         except sql.exc.DBAPIError as error:
             if self._is_data_error(error):
                 return one_line(redacted(error.orig))

@@ -24,20 +24,7 @@ VALUE_BYTES = 60
 # ----------------------------------------------------------------------------
 # Nested types
 
-# How Spark marks the structs that stand for types which Arrow does not have.
-_MARKS = ("variant", "geometry", "geography")
 _PER_SECOND = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
-
-
-def opaque_type(kind: pyarrow.DataType) -> str:
-    """Return the name of a Spark type that Arrow carries in its internal encoding, or ""."""
-    fields = [kind.field(number) for number in range(kind.num_fields)]
-    if arrow.is_struct(kind):
-        for field in fields:
-            for mark in _MARKS:
-                if (field.metadata or {}).get(mark.encode()) == b"true":
-                    return mark
-    return next(filter(None, (opaque_type(field.type) for field in fields)), "")
 
 
 def leaves(column: pyarrow.ChunkedArray) -> Iterator[tuple[pyarrow.Array, bool]]:

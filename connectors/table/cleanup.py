@@ -43,7 +43,7 @@ class Cleanup:
                 # After `adopt`, older windows may have come from another table.
                 if part.id not in skipped and part.detail["origin"] == self._origin:
                     rows = self._context.recorder.rows(part.detail["rows"])
-                    self._source.delete(rows.select(list(Position.from_json(plan.end).order)))
+                    self._source.rows.delete(rows.select(list(Position.from_json(plan.end).order)))
             self._pending.popleft()
 
     def _follow_plans(self) -> None:

@@ -6,7 +6,6 @@ import logging
 import re
 from collections.abc import Sequence
 from contextlib import closing
-from dataclasses import replace
 from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any
@@ -20,7 +19,8 @@ from windowlog.errors import BadArgument, tell, warn
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from connectors.table.databases.base import Listed, Source
+    from connectors.table.databases.base import Source
+    from windowlog.access.sql.databases.catalog import Listed
     from windowlog.access.sql.servers import Password
 
 logger = logging.getLogger(__name__)
@@ -70,7 +70,7 @@ def find_tables(
     settings = Settings("tables", None, "", None, 0, False, 1, 1, _LOCK_WAIT_S)
     with closing(source_of(database, password, settings)) as source:
         source.link.input = "tables"
-        default, listed = source.link.run("list the tables", source.list_tables)
+        default, listed = source.link.run("list the tables", source.catalog.list_tables)
         kinds = {(each.schema, each.name): each.kind for each in listed if each.kind != "table"}
         found = _without(_matches(source, patterns, default, listed), exclude)
         left_out = {t: name for t, name in found.items() if t in kinds and name not in patterns}
@@ -177,11 +177,11 @@ def _exists(source: Source, name: str) -> bool:
 
 
 def _columns(source: Source, name: str) -> set[str]:
-    table = type(source)(source.link.engine, replace(source.settings, table=name))
+    table = source.for_table(name)
 
     def ask(connection: Connection) -> set[str]:
-        table.begin(connection)
-        with connection.execute(table.select(None).limit(0)) as result:
+        table.session.begin(connection)
+        with connection.execute(table.statements.select(None).limit(0)) as result:
             return {column.lower() for column in result.keys()}  # noqa: SIM118 (it is no dict)
 
     return source.link.run(f"read table {name}", ask)

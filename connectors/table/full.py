@@ -144,7 +144,7 @@ class FullLoads:
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
         """Offer the rows of one table that is not recorded, if its database streams them."""
         is_whole = self.unrecorded(plan) and not self._skipped(skips)
-        if not (is_whole and self._source.streams and len(self._handovers) == 1):
+        if not (is_whole and self._source.fetcher.streams and len(self._handovers) == 1):
             return None
         (schema,) = self._snapshot.schemas().values()
         return schema, self._counted(schema)

@@ -22,7 +22,8 @@ from connectors.table.settings import ASSUMED_LAG_S, Limit, Value
 from windowlog.errors import warn
 
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source, Transactions
+    from connectors.table.databases.base import Source
+    from connectors.table.databases.parts.clock import Transactions
 
 # No clock is as far behind UTC as this.
 _WESTMOST = timezone(timedelta(hours=-13))
@@ -76,7 +77,7 @@ class HoldBack:
     @property
     def is_lag_assumed(self) -> bool:
         """Whether neither the user nor the catalog says how late a row can be."""
-        return self._source.settings.lag_s is None and not self._source.setters
+        return self._source.settings.lag_s is None and not self._source.columns.setters
 
     @property
     def _lag_s(self) -> float:
@@ -95,10 +96,10 @@ class HoldBack:
         return self._safe.limit if self._safe else None
 
     def _propose(self, top: Top) -> None:
-        now = self._source.clock()
+        now = self._source.clock.cursor_time()
         if now is None:
             # A number from the clock may count whole seconds, which later rows share.
-            wait_s = self._lag_s + (1.0 if self._source.is_set_by_clock else 0.0)
+            wait_s = self._lag_s + (1.0 if self._source.columns.is_set_by_clock else 0.0)
             self._add(_Candidate(Limit("<=", top.values), top.seen_s + wait_s, top))
         elif now.tzinfo is not None:
             self._zone = now.tzinfo
@@ -110,9 +111,9 @@ class HoldBack:
     def _propose_without_zone(self, now: datetime, top: Top) -> None:
         # The writers may use the session's zone, and then repeat the hour before it is set back.
         # The clock is read again, because that may just have happened.
-        set_back = self._source.set_back()
-        candidate = self._before(min(now, self._source.clock() or now) - set_back, top)
-        wait_s = self._lag_s + self._source.margin_s + _step_us(top) / 1e6
+        set_back = self._source.clock.set_back()
+        candidate = self._before(min(now, self._source.clock.cursor_time() or now) - set_back, top)
+        wait_s = self._lag_s + self._source.clock.margin_s + _step_us(top) / 1e6
         if self._safe is None and not self._candidates:
             # A backlog need not wait. The writers' clock has reached the newest row in any zone.
             old_everywhere = self._settled(datetime.now(UTC)).replace(tzinfo=None)
@@ -133,7 +134,9 @@ class HoldBack:
 
     def _settled(self, instant: datetime) -> datetime:
         """Return the lowest time that a transaction can write if it begins at this instant."""
-        stamped = instant.astimezone(UTC) - timedelta(seconds=self._lag_s + self._source.margin_s)
+        stamped = instant.astimezone(UTC) - timedelta(
+            seconds=self._lag_s + self._source.clock.margin_s
+        )
         # In the hour before clocks are set back, later rows get lower times.
         offsets = (each.astimezone(self._zone).utcoffset() for each in (stamped, stamped + _HOUR))
         return stamped.astimezone(timezone(min(each or timedelta(0) for each in offsets)))
@@ -146,7 +149,7 @@ class HoldBack:
         newest = datetime.fromisoformat(str(top.values[0])).replace(tzinfo=None)
         if newest < cut.replace(tzinfo=None):
             return _Candidate(Limit("<=", top.values), 0.0, top, newest)
-        limit = Limit("<", [self._source.time_value(cut)])
+        limit = Limit("<", [self._source.clock.time_value(cut)])
         return _Candidate(limit, 0.0, None, cut.replace(tzinfo=None))
 
     def _check(self, top: Top) -> list[str]:
@@ -155,7 +158,7 @@ class HoldBack:
         due = [each for each in self._candidates if each.due_s <= now_s]
         if not due:
             return []
-        found = self._source.open_transactions()
+        found = self._source.clock.open_transactions()
         self._report_passed(found)
         running, prepared = found.running, found.prepared
         by_holders: dict[frozenset[str], _Candidate] = {}

@@ -282,18 +282,18 @@ class TableInput(
         if self._full:
             return self._full.bounds()
         with self._in_use():
-            self._source.refuse_null_cursors()
-            now, present = self._source.clock(), []
+            self._source.checks.refuse_null_cursors()
+            now, present = self._source.clock.cursor_time(), []
             if now is not None:
-                present = [Limit("<=", [self._source.time_value(now + _PRESENT)])]
+                present = [Limit("<=", [self._source.clock.time_value(now + _PRESENT)])]
                 self._warn_of_future(Limit(">", present[0].values))
-            last = self._source.last(present)
+            last = self._source.rows.last(present)
             if last is not None:
-                self._source.check_greatest(last[0])
+                self._source.checks.check_greatest(last[0])
         return Bounds(None if last is None else Top(last))
 
     def _warn_of_future(self, future: Limit) -> None:
-        if not self._has_warned and self._source.count([future], 1):
+        if not self._has_warned and self._source.rows.count([future], 1):
             self._has_warned = True
             text = (
                 f"Input {self._opened.name}: {self._settings.source} has rows whose"
@@ -333,12 +333,12 @@ class TableInput(
             position = None if after is None else Position.from_json(after)
             # With rows, `RecentRows.after` checks the position.
             self._check_now_and_then(position if rows is None else None)
-            order, unlisted = self._source.order, self._source.unlisted
+            order, unlisted = self._source.columns.order, self._source.columns.unlisted
             if rows is None:
                 return Plan((), self._unmoved(position) or after, bytes=0, records=0)
-            last = Limit(">", self._source.position_of(rows))
+            last = Limit(">", self._source.rows.position_of(rows))
             recent = self._recent.after(position, rows)
-            rows = self._source.with_guesses(rows)
+            rows = self._source.columns.with_guesses(rows)
             schema = self._stored(pyarrow.schema(map(own_field, rows.schema)))
             end = Position(order, last, schema, unlisted=unlisted, recent=recent)
         self._aside.check(self._settings.table, None, _listed(rows, end))
@@ -356,35 +356,37 @@ class TableInput(
     def _follow_declarations(self, after: Json) -> None:
         """A job that began without its source's types goes on without them."""
         schema = None if after is None else Position.from_json(after).schema
-        self._source.declares = schema is None or has_declarations(schema)
+        self._source.session.declares = schema is None or has_declarations(schema)
         if schema is not None:
-            self._source.keep_guesses(schema)
+            self._source.columns.keep_guesses(schema)
 
     def _stored(self, schema: pyarrow.Schema) -> pyarrow.Schema:
         """Return the columns as the position holds them, and the sinks get them."""
-        if self._source.declares:
-            return with_declarations(schema, self._source.schema)
+        if self._source.session.declares:
+            return with_declarations(schema, self._source.columns.schema)
         return without_declarations(schema)
 
     def _unmoved(self, position: Position | None) -> Json:
         """Return the same position with today's columns, or None if it has those already."""
         source = self._source
         if position is None:
-            return Position(source.order, None, source.schema, unlisted=source.unlisted).to_json()
+            return Position(
+                source.columns.order, None, source.columns.schema, unlisted=source.columns.unlisted
+            ).to_json()
         was = position.schema, list(position.unlisted)
-        if not source.columns or was == (source.schema, source.unlisted):
+        if not source.columns.by_name or was == (source.columns.schema, source.columns.unlisted):
             return None
-        self._recent.check_columns(position, source.schema)
-        schema = self._stored(source.schema)
+        self._recent.check_columns(position, source.columns.schema)
+        schema = self._stored(source.columns.schema)
         return replace(
-            position, order=source.order, schema=schema, unlisted=source.unlisted
+            position, order=source.columns.order, schema=schema, unlisted=source.columns.unlisted
         ).to_json()
 
     def _check_now_and_then(self, position: Position | None) -> None:
         """Warn of rows that may be missed. A run gives each warning about the catalog once."""
-        if time.monotonic() < self._check_due_s or not self._source.columns:
+        if time.monotonic() < self._check_due_s or not self._source.columns.by_name:
             return
-        doubts = self._source.doubts()
+        doubts = self._source.checks.doubts()
         if self._hold_back.is_lag_assumed:
             text = (
                 f"Input {self._opened.name}: the catalog shows no default or trigger that sets"
@@ -410,17 +412,17 @@ class TableInput(
             return []
         if self._has_other_time_type(position):
             reset = pipeline_command("reset", self._opened.name, "--to", "VALUE")
-            raise self._source.unsuitable(
+            raise self._source.errors.unsuitable(
                 f"the type of {position.order[0]} has changed since the position ({position})",
                 "Reset the position to the value that this row has now.",
                 [("read again from that value", reset)],
             )
-        if list(position.order) != self._source.order:
-            was, now = ", ".join(position.order), ", ".join(self._source.order)
+        if list(position.order) != self._source.columns.order:
+            was, now = ", ".join(position.order), ", ".join(self._source.columns.order)
             reset = pipeline_command(
                 "reset", self._opened.name, "--to", str(position.start.values[0])
             )
-            raise self._source.unsuitable(
+            raise self._source.errors.unsuitable(
                 f"its position is by ({was}), but the cursor and key are now ({now})",
                 "Restore the key, or reset the position.",
                 [("read again from the last cursor value", reset)],
@@ -429,15 +431,15 @@ class TableInput(
 
     def _has_other_time_type(self, position: Position) -> bool:
         """Return whether the cursor became or ceased to be a time, or gained or lost its zone."""
-        if not position.order or list(position.order) != self._source.order:
+        if not position.order or list(position.order) != self._source.columns.order:
             return False
         name = position.order[0]
-        was, now = position.schema.field(name).type, self._source.columns[name].type
+        was, now = position.schema.field(name).type, self._source.columns.by_name[name].type
         return was != now and any(map(pyarrow.types.is_timestamp, (was, now)))
 
     def _check_start(self, start: Limit, top: Top) -> None:
         """Look for signs that new rows get cursors below the position."""
-        self._source.check_position(start.values[0])
+        self._source.checks.check_position(start.values[0])
         at, greatest = start.values[0], top.values[0]
         is_ahead = isinstance(at, int) and isinstance(greatest, int) and greatest < at
         # In an outbox, the rows at the position have been deleted.
@@ -462,10 +464,10 @@ class TableInput(
         within = [*start, Limit("<=", top.values)]
         if not self._opened.in_run:
             # A preview logs nothing, and cannot wait.
-            return self._source.window(start, within[-1:])
+            return self._source.rows.window(start, within[-1:])
         safe = self._hold_back.limit(top)
         rows = None if safe is None else self._read_ahead.window(start, [within[-1], safe])
-        if rows is None and self._hold_back.reason and self._source.count(within, 1):
+        if rows is None and self._hold_back.reason and self._source.rows.count(within, 1):
             self._waiting = [f"{self._hold_back.reason} for {self._settings.source}"]
         return rows
 
@@ -560,7 +562,7 @@ class TableInput(
             if not isinstance(top, Top) or start == [Limit(">", top.values)]:
                 return Lag(records=0)
             at_most = _LAG_ROWS_MAX if self._opened.in_run else None
-            return Lag(records=self._source.count([*start, Limit("<=", top.values)], at_most))
+            return Lag(records=self._source.rows.count([*start, Limit("<=", top.values)], at_most))
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning", "end", or the first cursor value to read."""
@@ -573,14 +575,14 @@ class TableInput(
             start, end = position.start, position.to_json()
             before = None if after is None else Position.from_json(after)
             if before is not None and (
-                list(before.order) != source.order or self._has_other_time_type(before)
+                list(before.order) != source.columns.order or self._has_other_time_type(before)
             ):
                 return Seek(end, None, None)
             old = [before.start] if before is not None and before.start else []
             new = [start] if start else []
-            both = source.count([*old, *new])
+            both = source.rows.count([*old, *new])
             # Rows may arrive between the counts.
-            again, passed_over = (max(0, source.count(each) - both) for each in (new, old))
+            again, passed_over = (max(0, source.rows.count(each) - both) for each in (new, old))
         return Seek(end, again, passed_over)
 
     def _position_at(self, to: str, argument: str) -> Position:
@@ -589,8 +591,14 @@ class TableInput(
             top = self.bounds().detail
             start = Limit(">", top.values) if isinstance(top, Top) else None
         elif to != "beginning":
-            start = Limit(">=", [source.cursor_value(to, argument)])
-        return Position(source.order, start, self._stored(source.schema), True, source.unlisted)
+            start = Limit(">=", [source.clock.cursor_value(to, argument)])
+        return Position(
+            source.columns.order,
+            start,
+            self._stored(source.columns.schema),
+            True,
+            source.columns.unlisted,
+        )
 
     def close(self) -> None:
         """Close the connection. The input can be opened again."""

@@ -41,9 +41,13 @@ class ReadAhead:
         if fetched is not None and fetched.exception() is None and start == self._start:
             rows = fetched.result()
         if rows is None:
-            rows = self._source.window(start, ends)
-        if rows is not None and rows.nbytes >= _WINDOW_BYTES_MIN and self._source.reads_ahead:
-            last = self._source.position_of(rows)
+            rows = self._source.rows.window(start, ends)
+        if (
+            rows is not None
+            and rows.nbytes >= _WINDOW_BYTES_MIN
+            and self._source.session.reads_ahead
+        ):
+            last = self._source.rows.position_of(rows)
             if Limit("<=", last) not in ends:
                 self._start, self._ends = [Limit(">", last)], ends
         return rows
@@ -53,7 +57,7 @@ class ReadAhead:
         ends, self._ends = self._ends, ()
         if ends:
             thread = ThreadPool(1, "table-read-ahead")
-            self._fetching = thread.submit(self._source.window, self._start, ends)
+            self._fetching = thread.submit(self._source.rows.window, self._start, ends)
             thread.shutdown(wait=False)
 
     def wait(self) -> None:

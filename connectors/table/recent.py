@@ -37,7 +37,7 @@ class RecentRows:
             return Recent(position.start, 0)
         self._check_last_row(position)
         start = position.recent.start
-        count = self._source.count(_range(position))
+        count = self._source.rows.count(_range(position))
         late = count - position.recent.count
         if late + position.recent.newest > 0 and self._is_deleted(position):
             late += position.recent.newest
@@ -60,7 +60,7 @@ class RecentRows:
         was = position.recent and position.recent.last_row
         if not was or position.start is None or position.start == self._replaced_at:
             return
-        now = _checksums(self._source.row_at(position.start.values))
+        now = _checksums(self._source.rows.row_at(position.start.values))
         if any(was[name] != now[name] for name in was.keys() & now.keys()):
             name, last = self._source.link.input, str(position.start.values[0])
             text = (
@@ -77,7 +77,7 @@ class RecentRows:
         """Return whether an outbox has lost the last window's rows, which go all at once."""
         if not self._source.settings.deletes or position.start is None:
             return False
-        return not self._source.count([Limit("=", position.start.values)], 1)
+        return not self._source.rows.count([Limit("=", position.start.values)], 1)
 
     def after(self, position: Position | None, rows: pyarrow.Table) -> Recent:
         """Check the old position, and return the range for the one that follows these rows."""
@@ -85,12 +85,14 @@ class RecentRows:
         if position is not None and position.start is not None:
             recent = self.check(position)
             self.check_columns(position, rows.schema)
-        last_row = _checksums(rows.slice(len(rows) - 1)) if self._source.reuses_ids else None
+        last_row = (
+            _checksums(rows.slice(len(rows) - 1)) if self._source.columns.reuses_ids else None
+        )
         if len(rows) > _RECENT_ROWS:
-            before = self._source.position_of(rows.slice(0, len(rows) - _RECENT_ROWS))
+            before = self._source.rows.position_of(rows.slice(0, len(rows) - _RECENT_ROWS))
             return Recent(Limit(">", before), _RECENT_ROWS, _RECENT_ROWS, last_row)
         if position is not None and recent.count > 2 * _RECENT_ROWS:
-            first = self._source.last(_range(position), _RECENT_ROWS + 1)
+            first = self._source.rows.last(_range(position), _RECENT_ROWS + 1)
             recent = Recent(Limit(">", first), _RECENT_ROWS) if first else recent
         return Recent(recent.start, recent.count + len(rows), len(rows), last_row)
 
@@ -98,11 +100,11 @@ class RecentRows:
         """Warn if a default or a backfill has given values to rows without raising their cursor."""
         if position.start is None or position.is_reset:
             return
-        known = {*position.schema.names, *self._source.unlisted, *self._checked_columns}
+        known = {*position.schema.names, *self._source.columns.unlisted, *self._checked_columns}
         added = [name for name in schema.names if name not in known]
         self._checked_columns.update(added)
         read = [Limit("<=", position.start.values)]
-        if filled := [name for name in added if self._source.has_values(name, read)]:
+        if filled := [name for name in added if self._source.rows.has_values(name, read)]:
             name, source = self._source.link.input, self._source.settings.source
             text = (
                 f"Input {name}: the new column {', '.join(filled)} of {source} arrives from this"

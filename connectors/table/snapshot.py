@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Generator, Mapping
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.databases.base import Column, Source, schema_of, with_types
+from connectors.table.databases.base import Source
+from connectors.table.databases.parts.columns import schema_of, with_types
+from windowlog.access.sql.databases.types import ResultColumn
 from windowlog.errors import warn
 from windowlog.rows.declared import with_key_position
 from windowlog.rows.spill import Spill
@@ -28,11 +29,7 @@ class Snapshot:
     def __init__(self, source: Source, tables: Mapping[str, str | None]) -> None:
         self._link = source.link
         self._first = source
-        self._sources = {}
-        for part, table in tables.items():
-            each = type(source)(source.link.engine, replace(source.settings, table=table))
-            each.link = source.link
-            self._sources[part] = each
+        self._sources = {part: source.for_table(table) for part, table in tables.items()}
         what = source.settings.source if len(tables) == 1 else f"{len(tables)} tables"
         self._action = f"read {what}"
         self.warned: set[str] = set()
@@ -44,7 +41,7 @@ class Snapshot:
             for part, source in self._sources.items():
                 action = f"read {source.settings.source}"
                 found[part] = self._link.run(action, partial(_schema, source))
-                for doubt in source.hidden_rows(found[part].names[0]):
+                for doubt in source.checks.hidden_rows(found[part].names[0]):
                     if str(doubt) not in self.warned:
                         self.warned.add(str(doubt))
                         warn(doubt)
@@ -67,40 +64,44 @@ class Snapshot:
         # One statement sees one state anyway, and sees a table that was replaced while it waited.
         is_several = len(self._sources) > 1
         if is_several:
-            self._first.begin_snapshot(connection)
-        self._first.begin(connection)
+            self._first.session.begin_snapshot(connection)
+        self._first.session.begin(connection)
         # This also locks the tables against changes of their columns.
-        found = {part: source.look_up_all(connection) for part, source in self._sources.items()}
-        if is_several and self._first.outdates_snapshot(connection):
+        found = {
+            part: source.columns.look_up_all(connection) for part, source in self._sources.items()
+        }
+        if is_several and self._first.session.outdates_snapshot(connection):
             return None
         spill = Spill()
         for part, source in self._sources.items():
-            source.fetch_all(connection, found[part][0], partial(spill.add, group=part))
+            source.fetcher.fetch_all(connection, found[part][0], partial(spill.add, group=part))
         return {part: _table(spill, part, self._sources[part], *found[part]) for part in found}
 
     def batches(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
         """Yield the rows of the only table while they arrive. `schema` comes from `schemas`."""
         (source,) = self._sources.values()
         with self._link.once(self._action) as connection:
-            source.begin(connection)
-            columns, key = source.look_up_all(connection)
+            source.session.begin(connection)
+            columns, key = source.columns.look_up_all(connection)
             if _marked(columns, key) != schema:
                 reason = f"the columns of {source.settings.source} changed as the load began"
                 raise self._link.unavailable(0, reason, "Run again.")
-            for rows in source.stream(connection, source.selecting(columns), columns):
+            for rows in source.fetcher.stream(
+                connection, source.statements.select_for_fetch(columns), columns
+            ):
                 yield from table_of(rows.columns, schema).to_batches()
 
 
 def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
-    source.begin(connection)
-    columns, key = source.look_up_all(connection)
+    source.session.begin(connection)
+    columns, key = source.columns.look_up_all(connection)
     if not columns:
         action = f"read {source.settings.source}"
         raise source.link.unreadable(action, "it has no columns", "Leave it out.")
-    return _marked([*map(source.guessed, columns)], key)
+    return _marked([*map(source.columns.with_guessed_type, columns)], key)
 
 
-def _marked(columns: list[Column], key: list[str]) -> pyarrow.Schema:
+def _marked(columns: list[ResultColumn], key: list[str]) -> pyarrow.Schema:
     return pyarrow.schema(
         with_key_position(field, key.index(field.name)) if field.name in key else field
         for field in schema_of(columns)
@@ -108,9 +109,9 @@ def _marked(columns: list[Column], key: list[str]) -> pyarrow.Schema:
 
 
 def _table(
-    spill: Spill, part: str, source: Source, columns: list[Column], key: list[str]
+    spill: Spill, part: str, source: Source, columns: list[ResultColumn], key: list[str]
 ) -> pyarrow.Table:
-    schema = _marked([*map(source.guessed, columns)], key)
+    schema = _marked([*map(source.columns.with_guessed_type, columns)], key)
     if not (batches := spill.batches_of([part])):
         return schema.empty_table()
     return table_of(with_types(joined(batches), schema).columns, schema)

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from jdbc_sink.databases.base import fold
+from windowlog.access.sql.databases.names import fold
 
 _TOKEN = re.compile(
     r"""(?sx) (?P<gap> (?:\s|--[^\n]*|/\*.*?\*/)*+ )

@@ -9,38 +9,42 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from jdbc_sink.databases.base import Database, key_sql, quote
 from jdbc_sink.databases.create_text import CreateTable, is_unique_index
+from jdbc_sink.databases.parts.ddl import Ddl, key_sql
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.names import TableName, quote
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, TableName
-
 _KEPT = "windowed_kept_rows"
 
 
-class Rebuilds(Database):
-    """A database in a file. There are no statements for a table that has foreign keys to it."""
+class RebuildingDdl(Ddl):
+    """The DDL of a database in a file. It cannot rebuild a table that has foreign keys to it."""
 
     def retyping_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
         """Make the table again."""
         value = self.converted_sql(quote(connection, column.name), column.type, kind)
-        return self._with_type(connection, table, column, kind, value)
+        return self._rebuild_with_type(connection, table, column, kind, value)
 
     def relaxing_statements(
         self, connection: Connection, table: TableName, column: Column
     ) -> list[str]:
         """Make the table again."""
-        return self._rebuilt(connection, table, lambda text: text.drop_not_null(column.name), {})
+        return self._rebuilding_statements(
+            connection, table, lambda text: text.drop_not_null(column.name), {}
+        )
 
     def unkeying_statements(
         self, connection: Connection, table: TableName, key: Sequence[str]
     ) -> list[str]:
         """Make the table again."""
-        statements = self._rebuilt(connection, table, lambda text: text.drop_key(key), {})
+        statements = self._rebuilding_statements(
+            connection, table, lambda text: text.drop_key(key), {}
+        )
         return [each for each in statements if not is_unique_index(each, key)]
 
     def keying_statements(
@@ -48,30 +52,39 @@ class Rebuilds(Database):
     ) -> list[str]:
         """Make the table again."""
         constraint = key_sql(connection, key, is_primary=is_primary)
-        return self._rebuilt(connection, table, lambda text: text.add(constraint), {})
+        return self._rebuilding_statements(connection, table, lambda text: text.add(constraint), {})
 
-    def _with_type(
+    def _rebuild_with_type(
         self, connection: Connection, table: TableName, column: Column, kind: str, value: str | None
     ) -> list[str]:
-        """`value` is SQL for the column's new values. With None, the table ends up empty."""
-        values = None if value is None else {column.name: value}
-        return self._rebuilt(connection, table, lambda t: t.set_type(column.name, kind), values)
+        """Return the statements that make the table again with another type for one column.
 
-    def _rebuilt(
+        `value` is SQL for the column's new values. With None, the table ends up empty.
+        """
+        values = None if value is None else {column.name: value}
+        return self._rebuilding_statements(
+            connection, table, lambda t: t.set_type(column.name, kind), values
+        )
+
+    def _rebuilding_statements(
         self,
         connection: Connection,
         table: TableName,
         edit: Callable[[CreateTable], None],
         values: Mapping[str, str] | None,
     ) -> list[str]:
-        statements = self.table_statements(connection, table)
-        if not statements or self.referrers(connection, table):
+        """Make the table again from its CREATE TABLE, which `edit` changes first.
+
+        `values` has SQL for the columns that get new values. With None, the table ends up empty.
+        """
+        statements = self._catalog.table_statements(connection, table)
+        if not statements or self._catalog.referrers(connection, table):
             return []
         edit(create := CreateTable(statements[0]))
         target = table.quoted(connection)
         if values is None:
             return [f"DROP TABLE {target}", str(create), *statements[1:]]
-        stored = self.columns(connection, table).values()
+        stored = self._catalog.columns(connection, table).values()
         names = {each.name: quote(connection, each.name) for each in stored if not each.generated}
         selected = ", ".join(f"{values.get(name, each)} AS {each}" for name, each in names.items())
         return [

@@ -19,11 +19,11 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import TableName, fold
 from jdbc_sink.generic.types import plain_type
 from jdbc_sink.modes import Accumulate, Mode, ReplaceWindow, Upsert
 from jdbc_sink.rows import batches_of
 from jdbc_sink.values import is_delete
+from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.caller import words
 from windowlog.rows.history import CONFIRMED_AT, VALID_FROM, VALID_TO
 from windowlog.rows.pieces import map_slices, piece_bytes

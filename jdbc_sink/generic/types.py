@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Dialect
     from sqlalchemy.types import TypeEngine
 
-    from jdbc_sink.databases.base import ValueCheck
+    from jdbc_sink.databases.parts.values import ValueCheck
 
 # 0001-01-01 and 9999-12-31, the range of Python's dates, in days since 1970.
 _FIRST_DAY, _LAST_DAY = -719_162, 2_932_896
@@ -44,7 +44,7 @@ _PLAIN = (
 )
 
 
-class Types:
+class DialectTypes:
     """Translates between Arrow types, SQLAlchemy types and their names in one dialect.
 
     Attributes:
@@ -208,7 +208,7 @@ class Types:
 
 
 def form_of(check: ValueCheck | None) -> Form:
-    """Describe a column by the check that `Types.value_check` has made for it."""
+    """Describe a column by the check that `DialectTypes.value_check` has made for it."""
     return Form(second_digits=check.keywords.get("digits") if isinstance(check, partial) else None)
 
 

@@ -11,7 +11,7 @@ import hashlib
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from jdbc_sink.databases.base import execute
+from windowlog.access.sql.databases.names import execute
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -123,7 +123,7 @@ class EarlyAppend:
         self._database = database
         try:
             self._begun = connection, _ = self._connections.begin()
-            database.begin(connection, min(LOCK_WAIT_S, self._usual_wait_s()))
+            database.transactions.begin(connection, min(LOCK_WAIT_S, self._usual_wait_s()))
             self._tables.recheck(connection)
         except (KitError, sql.exc.DBAPIError) as error:
             self._give_up(type(error).__name__)
@@ -155,7 +155,7 @@ class EarlyAppend:
         self._join()
         if self._begun is not None and self._database is not None:
             try:
-                self._database.begin(self._begun[0], self._usual_wait_s())
+                self._database.transactions.begin(self._begun[0], self._usual_wait_s())
             except sql.exc.DBAPIError as error:
                 self._give_up(type(error).__name__)
 

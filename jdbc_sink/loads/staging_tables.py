@@ -22,13 +22,13 @@ from uuid import uuid4
 import sqlalchemy as sql
 
 from jdbc_sink.connections import Connections, one_line
-from jdbc_sink.databases.base import TableName, execute
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnavailable, DatabaseUnusable, StagingFailed
 from jdbc_sink.loads.claims import Claim, is_released
 from jdbc_sink.loads.spools import folder_name
 from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, staging_schema, task_function
 from jdbc_sink.writing.conversions import converted_schema
 from jdbc_sink.writing.server_rows import ServerRows, unpacked
+from windowlog.access.sql.databases.names import TableName, execute
 from windowlog.access.sql.servers import task_login
 from windowlog.access.urls import redacted
 from windowlog.errors import KitError, NotHeld
@@ -106,7 +106,7 @@ class StagingTables:
         """
         stored = converted_schema(schema, writer.conversions)
         try:
-            login, loader = self._login(window), self._database.task_loader()
+            login, loader = self._login(window), self._database.loader.task_loader()
             table = self._create(stored, window, login)
             assert loader is not None
             job = Job(login, loader.load_rows, table, schema, writer.rules(), max_rejects)
@@ -148,13 +148,13 @@ class StagingTables:
 
     def _create(self, schema: pyarrow.Schema, window: Window, login: Login) -> str:
         """Create a table and return its quoted name."""
-        kinds, _ = self._database.column_types(staging_schema(schema))
+        kinds, _ = self._database.types.column_types(staging_schema(schema))
         columns = ", ".join(f"{name} {kind}" for name, kind in kinds.items())
 
         def create(connection: Connection) -> str:
             name = TableName(self._new_name(window, login), self._schema)
             table = self._quoted(connection, name)
-            execute(connection, self._database.staging_table_sql(table, columns))
+            execute(connection, self._database.loader.staging_table_sql(table, columns))
             self._own.append(name)
             return table
 
@@ -176,7 +176,7 @@ class StagingTables:
 
     def _quoted(self, connection: Connection, table: TableName) -> str:
         # A task's connection may have another search path.
-        schema = table.schema or self._database.default_schema(connection)
+        schema = table.schema or self._database.catalog.default_schema(connection)
         return TableName(table.name, schema).quoted(connection)
 
     def _run(self, frame: DataFrame, job: Job, window: Window) -> list[Any]:
@@ -273,7 +273,7 @@ class StagingTables:
         was_stuck = self._stuck.pop(table, None) is not None
         try:
             with self._connections.transaction() as connection:
-                self._database.begin(connection, _DROP_WAIT_S)
+                self._database.transactions.begin(connection, _DROP_WAIT_S)
                 execute(connection, f"DROP TABLE IF EXISTS {self._quoted(connection, table)}")
         except DatabaseUnavailable:
             self._stuck[table] = 0

@@ -50,10 +50,10 @@ def check_side_effects(connection: Connection, target: TargetTable, frame: pyarr
     findings = [
         f"a foreign key of table {other} has an ON DELETE action, which would also delete or change"
         " rows that the source still has"
-        for other in database.dependents(connection, target.name)
+        for other in database.checks.find_dependents(connection, target.name)
     ]
     target.refuse(findings, f"Drop that foreign key in the mirror. {SEE_EXISTING}.")
-    for name in database.triggers(connection, target.name):
+    for name in database.checks.find_triggers(connection, target.name):
         text = (
             f"Sink {target.sink}: trigger {name} of table {target.name} fires for the mirrored"
             " changes. If it sets values or writes other mirrored tables, they will differ from the"
@@ -149,7 +149,7 @@ class Changes:
             raise RuntimeError(f"another run added rows to table {self._table} meanwhile")
         if not self.is_history:
             # In an empty table, a DELETE could only find rows that others have added since.
-            security = target.database.row_security(connection, target.name)
+            security = target.database.checks.row_security(connection, target.name)
             self.empties = risk.count > 0 or security.may_hide_rows
 
     def _truncation_risk(self, connection: Connection, target: TargetTable) -> Risk:
@@ -200,7 +200,7 @@ class Changes:
     def lock(self, connection: Connection, target: TargetTable, shared: SharedTables) -> None:
         """Wait for other writers. Fail this attempt if they have changed what `stage` read."""
         if self._reads or self._truncates or not self._are_records:
-            target.database.lock_for_overwrite(connection, target.name)
+            target.database.transactions.lock_for_overwrite(connection, target.name)
         if self._truncates:
             self._confirm_truncation(connection, target, shared)
         with self.refusing():
@@ -404,7 +404,7 @@ def _tick(target: TargetTable, kind: pyarrow.DataType) -> int:
     """Return the least difference of two times that the table keeps."""
     if not arrow.is_timestamp(kind):
         return 1
-    digits = target.database.form(target.stored[VALID_FROM]).second_digits
+    digits = target.database.values.form(target.stored[VALID_FROM]).second_digits
     return max(1, per_second(kind) // int(10 ** (6 if digits is None else digits)))
 
 

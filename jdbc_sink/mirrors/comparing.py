@@ -12,9 +12,9 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.times import instants_of, local
-from jdbc_sink.databases.base import execute, fold, quote
 from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.writing.conversions import stored_type
+from windowlog.access.sql.databases.names import execute, fold, quote
 from windowlog.rows.conversion import is_bytes, is_number, is_text
 from windowlog.rows.postgresql_texts import decoded
 from windowlog.rows.special import has_infinity, signs_of, with_infinities, without_infinities
@@ -23,7 +23,9 @@ from windowlog.rows.spill import Spill
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, Database, TableName
+    from jdbc_sink.databases.base import Database
+    from windowlog.access.sql.databases.catalog import Column
+    from windowlog.access.sql.databases.names import TableName
 
 _PRINTING = "SELECT set_config('DateStyle', 'ISO', true), set_config('bytea_output', 'hex', true)"
 
@@ -32,8 +34,10 @@ def all_rows(
     connection: Connection, database: Database, table: TableName, schema: pyarrow.Schema, zone: str
 ) -> Spill:
     """Return those columns of the source's schema that the table has. `zone` is the sink's."""
-    exists = database.is_table(connection, table) or database.is_view(connection, table)
-    stored = database.columns(connection, table) if exists else {}
+    exists = database.catalog.is_table(connection, table) or database.catalog.is_view(
+        connection, table
+    )
+    stored = database.catalog.columns(connection, table) if exists else {}
     fields, spill = [field for field in schema if fold(field.name) in stored], Spill()
     if not fields:
         return spill
@@ -42,7 +46,7 @@ def all_rows(
     names = (quote(connection, each.name) for each in columns)
     is_printed = [_is_printed(database, *pair) for pair in zip(columns, kinds, strict=True)]
     values = (
-        f"CAST({name} AS TEXT)" if prints else database.read_sql(name, kind, column.type)
+        f"CAST({name} AS TEXT)" if prints else database.statements.read_sql(name, kind, column.type)
         for name, kind, column, prints in zip(names, kinds, columns, is_printed, strict=True)
     )
     readers = [decoded if prints else _array for prints in is_printed]
@@ -51,8 +55,8 @@ def all_rows(
     query = f"SELECT {', '.join(values)} FROM {table.quoted(connection)}"
     # The source prints the instants within a range or a composite value in UTC.
     with (
-        database.in_zone(connection, "UTC"),
-        closing(database.read_pieces(connection, query)) as pieces,
+        database.transactions.in_zone(connection, "UTC"),
+        closing(database.loader.read_pieces(connection, query)) as pieces,
     ):
         for piece in pieces:
             arrays = zip(fields, map(call, readers, piece, kinds), strict=True)
@@ -62,7 +66,7 @@ def all_rows(
 
 def _read_type(database: Database, column: Column, field: pyarrow.Field) -> pyarrow.DataType:
     """Read numbers and times as they are stored, and all else in the source's type."""
-    stored = stored_type(field.type, column, database, database.form(column), rounds=True)
+    stored = stored_type(field.type, column, database, database.values.form(column), rounds=True)
     return stored if is_number(stored) or arrow.is_timestamp(stored) else field.type
 
 
@@ -72,7 +76,7 @@ def _is_printed(database: Database, column: Column, kind: pyarrow.DataType) -> b
         return False
     if arrow.is_list(kind) and is_text(kind.value_type):
         return column.type.endswith("[]")
-    is_same = database.arrow_type(column.type) == kind
+    is_same = database.types.arrow_type(column.type) == kind
     return is_same and bool(arrow.is_list(kind) or arrow.is_decimal(kind) or has_infinity(kind))
 
 

@@ -49,7 +49,11 @@ class Migrations:
         if window is None:
             yield
             return
-        with database.sole_migration(connection, window.log_id) if self.due else nullcontext():
+        with (
+            database.transactions.sole_migration(connection, window.log_id)
+            if self.due
+            else nullcontext()
+        ):
             held = ledger.read(connection, locked=True)
             if window.is_in(held, identity) or (self.due and not window.follows(held, identity)):
                 raise refusal(f"the ledger {ledger.name} is not at window {window.id - 1}")
@@ -62,7 +66,9 @@ class Migrations:
         assert self._ledger is not None
         if table.sharing.writers:
             # Other mirrors must not write between the guard's counts and the steps.
-            table.target.database.lock_for_overwrite(table.connection, table.target.name)
+            table.target.database.transactions.lock_for_overwrite(
+                table.connection, table.target.name
+            )
         marks, name = self._ledger.notes.renamed, str(table.target.name)
         before = [column.name for column in table.columns().values()]
         count, mark = marks.get(name, (0, ""))

@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from jdbc_sink.databases.base import TableName, execute, quote
+from windowlog.access.sql.databases.names import TableName, execute, quote
 from windowlog.errors import NotHeld, tell
 from windowlog.ownership.protection import Protection
 from windowlog.ownership.sharing import Sharing, choose_answer
@@ -93,14 +93,10 @@ def count_current_rows(connection: Connection, target: TargetTable, *, is_histor
     query = f"SELECT count(*) FROM {target.name.quoted(connection)}"
     if is_history:
         query += f" WHERE {quote(connection, target.stored[VALID_TO].name)} IS NULL"
-    return int(execute(connection, target.database.latest_sql(query)).scalar_one())
+    return int(execute(connection, target.database.transactions.latest_sql(query)).scalar_one())
 
 
 def refuse_old_snapshot(connection: Connection, target: TargetTable) -> None:
-    """Fail the attempt if MySQL, which reads the ledger from a snapshot, has newer rows."""
-    query = f"SELECT count(*) FROM {target.name.quoted(connection)}"
-    latest = target.database.latest_sql(query)
-    if latest == query:
-        return
-    if execute(connection, latest).scalar() != execute(connection, query).scalar():
+    """Fail the attempt if the table has changed since the snapshot in which the ledger was read."""
+    if target.database.transactions.has_newer_rows(connection, target.name):
         raise RuntimeError(f"another run changed rows of table {target.name} meanwhile")

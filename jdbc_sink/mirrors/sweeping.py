@@ -13,7 +13,6 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.mirrors.changes import History, Transact
@@ -21,6 +20,7 @@ from jdbc_sink.mirrors.sharing import count_current_rows, refuse_old_snapshot
 from jdbc_sink.rows import ONLY
 from jdbc_sink.writing.rejects import sift_values
 from jdbc_sink.writing.stored_rows import StoredRows
+from windowlog.access.sql.databases.names import execute, fold
 from windowlog.errors import warn
 from windowlog.mirrors.sweeps import Sweeps, without_keys
 from windowlog.rows.history import VALID_TO
@@ -133,7 +133,7 @@ def _unseen(table: StoredRows, writer: Writer, derived: Changes, sweep: Sweep) -
 
 
 def _warn_of_hidden_rows(connection: Connection, target: TargetTable) -> None:
-    security = target.database.row_security(connection, target.name)
+    security = target.database.checks.row_security(connection, target.name)
     if security.may_hide_rows:
         text = (
             f"Sink {target.sink}: row-level security may hide rows of table {target.name} that the"
@@ -155,8 +155,8 @@ def _remove_null_keys(
         close = table.update().where(lacks, table.c[names[-1]].is_(None))
         connection.execute(close.values({names[-1]: end[0][0].as_py()}))
     else:
-        with database.source(connection, end) as source:
-            terms = target.terms(connection, database.column_types(end.schema)[0], source, 0)
+        with database.loader.from_item(connection, end) as source:
+            terms = target.terms(connection, database.types.column_types(end.schema)[0], source, 0)
             column = terms.quote(VALID_TO)
             nulls = " OR ".join(f"{terms.quote(name)} IS NULL" for name in key)
             change = f"{column} = (SELECT {column} FROM {terms.source})"

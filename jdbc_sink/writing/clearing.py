@@ -11,11 +11,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow
 
-from jdbc_sink.databases.base import Deletion, RowSecurity, execute, fold, quote
+from jdbc_sink.databases.parts.checks import RowSecurity
+from jdbc_sink.databases.parts.statements import Deletion
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt, ForeignRows
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import group_deletion, null_columns_sql
 from jdbc_sink.writing.server_rows import ServerRows
+from windowlog.access.sql.databases.names import execute, fold, quote
 from windowlog.errors import warn
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request
@@ -25,8 +27,9 @@ from windowlog.wiring import StoredRows
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Database, TableName
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.writing.table import TargetTable
+    from windowlog.access.sql.databases.names import TableName
 
 # The number of a run's rows, and hashes of the smallest and greatest value of some columns. The
 # ledger stores it, so that a redo can tell these rows from others with the same window id.
@@ -68,11 +71,11 @@ class Clearing:
         connection, target = self.connection, self.target
         if isinstance(target.database, Generic):
             assert not isinstance(rows, ServerRows)
-            target.database.delete_groups(connection, target.name, distinct(rows.select(by)))
+            target.database.loader.delete_groups(connection, target.name, distinct(rows.select(by)))
             return
         with self._groups(rows, by) as source:
             deletion = self._plan_group_deletion(source, by)
-            execute(connection, target.database.delete_sql(deletion))
+            execute(connection, target.database.statements.delete_sql(deletion))
             self._refuse_survivors(_matches(deletion))
 
     def count_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> int | None:
@@ -94,7 +97,9 @@ class Clearing:
         if isinstance(rows, ServerRows):
             yield rows.source(self.connection)
             return
-        with self.target.database.source(self.connection, distinct(rows.select(by))) as source:
+        with self.target.database.loader.from_item(
+            self.connection, distinct(rows.select(by))
+        ) as source:
             yield source
 
     def refuse_hidden_rows(self) -> None:
@@ -107,7 +112,7 @@ class Clearing:
     def delete_keys(self, deletion: Deletion) -> None:
         """Apply the deletes of an upsert. A trigger may keep rows, but a policy may not."""
         connection, target = self.connection, self.target
-        deleted = execute(connection, target.database.delete_sql(deletion)).rowcount
+        deleted = execute(connection, target.database.statements.delete_sql(deletion)).rowcount
         security = self._security()
         if security is RowSecurity.NONE:
             return
@@ -201,7 +206,7 @@ class Clearing:
         return quote(self.connection, self.target.stored[fold(column)].name)
 
     def _security(self) -> RowSecurity:
-        return self.target.database.row_security(self.connection, self.target.name)
+        return self.target.database.checks.row_security(self.connection, self.target.name)
 
     def _count(self, source: str) -> int:
         return int(execute(self.connection, f"SELECT count(*) FROM {source}").scalar_one())
@@ -211,7 +216,7 @@ class Clearing:
         self._refuse_survivors(self._table + where)
 
     def _refuse_survivors(self, source: str) -> None:
-        may_keep = self.target.database.may_keep_rows(self.connection, self.target.name)
+        may_keep = self.target.database.checks.may_keep_rows(self.connection, self.target.name)
         if may_keep and (count := self._count(source)):
             raise self._filtered(f"a policy, rule or trigger kept {count} of them")
 
@@ -223,10 +228,10 @@ def stored_window(
     connection: Connection, database: Database, table: TableName, column: str, window_id: int
 ) -> StoredRows:
     """Describe the rows that a redo of this window would delete."""
-    names = {key: each.name for key, each in database.columns(connection, table).items()}
+    names = {key: each.name for key, each in database.catalog.columns(connection, table).items()}
     if (name := names.pop(fold(column), None)) is None:
         return StoredRows(None, (), f"table {table} has no column {column}", "Restore the column.")
-    if database.row_security(connection, table).may_hide_rows:
+    if database.checks.row_security(connection, table).may_hide_rows:
         obstacle = f"row-level security can hide rows of table {table} from this user's DELETE"
         remedy = "Give the user policies for SELECT and DELETE with USING (true)."
         return StoredRows(None, (), obstacle, remedy)

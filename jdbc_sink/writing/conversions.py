@@ -17,8 +17,6 @@ import pyarrow.types as arrow
 from jdbc_sink.casts.rules import Form, Merged, Rounded, Rounding, Rules
 from jdbc_sink.casts.scalars import cast, cast_between, uses_zone
 from jdbc_sink.casts.times import LOCAL, is_instant
-from jdbc_sink.databases.base import Column, fold
-from jdbc_sink.databases.mysql import types as mysql_types
 from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.errors import BytesAsHex, OrderRounded
@@ -26,6 +24,9 @@ from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, OwnFunction, OwnStatements
 from jdbc_sink.values import VALUE_BYTES, findings_by_column
 from jdbc_sink.writing.widening import has_wider_sizes
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.mysql import types as mysql_types
+from windowlog.access.sql.databases.names import fold
 from windowlog.caller import words
 from windowlog.errors import warn
 from windowlog.rows.conversion import (
@@ -136,7 +137,7 @@ def for_database(
     schema: pyarrow.Schema, database: Database, policy: ValuePolicy, mode: Mode
 ) -> dict[str, Conversion]:
     """Return the conversions that a frame needs whatever its table is."""
-    kinds, _ = database.column_types(schema)
+    kinds, _ = database.types.column_types(schema)
     conversions, own_sql = {}, isinstance(mode, OwnStatements)
     for field in schema:
         wanted = field.type if kinds.get(field.name) else coarser(field.type)
@@ -145,11 +146,13 @@ def for_database(
             wanted = LOCAL
         if wanted != field.type:
             finding = f"column {field.name} is {field.type}, which is stored as {wanted}"
-            form = database.form(None)
+            form = database.values.form(None)
             conversions[field.name] = _conversion(field, wanted, finding, form, policy, mode)
         if mode.makes_table and (declared := declared_type(field)):
-            own = Column(field.name, database.own_type(kinds.get(field.name, ""), declared), True)
-            conversions |= _for_own_type(field, database.form(own), policy, mode)
+            own = Column(
+                field.name, database.types.own_type(kinds.get(field.name, ""), declared), True
+            )
+            conversions |= _for_own_type(field, database.values.form(own), policy, mode)
         if own_sql and isinstance(database, PostgreSql) and is_instant(_scalar(wanted)):
             # The server converts these, in the zone that the statements are run in.
             same = conversions.get(
@@ -172,21 +175,21 @@ def for_columns(
     `schema` has the frame's own types. The columns in `unique` are compared as keys are.
     """
     general = for_database(schema, database, policy, mode)
-    kinds, _ = database.column_types(converted_schema(schema, general))
+    kinds, _ = database.types.column_types(converted_schema(schema, general))
     conversions: dict[str, Conversion] = {}
     keyed = replace(mode, key=(*mode.key, *unique))
     for field in schema:
         kind, there = kinds.get(field.name), stored.get(fold(field.name))
         if not kind or there is None:
             continue
-        form = database.form(there)
-        own = database.own_type(kind, declared_type(field))
+        form = database.values.form(there)
+        own = database.types.own_type(kind, declared_type(field))
         is_roomy = own == there.type or (is_text(field.type) and has_wider_sizes(there.type, own))
         is_parsed = (own != kind and is_roomy) or _is_printed_for(field, there)
         if is_parsed or (form.rounds_json and is_text(field.type)):
             conversions |= _for_own_type(field, form, policy, mode)
             continue
-        fits = database.fits(kind, there.type)
+        fits = database.types.fits(kind, there.type)
         if fits and field.name not in general and not _is_adjusted(field.type, form, policy):
             continue
         is_sum = field.name in mode.sums() and policy.exact is not False
@@ -209,7 +212,9 @@ def for_columns(
             exact = stored_type(field.type, there, database, form, rounds=False)
             careful = _conversion(field, exact, finding, form, policy, keyed, is_careful=True)
             found = replace(found, careful=careful)
-        widens = database.can_widen and is_wider(field.type, database.arrow_type(there.type))
+        widens = database.ddl.can_widen and is_wider(
+            field.type, database.types.arrow_type(there.type)
+        )
         conversions[field.name] = replace(found, can_widen=widens)
     return conversions
 
@@ -228,8 +233,8 @@ def holds_values(
         except Changed:
             return False
     rows = pyarrow.table({name: values})
-    kinds, _ = database.column_types(rows.schema)
-    check = database.value_check(kinds.get(name, ""), column)
+    kinds, _ = database.types.column_types(rows.schema)
+    check = database.values.value_check(kinds.get(name, ""), column)
     return check is None or not findings_by_column(rows, [name], check)
 
 
@@ -267,7 +272,7 @@ def _spoils_mode(
 
 def _are_times(source: pyarrow.DataType, column: Column, database: Database) -> bool:
     """Return whether only nanoseconds or the zone can differ in a table that the sink made."""
-    return all(map(arrow.is_timestamp, (source, database.arrow_type(column.type))))
+    return all(map(arrow.is_timestamp, (source, database.types.arrow_type(column.type))))
 
 
 def _warn_if_order_is_lost(
@@ -344,8 +349,8 @@ def _loses_zone(kind: pyarrow.DataType, database: Database) -> bool:
     if not is_instant(kind.value_type if arrow.is_dictionary(kind) else kind):
         return False
     if isinstance(database, Generic):
-        kinds, _ = database.column_types(pyarrow.schema([("instant", kind)]))
-        return bool(database.arrow_type(kinds.get("instant", "")) == LOCAL)
+        kinds, _ = database.types.column_types(pyarrow.schema([("instant", kind)]))
+        return bool(database.types.arrow_type(kinds.get("instant", "")) == LOCAL)
     return isinstance(database, MySql)
 
 
@@ -364,7 +369,7 @@ def stored_type(
     source: pyarrow.DataType, column: Column, database: Database, form: Form, *, rounds: bool
 ) -> pyarrow.DataType:
     """Return the type in which values of type `source` are sent to this column."""
-    wanted = database.arrow_type(column.type)
+    wanted = database.types.arrow_type(column.type)
     if form.any_decimal and arrow.is_floating(_scalar(source)):
         return pyarrow.list_(pyarrow.float64()) if inner_types(wanted) else pyarrow.float64()
     if isinstance(database, MySql):

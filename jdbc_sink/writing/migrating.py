@@ -18,12 +18,13 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import Origin, execute, fold, quote
 from jdbc_sink.errors import NotFollowed
 from jdbc_sink.writing.conversions import converted_schema, for_database
 from jdbc_sink.writing.stored_rows import StoredRows
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from jdbc_sink.writing.widening import has_values, has_wider_sizes
+from windowlog.access.sql.databases.catalog import Origin
+from windowlog.access.sql.databases.names import execute, fold, quote
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import HistoryInDoubt, tell, warn
@@ -40,9 +41,9 @@ from windowlog.words import Fix
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
+    from windowlog.access.sql.databases.catalog import Column
     from windowlog.rows.news import Migration
 
 logger = logging.getLogger(__name__)
@@ -85,7 +86,7 @@ class MigratingTable:
 
     def columns(self) -> dict[str, Column]:
         """Return the table's columns as they are now."""
-        return self.target.database.columns(self.connection, self.target.name)
+        return self.target.database.catalog.columns(self.connection, self.target.name)
 
     # ------------------------------------------------------------------------
     # Names
@@ -114,7 +115,7 @@ class MigratingTable:
             return True
         if self.target.evolve != FAIL:
             return False
-        values = database.distinct_sql(self._quoted(there.name), there.type)
+        values = database.statements.distinct_sql(self._quoted(there.name), there.type)
         query = f"SELECT count(DISTINCT {values}) FROM {self._table}"
         is_default = added[name] is not None and execute(self.connection, query).scalar() == 1
         return self.is_copied or is_default
@@ -148,7 +149,7 @@ class MigratingTable:
 
     def _copying_statements(self, old: str, new: str) -> list[str]:
         kind = self.columns()[fold(old)].type.removesuffix(" NOT NULL")
-        add = self.target.database.add_column
+        add = self.target.database.ddl.add_column
         return [
             f"ALTER TABLE {self._table} {add} {self._quoted(new)} {kind}",
             f"UPDATE {self._table} SET {self._quoted(new)} = {self._quoted(old)}",
@@ -159,12 +160,12 @@ class MigratingTable:
         if not names:
             return
         database, table = self.target.database, self.target.name
-        statements = database.renaming_statements(self.connection, table, names)
+        statements = database.ddl.renaming_statements(self.connection, table, names)
         self._run(f"column {', '.join(names)} cannot be renamed", statements)
         for old, new in names.items():
             if new not in self.schema.names:
                 self._tell_of_kept(old, new)
-        if not database.renames_in_views and database.has_views(self.connection, table):
+        if not database.ddl.renames_in_views and database.catalog.has_views(self.connection, table):
             self._warn(f"has renamed column {', '.join(names)}. Correct the views that name it.")
 
     def _tell_of_kept(self, name: str, kept: str) -> None:
@@ -182,12 +183,12 @@ class MigratingTable:
         self._follow_types()
         if self._has_other_values or migration.has_new_key or self.is_copied or migration.added:
             keyless = writer_of(replace(target, mode=replace(target.mode, key=())))
-            target.database.end_step(self.connection)
+            target.database.transactions.end_step(self.connection)
             self._fill(keyless)
         if self._has_other_values or migration.has_new_key or self.is_copied:
             self._add_key()
         writer = writer_of(target)
-        target.database.end_step(self.connection)
+        target.database.transactions.end_step(self.connection)
         is_changed = migration.renamed or migration.dropped or migration.rewritten
         if self.is_history and (is_changed or migration.has_new_key or self._has_other_values):
             self._renew_digests(writer)
@@ -206,7 +207,7 @@ class MigratingTable:
     def _relax(self, name: str) -> None:
         if (column := self.columns()[fold(name)]).refuses_null or not column.optional:
             change = self.connection, self.target.name, column
-            statements = self.target.database.relaxing_statements(*change)
+            statements = self.target.database.ddl.relaxing_statements(*change)
             self._run(f"column {name} cannot lose its NOT NULL", statements)
 
     def _fill(self, writer: Writer) -> None:
@@ -218,7 +219,7 @@ class MigratingTable:
         rows = writer.converted(pyarrow.table(constants))
         target, database = writer.target, self.target.database
         target.keep_digits(self.connection, rows)
-        with database.source(self.connection, rows) as source:
+        with database.loader.from_item(self.connection, rows) as source:
             terms = target.terms(self.connection, writer.kinds, source, 0)
             # MySQL reads a temporary table only once in a statement.
             for column in constants:
@@ -235,8 +236,8 @@ class MigratingTable:
         if self.sharing.is_routine or not self._has_rows(f"{quoted} IS NOT NULL"):
             return True
         kind = self.columns()[fold(name)].type
-        stored = self.target.database.distinct_sql(quoted, kind)
-        default = self.target.database.distinct_sql(value, kind)
+        stored = self.target.database.statements.distinct_sql(quoted, kind)
+        default = self.target.database.statements.distinct_sql(value, kind)
         count = self._count(f"{self._is_current} AND ({quoted} IS NULL OR {stored} <> {default})")
         return self.sharing.allows(Risk.of_default(count, name))
 
@@ -263,8 +264,8 @@ class MigratingTable:
 
     def _follow_type(self, field: pyarrow.Field, there: Column, kind: str) -> None:
         database = self.target.database
-        stored = database.arrow_type(there.type)
-        is_json = database.checks_json(self.connection, self.target.name, there)
+        stored = database.types.arrow_type(there.type)
+        is_json = database.catalog.checks_json(self.connection, self.target.name, there)
         # As texts, version 10 would come before version 9.
         is_version = fold(field.name) == fold(self.target.mode.order_by or "")
         takes_numbers = is_text(stored) and not (is_json or is_version)
@@ -274,7 +275,7 @@ class MigratingTable:
 
     def _own_type(self, field: pyarrow.Field, there: Column) -> str:
         database, declared = self.target.database, self.target.declared.get(field.name)
-        kind = database.own_type(self.target.kind_of(field.type), declared, there.type)
+        kind = database.types.own_type(self.target.kind_of(field.type), declared, there.type)
         return self._key_types({field.name: kind}).get(field.name, kind)
 
     def _key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
@@ -283,20 +284,25 @@ class MigratingTable:
         own = {
             n: kinds.get(n) or target.kind_of(self.schema.field(n).type) for n in target.mode.key
         }
-        return target.database.key_types(own)
+        return target.database.types.key_types(own)
 
     def _needed_type(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the frame's type if the column does not take all of its values."""
         kind, plain = self._own_type(field, there), self.target.kind_of(field.type)
-        is_fit = kind == there.type or not plain or self.target.database.fits(plain, there.type)
+        is_fit = (
+            kind == there.type or not plain or self.target.database.types.fits(plain, there.type)
+        )
         return None if is_fit else kind
 
     def _new_type(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type for a column whose source has got another."""
         target, kind = self.target, self._own_type(field, there)
-        stored, declared = target.database.arrow_type(there.type), target.declared.get(field.name)
+        stored, declared = (
+            target.database.types.arrow_type(there.type),
+            target.declared.get(field.name),
+        )
         if kind == there.type or not kind:
-            is_json = target.database.checks_json(self.connection, target.name, there)
+            is_json = target.database.catalog.checks_json(self.connection, target.name, there)
             return kind if is_json and declared and declared.type not in JSON_TYPES else None
         if all(map(is_text, leaves(field.type))):
             # A uuid or jsonb takes any text, and refuses the values that it cannot parse.
@@ -314,14 +320,14 @@ class MigratingTable:
         kind = self._longer_text(field, there) or self._unlimited(field, there)
         kind = kind or self.target.wider_type(self.connection, field, there)
         if kind and self._may(there, f"needs the type {kind}"):
-            statements = database.widening_statements(*change, kind)
-            statements = statements or database.retyping_statements(*change, kind)
+            statements = database.ddl.widening_statements(*change, kind)
+            statements = statements or database.ddl.retyping_statements(*change, kind)
             self._retype(there, kind, statements)
 
     def _unlimited(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type for more digits than Arrow's type shows, as of times or long numbers."""
         kind, declared = self._own_type(field, there), self.target.declared.get(field.name)
-        stored = self.target.database.arrow_type(there.type)
+        stored = self.target.database.types.arrow_type(there.type)
         is_long = is_text(field.type) and declared is not None and declared.is_decimal
         is_number = arrow.is_integer(stored) or arrow.is_decimal(stored)
         is_list = _LIMITED.match(there.type) and there.type.endswith("[]")
@@ -331,7 +337,7 @@ class MigratingTable:
     def _longer_text(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type that a VARCHAR(n) needs. A transform may have hidden the source's."""
         ours, declared = _LIMITED.fullmatch(there.type), self.target.declared.get(field.name)
-        if not (ours and is_text(field.type) and self.target.database.limits_texts):
+        if not (ours and is_text(field.type) and self.target.database.types.limits_texts):
             return None
         theirs = _LIMITED.fullmatch(declared.type) if declared else None
         if theirs and int(theirs[2]) <= int(ours[2]):
@@ -353,8 +359,8 @@ class MigratingTable:
         """
         connection, database, table = self.connection, self.target.database, self.target.name
         there, quoted = self.columns()[fold(name)], self._quoted(name)
-        with database.in_zone(connection, "UTC"):
-            with database.unconvertible(connection, table, there, kind) as condition:
+        with database.transactions.in_zone(connection, "UTC"):
+            with database.ddl.unconvertible_sql(connection, table, there, kind) as condition:
                 unfit = f"{quoted} IS NOT NULL AND {condition}"
                 changed = f"{quoted} IS NOT NULL" if self.sharing.writers and not widens else unfit
                 risk_of = partial(Risk.of_retyping, name=name, kind=kind, can_stay=can_stay)
@@ -363,12 +369,14 @@ class MigratingTable:
                     return
                 self._clear(name, unfit, may_lose=may_lose)
             there = self.columns()[fold(name)]
-            self._retype(there, kind, database.retyping_statements(connection, table, there, kind))
+            self._retype(
+                there, kind, database.ddl.retyping_statements(connection, table, there, kind)
+            )
         self._has_other_values = True
 
     def _retype(self, there: Column, kind: str, statements: list[str]) -> None:
         change = self.connection, self.target.name, there
-        statements = statements and self.target.database.around_views(*change, statements)
+        statements = statements and self.target.database.ddl.around_views(*change, statements)
         self._run(f"column {there.name} cannot become {kind}", statements)
         logger.info("Table %s: column %s becomes %s.", self.target.name, there.name, kind)
 
@@ -377,7 +385,9 @@ class MigratingTable:
         if not self._has_rows(condition):
             return
         database, stored, quoted = self.target.database, self.columns(), self._quoted(name)
-        if fold(name) in map(fold, key := database.primary_key(self.connection, self.target.name)):
+        if fold(name) in map(
+            fold, key := database.catalog.primary_key(self.connection, self.target.name)
+        ):
             self._drop_key(key)
         self._relax(name)
         statements = [f"UPDATE {self._table} SET {quoted} = NULL WHERE {condition}"]
@@ -391,21 +401,25 @@ class MigratingTable:
     # The key
 
     def _has_key(self) -> bool:
-        keys = self.target.database.unique_keys(self.connection, self.target.name)
+        keys = self.target.database.catalog.unique_keys(self.connection, self.target.name)
         return any(_is_same(key, self.target.mode.key) for key in keys)
 
     def _drop_old_key(self) -> None:
         """Drop the primary key or else the only one, unless the table numbers its rows by it."""
         database, table, stored = self.target.database, self.target.name, self.columns()
         given, has_key = set(map(fold, self.schema.names)), self._has_key()
-        primary = database.primary_key(self.connection, table)
+        primary = database.catalog.primary_key(self.connection, table)
         own = {n for n, column in stored.items() if column.optional and column.refuses_null} - given
-        own |= {fold(database.numbered_column(self.connection, table) or "")} - given
+        own |= {fold(database.catalog.numbered_column(self.connection, table) or "")} - given
         # SQLite numbers the rows by any integer key, and a dropped column keeps its sequence.
         own -= set(map(fold, self.migration.dropped))
         if self.target.origin is not Origin.OTHER:
             own = set()
-        keys = [k for k in database.unique_keys(self.connection, table) if set(map(fold, k)) - own]
+        keys = [
+            k
+            for k in database.catalog.unique_keys(self.connection, table)
+            if set(map(fold, k)) - own
+        ]
         if has_key and not (self.migration.has_new_key and self.follows_key):
             return
         old = [key for key in keys if _is_same(key, primary)] or keys
@@ -423,7 +437,7 @@ class MigratingTable:
         self._has_other_values = True
 
     def _drop_key(self, key: Sequence[str]) -> None:
-        statements = self.target.database.unkeying_statements(
+        statements = self.target.database.ddl.unkeying_statements(
             self.connection, self.target.name, key
         )
         self._run(f"its key ({', '.join(key)}) cannot be dropped", statements)
@@ -435,7 +449,7 @@ class MigratingTable:
         connection, database, table = self.connection, self.target.database, self.target.name
         stored, key = self.columns(), self.target.mode.key
         unbounded = {name: stored[fold(name)].type for name in key}
-        for name, kind in database.key_types(unbounded).items():
+        for name, kind in database.types.key_types(unbounded).items():
             if kind != unbounded[name]:
                 self._convert(stored[fold(name)].name, kind, can_stay=False, widens=True)
         repeats = " OR ".join(self._repetitions())
@@ -443,10 +457,10 @@ class MigratingTable:
         self._clear(stored[fold(key[0])].name, repeats, may_lose=may_lose)
         names = [stored[fold(name)].name for name in key]
         lacks = self._has_rows(" OR ".join(f"{self._quoted(name)} IS NULL" for name in names))
-        is_primary = not (lacks or database.primary_key(connection, table))
-        statements = database.keying_statements(connection, table, names, is_primary=is_primary)
+        is_primary = not (lacks or database.catalog.primary_key(connection, table))
+        statements = database.ddl.keying_statements(connection, table, names, is_primary=is_primary)
         if statements and lacks:
-            statements += database.keyless_statements(self._table)
+            statements += database.ddl.keyless_statements(self._table)
         self._run(f"its key cannot become ({', '.join(key)})", statements)
 
     def _repetitions(self) -> Iterator[str]:
@@ -474,7 +488,7 @@ class MigratingTable:
         wanted = pyarrow.schema(map(schema.field, [*key, *values]))
         try:
             # The source prints the instants within a range in UTC.
-            with self.target.database.in_zone(self.connection, "UTC"):
+            with self.target.database.transactions.in_zone(self.connection, "UTC"):
                 _, rows = table.find(
                     None, wanted, pyarrow.scalar(None, schema.field(VALID_TO).type)
                 )
@@ -503,7 +517,9 @@ class MigratingTable:
         return quote(self.connection, name)
 
     def _has_rows(self, condition: str) -> bool:
-        query = self.target.database.first_row_sql(f"SELECT 1 FROM {self._table} WHERE {condition}")
+        query = self.target.database.statements.first_row_sql(
+            f"SELECT 1 FROM {self._table} WHERE {condition}"
+        )
         return execute(self.connection, query).first() is not None
 
     def _count(self, condition: str) -> int:
@@ -522,11 +538,13 @@ class MigratingTable:
             try:
                 execute(self.connection, statement)
             except sql.exc.DBAPIError as error:
-                if not (database.is_bad_definition(error) or database.is_data_error(error)):
+                if not (
+                    database.errors.is_bad_definition(error) or database.errors.is_data_error(error)
+                ):
                     raise
                 reason = " ".join(redacted(error.orig).split()).rstrip(".")
                 self.target.refuse([f"{failure}: {reason}"], _IN_THE_WAY)
-        database.end_step(self.connection)
+        database.transactions.end_step(self.connection)
 
     def _require(self, evolve: str, finding: str) -> None:
         if self.target.evolve not in (evolve, WIDEN):

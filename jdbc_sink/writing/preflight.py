@@ -15,11 +15,11 @@ import sqlalchemy as sql
 from jdbc_sink import statements
 from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.connections import Connections, one_line
-from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.writing.conversions import converted_column
 from jdbc_sink.writing.rejects import sift
+from windowlog.access.sql.databases.names import execute, fold
 from windowlog.access.urls import redacted
 from windowlog.rows.conversion import Changed
 from windowlog.rows.history import DIGEST
@@ -140,14 +140,14 @@ class RowTrial:
         if not (keys or mode.key or target.casts(connection, self.writer.kinds)):
             return {}
         try:
-            with target.database.source(connection, rows) as source:
+            with target.database.loader.from_item(connection, rows) as source:
                 terms = target.terms(connection, self.writer.kinds, source, self.window.id)
                 execute(connection, statements.null_columns_sql(terms)).all()  # It runs the casts.
                 if mode.key:
                     self._merged(connection, rows, terms, source)
                 counts = {", ".join(key): self._stored(connection, terms, key) for key in keys}
         except sql.exc.DBAPIError as error:
-            if not target.database.is_data_error(error):
+            if not target.database.errors.is_data_error(error):
                 raise
             self._reject(one_line(redacted(error.orig)), _FOR_VALUES, 1)
             return {}

@@ -13,10 +13,10 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import execute
 from jdbc_sink.errors import DeadLetterCut, DeadLettersUnsuitable, TooManyRejects
 from jdbc_sink.rows import as_table
 from jdbc_sink.values import json_values, sqlite_values, to_json
+from windowlog.access.sql.databases.names import execute
 from windowlog.errors import warn
 from windowlog.rows.conversion import is_text
 from windowlog.rows.pieces import slices
@@ -25,8 +25,9 @@ from windowlog.words import Fix
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Database, TableName
+    from jdbc_sink.databases.base import Database
     from jdbc_sink.rows import Rows
+    from windowlog.access.sql.databases.names import TableName
     from windowlog.contracts import SinkContext
 
 
@@ -219,7 +220,7 @@ class DeadLetters:
         self.most = most
         self.name = name
         self._database = database
-        text = database.exact_text(None)
+        text = database.types.exact_text(None)
         self._table = sql.Table(
             name.name,
             sql.MetaData(),
@@ -230,40 +231,40 @@ class DeadLetters:
             sql.Column("reason", text, nullable=False),
             sql.Column("row", text, nullable=False),
             schema=name.schema,
-            **database.table_options,
+            **database.ddl.table_options,
         )
 
     def prepare(self, connection: Connection, sink: str) -> None:
         """Create the table, or check it and raise DeadLettersUnsuitable."""
-        is_table = self._database.is_table(connection, self.name)
+        is_table = self._database.catalog.is_table(connection, self.name)
         findings = self._table_findings(connection) if is_table else self._name_findings(connection)
         if findings:
             finding = "; ".join(findings)
             raise DeadLettersUnsuitable(table=str(self.name), sink=sink, finding=finding)
         if not is_table:
-            self._database.create_schema(connection, self.name)
+            self._database.ddl.create_schema(connection, self.name)
             self._table.create(connection, checkfirst=False)
-            for statement in self._database.keyless_statements(self.name.quoted(connection)):
+            for statement in self._database.ddl.keyless_statements(self.name.quoted(connection)):
                 execute(connection, statement)
 
     def _name_findings(self, connection: Connection) -> list[str]:
-        if self._database.is_view(connection, self.name):
+        if self._database.catalog.is_view(connection, self.name):
             return ["it is a view"]
-        findings = self._database.schema_findings(connection, self.name)
-        return findings or self._database.name_findings(connection, self.name)
+        findings = self._database.checks.schema_findings(connection, self.name)
+        return findings or self._database.checks.name_findings(connection, self.name)
 
     def _table_findings(self, connection: Connection) -> list[str]:
-        found = self._database.columns(connection, self.name)
+        found = self._database.catalog.columns(connection, self.name)
         lacking = [column.name for column in self._table.columns if column.name not in found]
         if lacking:
             return [f"it has no column {', '.join(lacking)}"]
-        return self._database.table_findings(connection, self.name, ())
+        return self._database.checks.table_findings(connection, self.name, ())
 
     def count(
         self, connection: Connection, context: SinkContext, window_id: int | None = None
     ) -> int:
         """Count the sink's rejects of one window, or of all."""
-        if not self._database.is_table(connection, self.name):
+        if not self._database.catalog.is_table(connection, self.name):
             return 0
         query = sql.select(sql.func.count()).select_from(self._table)
         return connection.scalar(query.filter_by(**_owner(context, window_id))) or 0
@@ -283,7 +284,7 @@ class DeadLetters:
     ) -> None:
         """Insert the rejects inside the window's transaction."""
         if rejects:
-            limit = self._database.longest_text(connection)
+            limit = self._database.sessions.longest_text(connection)
             known = _owner(context, window_id)
             rows = [
                 {**known, "target": reject.table, "reason": reject.reason, "row": reject.row}

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from jdbc_sink.connections import Connections
-from jdbc_sink.databases.base import execute, quote
 from jdbc_sink.rows import Incomplete
 from jdbc_sink.values import has_null
+from windowlog.access.sql.databases.names import execute, quote
 from windowlog.errors import NotHeld
 from windowlog.rows.conversion import Changed
 from windowlog.rows.spill import Spill
@@ -19,7 +19,7 @@ from windowlog.rows.spill import Spill
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import ValueCheck
+    from jdbc_sink.databases.parts.values import ValueCheck
     from jdbc_sink.writing.conversions import Conversion
 
 _NUMBER_BYTES = 8

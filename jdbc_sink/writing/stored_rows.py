@@ -13,9 +13,11 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.databases.base import ROWS_PER_PIECE, Merge, execute, fold
+from jdbc_sink.databases.parts.loader import ROWS_PER_PIECE
+from jdbc_sink.databases.parts.statements import Merge
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import RANK, Terms, repeated_key_sql
+from windowlog.access.sql.databases.names import execute, fold
 from windowlog.caller import words
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.conversion import is_bytes, is_text
@@ -51,7 +53,7 @@ class StoredRows:
         """
         connection, database = self.connection, self.target.database
         if isinstance(database, Generic):
-            table = database.table(self.target.name)
+            table = database.loader.table(self.target.name)
             pieces = table.find(connection, keys, schema.names, since, size)
         else:
             pieces = self._joined(keys, schema, since, size)
@@ -65,7 +67,7 @@ class StoredRows:
         """The writer sends the values of a CHAR(n) without their padding."""
         for at, field in enumerate(rows.schema):
             column = self.target.stored.get(fold(field.name))
-            if column and is_text(field.type) and self.target.database.form(column).padded:
+            if column and is_text(field.type) and self.target.database.values.form(column).padded:
                 rows = rows.set_column(at, field, compute.ascii_rtrim(rows[at], " "))
         return rows
 
@@ -85,7 +87,7 @@ class StoredRows:
         with self._terms(given) as terms:
             self._refuse_spellings(terms, given.schema, names)
             values = (
-                database.read_sql(
+                database.statements.read_sql(
                     f"t.{terms.quote(e.name)}", e.type, terms.stored[fold(e.name)].type
                 )
                 for e in schema
@@ -94,11 +96,13 @@ class StoredRows:
             if since is not None:
                 end = terms.quote(VALID_TO)
                 query += f" WHERE t.{end} IS NULL OR t.{end} >= s.{end}"
-            yield from database.read_pieces(self.connection, database.latest_sql(query), size)
+            yield from database.loader.read_pieces(
+                self.connection, database.transactions.latest_sql(query), size
+            )
 
     def _refuse_spellings(self, terms: Terms, schema: pyarrow.Schema, key: Sequence[str]) -> None:
         """Two texts for one UUID, for example, would both get a current version."""
-        kinds, _ = self.target.database.column_types(schema)
+        kinds, _ = self.target.database.types.column_types(schema)
         cast = [name for name in key if terms.kinds[name] != kinds[name]]
         if cast and execute(self.connection, repeated_key_sql(terms, key)).first():
             finding = f"the frame spells one {terms.kinds[cast[0]]} of column {cast[0]} in two ways"
@@ -114,7 +118,7 @@ class StoredRows:
             return
         if isinstance(target.database, Generic):
             copied = self._copied() if copies else None
-            target.database.table(target.name).retime(connection, rows, key, copied)
+            target.database.loader.table(target.name).retime(connection, rows, key, copied)
             return
         with self._terms(rows) as terms:
             count = execute(connection, f"SELECT count(*) FROM {_join(terms, key)}").scalar_one()
@@ -130,7 +134,9 @@ class StoredRows:
                 self._update(terms, [DIGEST], copies=False)
 
     def _update(self, terms: Terms, names: Sequence[str], *, copies: bool) -> None:
-        for statement in self.target.database.merge_statements(self._merge(terms, names, copies)):
+        for statement in self.target.database.statements.merge_statements(
+            self._merge(terms, names, copies)
+        ):
             execute(self.connection, statement)
 
     def _merge(self, terms: Terms, names: Sequence[str], copies: bool) -> Merge:
@@ -154,7 +160,7 @@ class StoredRows:
     def _copied(self) -> list[str]:
         """Return all columns but those that the database fills, such as a surrogate key."""
         target, key = self.target, set(map(fold, self.target.mode.key))
-        unique = target.database.unique_keys(self.connection, target.name)
+        unique = target.database.catalog.unique_keys(self.connection, target.name)
         ids = {fold(each[0]) for each in unique if len(each) == 1}
         return [
             name
@@ -165,8 +171,8 @@ class StoredRows:
 
     @contextmanager
     def _terms(self, rows: pyarrow.Table) -> Iterator[Terms]:
-        kinds, _ = self.target.database.column_types(rows.schema)
-        with self.target.database.source(self.connection, rows) as source:
+        kinds, _ = self.target.database.types.column_types(rows.schema)
+        with self.target.database.loader.from_item(self.connection, rows) as source:
             yield self.target.terms(self.connection, kinds, source, 0)
 
 

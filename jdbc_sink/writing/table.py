@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.base import Column, Origin, TableName, execute, fold, key_sql, quote
-from jdbc_sink.databases.sqlite import AS_TEXT
+from jdbc_sink.databases.parts.ddl import key_sql
 from jdbc_sink.errors import DecimalsAsText, KeyFormDiffers, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, Overwrite, OwnStatements, ReplaceWindow
@@ -33,6 +32,9 @@ from jdbc_sink.writing.widening import (
     is_placeholder,
     long_decimal,
 )
+from windowlog.access.sql.databases.catalog import Column, Origin
+from windowlog.access.sql.databases.names import TableName, execute, fold, quote
+from windowlog.access.sql.databases.sqlite.types import AS_TEXT
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import tell, warn
@@ -46,7 +48,8 @@ from windowlog.words import Fix
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Database, ValueCheck
+    from jdbc_sink.databases.base import Database
+    from jdbc_sink.databases.parts.values import ValueCheck
 
 logger = logging.getLogger(__name__)
 
@@ -109,10 +112,10 @@ class TargetTable:
     def resolved(self, connection: Connection | None, schema: pyarrow.Schema) -> TargetTable:
         """Return the target for one `prepare`. Without a connection, the table does not exist."""
         database, origin = self.database, Origin.OTHER
-        if database.notes_origin and self.mode.makes_table:
+        if database.catalog.notes_origin and self.mode.makes_table:
             origin = Origin.COPY if self.is_copy else Origin.SINK
             if connection is not None and self.exists(connection):
-                origin = database.origin(connection, self.name)
+                origin = database.catalog.origin(connection, self.name)
         is_copied = self.is_copy and origin is Origin.COPY
         return replace(
             self,
@@ -131,7 +134,9 @@ class TargetTable:
 
     def deferring(self) -> TargetTable:
         """Return the target that `defers`, if its database can roll back ALTER TABLE."""
-        return replace(self, defers=self.database.transactional_ddl and self.planned is None)
+        return replace(
+            self, defers=self.database.transactions.transactional_ddl and self.planned is None
+        )
 
     @property
     def _is_copied(self) -> bool:
@@ -149,8 +154,8 @@ class TargetTable:
         database, target, stored = self.database, self.resolved(connection, pyarrow.schema([])), {}
         is_table = True
         if connection is not None and self.exists(connection):
-            stored = database.columns(connection, self.name)
-            is_table = database.is_table(connection, self.name)
+            stored = database.catalog.columns(connection, self.name)
+            is_table = database.catalog.is_table(connection, self.name)
         types = {each.name: self._input_type(each) for each in stored.values()}
         types = {name: kind for name, kind in types.items() if not lacks_type(kind)}
         # SQLite's JSON takes a struct, but no text.
@@ -161,9 +166,9 @@ class TargetTable:
         return TargetColumns(
             types,
             filled=(names,) if is_filled else (),
-            follows=is_table and target.evolve == WIDEN and database.can_widen,
+            follows=is_table and target.evolve == WIDEN and database.ddl.can_widen,
             adds=is_table and target.evolve != FAIL,
-            nests_as_json=database.nests_as_json
+            nests_as_json=database.types.nests_as_json
             and target.origin is not Origin.OTHER
             and takes_text,
         )
@@ -171,10 +176,10 @@ class TargetTable:
     def _input_type(self, column: Column) -> pyarrow.DataType:
         """A column that parses texts, such as uuid or jsonb, gets them as they are."""
         database, text = self.database, pyarrow.string()
-        kind = normalized(database.arrow_type(column.type))
-        is_parsed = lacks_type(kind) and database.fits(self.kind_of(text), column.type)
+        kind = normalized(database.types.arrow_type(column.type))
+        is_parsed = lacks_type(kind) and database.types.fits(self.kind_of(text), column.type)
         # A number may be written as 1.234,5, and a column without a type takes anything.
-        is_open = database.form(column).any_decimal or not column.type
+        is_open = database.values.form(column).any_decimal or not column.type
         return text if is_parsed and not is_open else kind
 
     def has_rows(self, connection: Connection) -> bool:
@@ -195,12 +200,16 @@ class TargetTable:
     def exists(self, connection: Connection) -> bool:
         """Return whether a table or view of this name exists."""
         database = self.database
-        return database.is_table(connection, self.name) or database.is_view(connection, self.name)
+        return database.catalog.is_table(connection, self.name) or database.catalog.is_view(
+            connection, self.name
+        )
 
     def takes_rows(self, connection: Connection) -> bool:
         """Return whether a table, or a view that takes an INSERT, has this name."""
         database, name = self.database, self.name
-        return database.is_table(connection, name) or database.is_writable_view(connection, name)
+        return database.catalog.is_table(connection, name) or database.checks.is_writable_view(
+            connection, name
+        )
 
     def _is_only_planned(self, connection: Connection) -> bool:
         return self.planned is not None and not self.exists(connection)
@@ -209,7 +218,7 @@ class TargetTable:
         if self._is_only_planned(connection):
             return dict(self.planned or {})
         if not self._read:
-            self._read.update(self.database.columns(connection, self.name))
+            self._read.update(self.database.catalog.columns(connection, self.name))
         return self._read | self.deferred | self.retyped | (self.planned or {})
 
     def _plan(self, column: Column, kind: str) -> None:
@@ -236,7 +245,9 @@ class TargetTable:
     def keys_among(self, connection: Connection, columns: Iterable[str]) -> list[list[str]]:
         """Return the table's unique keys that consist of these columns, in their spelling."""
         given = {fold(column): column for column in columns}
-        keys = ([*map(fold, key)] for key in self.database.unique_keys(connection, self.name))
+        keys = (
+            [*map(fold, key)] for key in self.database.catalog.unique_keys(connection, self.name)
+        )
         return [[given[name] for name in key] for key in keys if key and set(key) <= given.keys()]
 
     def terms(
@@ -267,7 +278,9 @@ class TargetTable:
     def casts(self, connection: Connection, kinds: Mapping[str, str]) -> dict[str, str]:
         """Return SQL for those columns of the frame that need a cast to the table's type."""
         values = {
-            column: self.database.cast_sql(quote(connection, column), kinds[column], there)
+            column: self.database.statements.cast_sql(
+                quote(connection, column), kinds[column], there
+            )
             for column, there in self._stored_for(kinds).items()
         }
         return {name: value for name, value in values.items() if value != quote(connection, name)}
@@ -277,7 +290,7 @@ class TargetTable:
         return {
             column: check
             for column, there in self._stored_for(kinds).items()
-            if (check := self.database.value_check(kinds[column], there)) is not None
+            if (check := self.database.values.value_check(kinds[column], there)) is not None
         }
 
     def _stored_for(self, kinds: Mapping[str, str]) -> dict[str, Column]:
@@ -322,14 +335,14 @@ class TargetTable:
         database = self.database
         conversions = for_database(schema, database, self.policy, self.mode)
         conversions |= self._flag_conversions(schema)
-        kinds, findings = database.column_types(converted_schema(schema, conversions))
+        kinds, findings = database.types.column_types(converted_schema(schema, conversions))
         if self.mode.makes_table and self.takes_rows(connection):
             if not findings:
                 self._replace_placeholders(connection, converted_schema(schema, conversions))
                 if (
                     self.evolve == WIDEN
-                    and database.can_widen
-                    and database.is_table(connection, self.name)
+                    and database.ddl.can_widen
+                    and database.catalog.is_table(connection, self.name)
                 ):
                     self._follow(connection, converted_schema(schema, conversions), preview)
             given = pyarrow.schema(field for field in schema if field.name != self.mode.flag)
@@ -338,7 +351,7 @@ class TargetTable:
             keys = self.keys_among(connection, given.names) if ignores else []
             unique = {name for key in keys for name in key}
             conversions |= for_columns(given, stored, database, self.policy, self.mode, unique)
-            kinds, findings = database.column_types(converted_schema(schema, conversions))
+            kinds, findings = database.types.column_types(converted_schema(schema, conversions))
         remarks = [each.remark(schema.field(name).type) for name, each in conversions.items()]
         self._create_or_check(connection, kinds, findings, remarks)
         if self.mode.makes_table:
@@ -351,7 +364,9 @@ class TargetTable:
             if fold(name) in (self.planned or self.deferred):
                 continue
             column = self.stored[fold(name)]
-            if value := self.database.other_time_form(connection, self.name, column, kinds[name]):
+            if value := self.database.checks.other_time_form(
+                connection, self.name, column, kinds[name]
+            ):
                 text = (
                     f"Sink {self.sink}: column {column.name} of table {self.name} has the value"
                     f" {value!r}, and the sink writes times as another text. It will add rows for"
@@ -378,7 +393,7 @@ class TargetTable:
             ):
                 self.spared.append(field)
             elif is_replaced and (kind := self._replacing_type(field, there)):
-                if self.database.transactional_ddl:
+                if self.database.transactions.transactional_ddl:
                     self._note_type(there, kind)
                     self.retyped[fold(there.name)] = replace(there, type=kind)
                 else:
@@ -392,9 +407,9 @@ class TargetTable:
         # A sum may outgrow a column that holds each of its summands.
         if field.name in self.mode.sums() or field.name in self.declared:
             return False
-        if database.fits(self.kind_of(field.type), there.type):
+        if database.types.fits(self.kind_of(field.type), there.type):
             return False
-        if not may_hold_values(field.type, database.arrow_type(there.type)):
+        if not may_hold_values(field.type, database.types.arrow_type(there.type)):
             return False
         fit = partial(holds_values, there, database, self.policy)
         return preview.is_only_guessed(field.name, fit)
@@ -404,7 +419,7 @@ class TargetTable:
         self._plan(column, kind)
 
     def _widen(self, connection: Connection, column: Column, kind: str) -> None:
-        if not self.database.widening_statements(connection, self.name, column, kind):
+        if not self.database.ddl.widening_statements(connection, self.name, column, kind):
             return  # The database cannot, so the values must fit the present type.
         self._note_type(column, kind)
         if self.defers:
@@ -414,12 +429,12 @@ class TargetTable:
         self._warn_if_text(column.name, kind, column.type)
 
     def _add_column(self, connection: Connection, definition: str) -> None:
-        self._define(connection, "ALTER", f"{self.database.add_column} {definition}")
+        self._define(connection, "ALTER", f"{self.database.ddl.add_column} {definition}")
 
     def alter_for_window(self, connection: Connection) -> None:
         """Add and widen the `deferred` columns, in the transaction that writes the rows."""
         for folded, wanted in self.deferred.items():
-            there = self.database.columns(connection, self.name).get(folded)
+            there = self.database.catalog.columns(connection, self.name).get(folded)
             if there is None:
                 self._add_column(connection, f"{quote(connection, wanted.name)} {wanted.type}")
             elif there.type != wanted.type:
@@ -427,38 +442,40 @@ class TargetTable:
 
     def kind_of(self, given: pyarrow.DataType) -> str:
         """Return the column type for an Arrow type, or "" if there is none."""
-        return self.database.column_types(pyarrow.schema([("given", given)]))[0].get("given", "")
+        return self.database.types.column_types(pyarrow.schema([("given", given)]))[0].get(
+            "given", ""
+        )
 
     def _replacing_type(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type that a column needs if it is to have only the frame's values."""
         database, kind = self.database, self.kind_of(field.type)
         own = self._stored_type(field.name, kind, there.type)
-        stored = database.arrow_type(there.type)
+        stored = database.types.arrow_type(there.type)
         if own == there.type or lacks_type(field.type):
             return None
-        if not database.transactional_ddl:
+        if not database.transactions.transactional_ddl:
             # The old rows are converted too, and only text holds them all.
             is_plain = is_text(field.type) and own == kind
-            return own if is_plain and not database.fits(kind, there.type) else None
+            return own if is_plain and not database.types.fits(kind, there.type) else None
         if field.name in self.source_key:
-            own = database.key_types({field.name: own})[field.name]
+            own = database.types.key_types({field.name: own})[field.name]
         if all(map(is_text, leaves(field.type))) and field.name in self.declared:
             return None if own == kind and stored == field.type else own
         is_roomy = is_wider(stored, field.type) and not pyarrow.types.is_floating(stored)
-        return None if is_roomy or database.fits(kind, there.type) else own
+        return None if is_roomy or database.types.fits(kind, there.type) else own
 
     def wider_type(self, connection: Connection, field: pyarrow.Field, there: Column) -> str | None:
         """Return the frame's type if the column is narrower, was guessed, or is empty text."""
-        database, stored = self.database, self.database.arrow_type(there.type)
+        database, stored = self.database, self.database.types.arrow_type(there.type)
         given = covering(field.type, stored) if self._is_copied else field.type
         plain = self.kind_of(given)
         kind = self._stored_type(field.name, plain, there.type)
         if kind == there.type or not plain:
             return None
         if self._is_copied and (both := long_decimal(kind, there.type, stored)):
-            kind = database.own_type(self.kind_of(pyarrow.string()), both)
+            kind = database.types.own_type(self.kind_of(pyarrow.string()), both)
             return None if kind == there.type else kind
-        if is_wider(given, stored) and not database.fits(plain, there.type):
+        if is_wider(given, stored) and not database.types.fits(plain, there.type):
             to_double = given == pyarrow.float64()
             if to_double and (value := changed_by_double(connection, self.name, there, stored)):
                 finding = f"column {there.name} cannot become {kind}, which would change {value}"
@@ -478,7 +495,7 @@ class TargetTable:
         return kind if is_free else None
 
     def _alter(self, connection: Connection, column: Column, kind: str) -> None:
-        for statement in self.database.widening_statements(connection, self.name, column, kind):
+        for statement in self.database.ddl.widening_statements(connection, self.name, column, kind):
             self._run_ddl(connection, statement, _RETYPE.format(column.name, kind))
 
     def _warn_if_text(self, column: str, kind: str, before: str = "") -> None:
@@ -496,24 +513,28 @@ class TargetTable:
     def retype(self, connection: Connection) -> None:
         """Change the `retyped` columns, in the transaction that deletes all rows."""
         for folded, wanted in self.retyped.items():
-            there = self.database.columns(connection, self.name)[folded]
+            there = self.database.catalog.columns(connection, self.name)[folded]
             if there.type != wanted.type:
                 change = connection, self.name, there, wanted.type
-                for statement in self.database.replacing_statements(*change):
+                for statement in self.database.ddl.replacing_statements(*change):
                     self._run_ddl(connection, statement, _RETYPE.format(there.name, wanted.type))
 
     def keep_digits(self, connection: Connection, rows: pyarrow.Table) -> None:
         """Change the columns that would round one of these rows, in the window's transaction."""
         database = self.database
         for name, known in self._stored_for(dict.fromkeys(rows.column_names, "")).items():
-            kind = database.exact_type(known, None if name in self.mode.sums() else rows[name])
+            kind = database.values.exact_type(
+                known, None if name in self.mode.sums() else rows[name]
+            )
             if kind == known.type:
                 continue
             if fold(name) in self.retyped:
                 self.retyped[fold(name)] = replace(known, type=kind)
-            elif (there := database.columns(connection, self.name)[fold(name)]).type == kind:
+            elif (
+                there := database.catalog.columns(connection, self.name)[fold(name)]
+            ).type == kind:
                 continue
-            elif statements := database.widening_statements(connection, self.name, there, kind):
+            elif statements := database.ddl.widening_statements(connection, self.name, there, kind):
                 for statement in statements:
                     self._run_ddl(connection, statement, _RETYPE.format(name, kind))
             else:
@@ -522,18 +543,18 @@ class TargetTable:
 
     def _replace_placeholders(self, connection: Connection, schema: pyarrow.Schema) -> None:
         """Give the frame's types to columns that were created without one."""
-        database, placeholder = self.database, self.database.placeholder_type
+        database, placeholder = self.database, self.database.types.placeholder_type
         found, typed = self._columns(connection), []
         for field in schema:
             there = None if field.name == self.mode.flag else found.get(fold(field.name))
             if there is not None and placeholder is not None and placeholder in there.type:
-                old = database.arrow_type(there.type)
+                old = database.types.arrow_type(there.type)
                 if there.type == placeholder or shape_of(old):
                     new = completed(old, field.type)
                     typed += [field.with_type(new)] if new != old else []
         if not typed:
             return
-        kinds, _ = database.column_types(pyarrow.schema(typed))
+        kinds, _ = database.types.column_types(pyarrow.schema(typed))
         if kinds.keys() & set(self.mode.key) and not self.has_rows(connection):
             # A key column cannot be altered. It has no type only if all windows were empty.
             self._define(connection, "DROP", "")
@@ -541,7 +562,9 @@ class TargetTable:
             return
         for column, kind in kinds.items():
             self._note_type(found[fold(column)], self._stored_type(column, kind))
-            change = database.retype_sql(quote(connection, column), self._stored_type(column, kind))
+            change = database.ddl.retype_sql(
+                quote(connection, column), self._stored_type(column, kind)
+            )
             self._define(connection, "ALTER", change)
 
     def _create_or_check(
@@ -558,18 +581,18 @@ class TargetTable:
         if not kinds:
             findings = [*findings, "the frame has no columns"]
         findings = [*findings, *self.mode.findings(kinds, database), *self._option_findings()]
-        added = dict.fromkeys(self.mode.added(), database.window_id_type)
+        added = dict.fromkeys(self.mode.added(), database.types.window_id_type)
         kinds = self._without_flag(kinds) | added
         if self.takes_rows(connection):
             self._check_and_evolve(connection, kinds, findings, remarks)
             return
-        if database.is_view(connection, self.name):
+        if database.catalog.is_view(connection, self.name):
             self.refuse([*findings, "it is a view that takes no INSERT: name its table instead"])
-        findings += database.schema_findings(connection, self.name)
-        findings += database.name_findings(connection, self.name)
+        findings += database.checks.schema_findings(connection, self.name)
+        findings += database.checks.name_findings(connection, self.name)
         self.refuse(findings, fixes=self.mode.corrections(kinds))
         if self.planned is None:
-            database.create_schema(connection, self.name)
+            database.ddl.create_schema(connection, self.name)
         self._create(connection, kinds)
 
     def _check_and_evolve(
@@ -582,7 +605,7 @@ class TargetTable:
         database = self.database
         found, is_table = (
             self._columns(connection),
-            database.is_table(connection, self.name),
+            database.catalog.is_table(connection, self.name),
         )
         new = [name for name in kinds if fold(name) not in found and name not in self.mode.key]
         adds = is_table and self.evolve != FAIL
@@ -591,8 +614,12 @@ class TargetTable:
         findings = [
             *findings,
             *of_columns,
-            *(self._key_findings(connection) if is_table or not database.checks_merge_key else ()),
-            *database.table_findings(connection, self.name, self.mode.key),
+            *(
+                self._key_findings(connection)
+                if is_table or not database.statements.checks_merge_key
+                else ()
+            ),
+            *database.checks.table_findings(connection, self.name, self.mode.key),
         ]
         if findings:
             remedy = (
@@ -639,33 +666,35 @@ class TargetTable:
                 "the mode sql(…) needs a temporary table, which the sink cannot create in this"
                 " database: use call(…)"
             )
-        if self.database.is_table(connection, self.name):
-            yield from self.database.table_findings(connection, self.name, ())
-        elif not self.database.is_view(connection, self.name):
+        if self.database.catalog.is_table(connection, self.name):
+            yield from self.database.checks.table_findings(connection, self.name, ())
+        elif not self.database.catalog.is_view(connection, self.name):
             yield "it does not exist: create it first"
 
     def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
         self._log("creating table %s.", self.name)
         key = self.mode.key or self.source_key
         kinds = {name: self._stored_type(name, kind) for name, kind in kinds.items()}
-        kinds |= self.database.key_types({name: kinds[name] for name in key})
+        kinds |= self.database.types.key_types({name: kinds[name] for name in key})
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if key:
             definitions.append(key_sql(connection, key, is_primary=True))
         table, statements = self.name.quoted(connection), []
         definition = f"({', '.join(definitions)}){self._options(connection)}"
-        for statement in self.database.create_statements(table, definition, self.origin):
+        for statement in self.database.ddl.create_statements(table, definition, self.origin):
             self._run_ddl(connection, statement)
         for column in self.mode.added():
-            statements += self.database.window_column_statements(table, quote(connection, column))
+            statements += self.database.ddl.window_column_statements(
+                table, quote(connection, column)
+            )
         if isinstance(self.mode, Overwrite | ReplaceWindow) and not key:
-            statements += self.database.keyless_statements(table)
+            statements += self.database.ddl.keyless_statements(table)
         for statement in statements if self.planned is None else ():
             execute(connection, statement)
 
     def _options(self, connection: Connection) -> str:
         """Return `Database.table_options` as the end of a CREATE TABLE statement."""
-        table = sql.Table(self.name.name, sql.MetaData(), **self.database.table_options)
+        table = sql.Table(self.name.name, sql.MetaData(), **self.database.ddl.table_options)
         compiler: Any = sql.schema.CreateTable(table).compile(connection)
         return str(compiler.post_create_table(table))
 
@@ -688,10 +717,10 @@ class TargetTable:
 
     def _stored_type(self, column: str, kind: str, present: str = "") -> str:
         if column in self.mode.sums():
-            return self.database.sum_type(kind) or kind
+            return self.database.types.sum_type(kind) or kind
         if self.origin is Origin.OTHER:
             return kind
-        return self.database.own_type(kind, self.declared.get(column), present)
+        return self.database.types.own_type(kind, self.declared.get(column), present)
 
     def _define(self, connection: Connection, verb: str, what: str) -> None:
         self._run_ddl(connection, f"{verb} TABLE {self.name.quoted(connection)} {what}")
@@ -699,13 +728,13 @@ class TargetTable:
     def _run_ddl(self, connection: Connection, statement: str, remedy: str = "") -> None:
         if self.planned is not None:
             return
-        if self.in_window and not self.database.transactional_ddl:
+        if self.in_window and not self.database.transactions.transactional_ddl:
             self.refuse(["it was altered while the rows were computed: start again"])
         self._read.clear()
         try:
             execute(connection, statement)
         except sql.exc.DBAPIError as error:
-            if self.database.is_bad_definition(error):
+            if self.database.errors.is_bad_definition(error):
                 self.refuse([redacted(error.orig)], remedy)
             # SQLite reports a type that a STRICT table rejects as an OperationalError.
             if "unknown datatype" not in str(error.orig):
@@ -717,10 +746,10 @@ class TargetTable:
         if not self.mode.makes_table:
             return {}
         key, exists = self.mode.key, not self._is_only_planned(connection)
-        if key and exists and self.database.key_takes_null(connection, self.name, key):
+        if key and exists and self.database.catalog.key_takes_null(connection, self.name, key):
             key = tuple(name for name in key if not self.stored[fold(name)].optional)
         refused = dict.fromkeys(key, "a key may not be NULL")
-        column = self.database.numbered_column(connection, self.name) if exists else None
+        column = self.database.catalog.numbered_column(connection, self.name) if exists else None
         numbered = {} if column is None else {column: _NUMBERED}
         return {fold(name): reason for name, reason in {**numbered, **refused}.items()}
 
@@ -732,7 +761,7 @@ class TargetTable:
                 yield f"column {column} ({kind}) is missing"
             elif there.generated:
                 yield f"column {column} is generated by the database and cannot be written"
-            elif column in self.mode.added() and not self.database.fits(kind, there.type):
+            elif column in self.mode.added() and not self.database.types.fits(kind, there.type):
                 yield f"column {column} is {there.type} and the frame's is {kind}"
         given = {fold(column) for column in kinds}
         for folded, there in found.items():
@@ -743,7 +772,9 @@ class TargetTable:
         if not self.mode.key:
             return
         database = self.database
-        unique = [set(map(fold, key)) for key in database.unique_keys(connection, self.name)]
+        unique = [
+            set(map(fold, key)) for key in database.catalog.unique_keys(connection, self.name)
+        ]
         if set(map(fold, self.mode.key)) not in unique:
             keys = ", ".join(self.mode.key)
             yield (
@@ -752,7 +783,7 @@ class TargetTable:
             )
         there = self._columns(connection)
         keys_there = [column for column in self.mode.key if fold(column) in there]
-        for column in database.inexact_keys(connection, self.name, keys_there):
+        for column in database.checks.inexact_keys(connection, self.name, keys_there):
             yield f"the collation of column {column} makes distinct keys equal: use a binary one"
 
     def refuse(self, findings: Sequence[str], remedy: str = "", fixes: Sequence[Fix] = ()) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.types as arrow
 
-from jdbc_sink.databases.base import execute, quote
+from windowlog.access.sql.databases.names import execute, quote
 from windowlog.rows.conversion import is_text
 from windowlog.rows.declared import Declared
 from windowlog.rows.widening import DIGITS_MAX, digits_of
@@ -17,7 +17,9 @@ from windowlog.rows.widening import DIGITS_MAX, digits_of
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, Database, TableName
+    from jdbc_sink.databases.base import Database
+    from windowlog.access.sql.databases.catalog import Column
+    from windowlog.access.sql.databases.names import TableName
 
 # A double keeps every number of this many digits.
 _DOUBLE_DIGITS = 15
@@ -59,7 +61,7 @@ def is_placeholder(
     given: pyarrow.DataType,
 ) -> bool:
     """Return whether this is an empty column of plain text, as an input makes it of NULLs."""
-    [plain] = database.column_types(pyarrow.schema([("text", pyarrow.string())]))[0].values()
+    [plain] = database.types.column_types(pyarrow.schema([("text", pyarrow.string())]))[0].values()
     if column.type != plain or is_text(given) or arrow.is_null(given):
         return False
     return not has_values(connection, database, table, column)
@@ -71,7 +73,7 @@ def has_values(
     """Return whether the column has anything but NULL."""
     name = quote(connection, column.name)
     query = f"SELECT 1 FROM {table.quoted(connection)} WHERE {name} IS NOT NULL"
-    return execute(connection, database.first_row_sql(query)).first() is not None
+    return execute(connection, database.statements.first_row_sql(query)).first() is not None
 
 
 def changed_by_double(

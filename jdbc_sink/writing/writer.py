@@ -12,7 +12,6 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Rounded
-from jdbc_sink.databases.base import execute, fold
 from jdbc_sink.databases.guard import Aborted, Ended
 from jdbc_sink.errors import AmbiguousKey, BadValue, JsonRounded, OverwriteRounds, TransactionEnded
 from jdbc_sink.generic.database import Generic
@@ -24,6 +23,7 @@ from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.conversions import Conversion, converted_column
 from jdbc_sink.writing.server_rows import RowRules, ServerRows
 from jdbc_sink.writing.table import WIDEN, TargetTable
+from windowlog.access.sql.databases.names import execute, fold
 from windowlog.caller import words
 from windowlog.errors import Choice, pipeline_command, warn
 from windowlog.rows.conversion import Changed, Unrelated
@@ -34,7 +34,8 @@ from windowlog.words import Fix
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, ValueCheck
+    from jdbc_sink.databases.parts.values import ValueCheck
+    from windowlog.access.sql.databases.catalog import Column
     from windowlog.window import Window
 
 SET_ASIDE = Fix("set such rows aside in a table of their own", target={"dead_letters": "rejected"})
@@ -152,7 +153,7 @@ class Writer:
         warn(warning(text), logged=f"{cause}, so a value loses digits. {advice}")
 
     def check(self, rows: pyarrow.Table, window: Window) -> None:
-        """Raise BadValue for NULL in a key, or for what `Database.bad_value` finds."""
+        """Raise BadValue for NULL in a key, or for what `Values.bad_value` finds."""
         for column, value, reason in self._findings(rows)[:1]:
             raise BadValue(
                 sink=self.target.sink,
@@ -197,7 +198,7 @@ class Writer:
             for column, flag in self._required(rows.schema.names).items()
             if rows[column].null_count and has_null(rows, column, flag)
         ]
-        invalid = findings_by_column(rows, rows.column_names, self.target.database.bad_value)
+        invalid = findings_by_column(rows, rows.column_names, self.target.database.values.bad_value)
         # The checks of single columns may rely on valid values.
         return empty + invalid or [
             finding
@@ -216,7 +217,7 @@ class Writer:
 
     def rules(self) -> RowRules:
         """Return the same conversions and checks for Spark's tasks."""
-        general = [(column, self.target.database.bad_value) for column in self.kinds]
+        general = [(column, self.target.database.values.bad_value) for column in self.kinds]
         return RowRules(
             conversions=self.conversions,
             never_null=self._required(self.kinds),
@@ -244,7 +245,9 @@ class Writer:
                     with self._guarded(connection, f"the statement {statement[:80]!r}", window):
                         execute(connection, statement)
         elif isinstance(database, Generic):
-            if key := database.write_rows(connection, self.target.name, mode, rows, window.id):
+            if key := database.loader.write_rows(
+                connection, self.target.name, mode, rows, window.id
+            ):
                 raise self._ambiguous(key, window)
         elif rows.num_rows and mode.key:
             self._merge(connection, rows, window)
@@ -252,14 +255,14 @@ class Writer:
             taken = self._insert(connection, rows, window)
             if taken is not None and 0 <= taken < rows.num_rows:
                 is_certain = mode.on_conflict == "ignore"
-                if is_certain or not database.may_route_rows(connection, self.target.name):
+                if is_certain or not database.checks.may_route_rows(connection, self.target.name):
                     return rows.num_rows - taken
         return 0
 
     def _in_zone(self, connection: Connection) -> AbstractContextManager[None]:
         if not any(each.zoned for each in self.conversions.values()):
             return nullcontext()
-        return self.target.database.in_zone(connection, self.target.policy.zone)
+        return self.target.database.transactions.in_zone(connection, self.target.policy.zone)
 
     @contextmanager
     def _named_relation(
@@ -269,7 +272,7 @@ class Writer:
         local = (
             pyarrow.Table.from_batches([], rows.schema) if isinstance(rows, ServerRows) else rows
         )
-        with self.target.database.relation(connection, local) as name:
+        with self.target.database.loader.relation(connection, local) as name:
             if isinstance(rows, ServerRows):
                 execute(connection, f"INSERT INTO {name} SELECT * FROM {rows.source(connection)}")
             yield name
@@ -284,12 +287,15 @@ class Writer:
         if self.direct:
             # Appending needs no memory for grouping. For 10 million rows, one statement is
             # a sixth faster than ten.
-            return database.append(connection, rows, table)
-        if self.parses and (taken := database.append_parsed(connection, rows, table)) is not None:
+            return database.loader.append(connection, rows, table)
+        if (
+            self.parses
+            and (taken := database.loader.append_parsed(connection, rows, table)) is not None
+        ):
             return taken
         counts = []
-        for part in database.parts(rows, self.rows_per_statement):
-            with database.source(connection, part) as source:
+        for part in database.loader.split_rows(rows, self.rows_per_statement):
+            with database.loader.from_item(connection, part) as source:
                 counts.append(self._insert_from(connection, source, window))
         return sum(counts) if min(counts) >= 0 else None
 
@@ -297,7 +303,7 @@ class Writer:
         target, terms = self.target, self._terms(connection, source, window)
         if target.mode.on_conflict != "ignore":
             return execute(connection, *target.mode.statements(terms)).rowcount
-        if not target.database.ignores_conflicts:
+        if not target.database.statements.ignores_conflicts:
             keys = target.keys_among(connection, self.kinds)
             count = last = execute(connection, insert_first_sql(terms, keys, again=False)).rowcount
             while last and len(keys) > 1:
@@ -316,9 +322,11 @@ class Writer:
             source = rows.source(connection)
             repeats = self.repeats(connection, source, window)
             self._apply(connection, source, window, repeats=repeats)
-        elif len(split := self.target.database.parts(rows, self.rows_per_statement)) == 1:
+        elif (
+            len(split := self.target.database.loader.split_rows(rows, self.rows_per_statement)) == 1
+        ):
             # The check and the statements share one relation, since creating it may copy the rows.
-            with self.target.database.source(connection, rows) as source:
+            with self.target.database.loader.from_item(connection, rows) as source:
                 distinct = self._has_distinct_keys(connection, rows, window)
                 repeats = not distinct and self.repeats(connection, source, window)
                 self._apply(connection, source, window, repeats=repeats)
@@ -335,7 +343,7 @@ class Writer:
         """Have the effect of one statement: all deletes come first, and no key is divided."""
         database, mode = self.target.database, self.target.mode
         keys = self.only([*mode.key, *filter(None, (mode.order_by, mode.flag))])
-        with database.relation(connection, rows.select(list(keys.kinds))) as source:
+        with database.loader.relation(connection, rows.select(list(keys.kinds))) as source:
             terms = keys._terms(connection, source, window)
             repeats = execute(connection, repeated_key_sql(terms, mode.key)).first() is not None
             self._delete_keys(connection, replace(terms, repeats=repeats), window)
@@ -346,7 +354,7 @@ class Writer:
             ranges = by_key(exact, rows, row_bytes=piece_bytes() // self.rows_per_statement)
             parts = Spill(some for (some,) in ranges).tables()
         for part in parts:
-            with database.relation(connection, part) as source:
+            with database.loader.relation(connection, part) as source:
                 again = repeats and self.repeats(connection, source, window)
                 terms = self._terms(connection, source, window, repeats=again)
                 for statement in mode.statements(terms):
@@ -414,7 +422,7 @@ class Writer:
 
     def _orderings(self) -> list[Fix]:
         """Suggest the first times that may tell the rows of a key apart."""
-        mode, arrow_type = self.target.mode, self.target.database.arrow_type
+        mode, arrow_type = self.target.mode, self.target.database.types.arrow_type
         times = [
             name
             for name, kind in self.kinds.items()
@@ -440,7 +448,7 @@ class Writer:
     @contextmanager
     def _guarded(self, connection: Connection, what: str, window: Window) -> Iterator[None]:
         try:
-            with self.target.database.guard_transaction(connection):
+            with self.target.database.transactions.guard(connection):
                 yield
         except Ended as ended:
             outcome = _BLOCKED if ended.prevented else _ENDED.format(table=self.target.name)

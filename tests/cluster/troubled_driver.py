@@ -17,7 +17,7 @@ from pyspark import TaskContext
 from connectors import FileInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink
-from jdbc_sink.databases.postgresql.database import PostgreSql
+from jdbc_sink.databases.postgresql.loader import PostgreSqlLoader
 from jdbc_sink.loads import staging_table_tasks
 from samples.passthrough import copying
 from samples.session import open_session
@@ -66,7 +66,9 @@ def copy(spark, database, trouble):
 
 def copy_without_transform(spark, database):
     inputs, sinks = {"lines": FileInput("large")}, {"table": JdbcSink(database, table="copied")}
-    with mock.patch.object(PostgreSql, "append", side_effect=SystemExit("The driver has rows.")):
+    with mock.patch.object(
+        PostgreSqlLoader, "append", side_effect=SystemExit("The driver has rows.")
+    ):
         Pipeline("plain", inputs=inputs, sinks=sinks, log=database).run(spark)
 
 

@@ -142,14 +142,14 @@ def test_two_drivers_at_one_row_at_one_moment(
     bench.story.open(rival, run_id="22222222-2222-2222-2222-222222222222")
     rival.prepare(SCHEMA)
     rival.stage(window, frame(("fast", 1)))
-    load = rival._database.append
+    load = rival._database.loader.append
 
     def meanwhile(*arguments: Any) -> None:
         load(*arguments)
         with pytest.raises(NotHeld):
             bench.sink.hold(window)
 
-    monkeypatch.setattr(rival._database, "append", meanwhile)
+    monkeypatch.setattr(rival._database.loader, "append", meanwhile)
     rival.hold(window)
     rival.close()
     bench.sink.stage(window, frame(("slow", 1)))

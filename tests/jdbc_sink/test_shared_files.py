@@ -114,4 +114,4 @@ def test_a_deleted_database_that_is_still_open_is_not_written(path):
 )
 def test_a_lock_is_recognized_without_the_name_of_its_holder(message, holder):
     reason = f'IO Error: Could not set lock on file "x.db": {message}'
-    assert DuckDb().lock_holder(None, reason) == holder
+    assert DuckDb().errors.lock_holder(None, reason) == holder

@@ -11,10 +11,10 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate
-from jdbc_sink.databases.base import TableName
 from jdbc_sink.errors import DecimalsAsText
 from jdbc_sink.mirrors.comparing import all_rows
 from tests.jdbc_sink.windows import Copy, ask, everywhere
+from windowlog.access.sql.databases.names import TableName
 from windowlog.errors import NotHeld
 from windowlog.rows.declared import MARIADB_JSON, Declared, with_declared
 

@@ -18,7 +18,7 @@ import windowed.engine.loop
 from connectors import KafkaSink, RabbitInput, TableInput
 from connectors.rabbit.consumer import Consumer
 from connectors.rabbit.memory import IdMemory
-from connectors.table.databases.base import Source
+from connectors.table.databases.parts.rows import Rows
 from jdbc_sink import JdbcSink, accumulate, append
 from jdbc_sink.tables import Tables
 from tests.kill.moments import after, before
@@ -146,8 +146,8 @@ def _install(trap):
         (after, Consumer, "settle", "after the acknowledgement"),
         (after, IdMemory, "save", "ids saved"),
         (before, Recordings, "purge", "before recordings are purged"),
-        (before, Source, "delete", "before the delete"),
-        (after, Source, "delete", "after the delete"),
+        (before, Rows, "delete", "before the delete"),
+        (after, Rows, "delete", "after the delete"),
     ):
         wrap(kind, method, lambda *_, moment=moment: trap.passed(moment))
 

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from connectors.rabbit.seen import SeenIds
-from connectors.table.databases.base import Source
+from connectors.table.databases.parts.rows import Rows
 from tests.kill import outbox_drivers
 from tests.kill.outbox import ALL_MOMENTS, Shop
 from tests.kill.outbox_drivers import INTAKE, RELAY
@@ -45,7 +45,7 @@ def test_the_check_notices_event_ids_that_are_computed_again(shop, monkeypatch):
 
 
 def test_the_check_notices_rows_that_are_not_deleted(shop, monkeypatch):
-    monkeypatch.setattr(Source, "delete", lambda *_: None)
+    monkeypatch.setattr(Rows, "delete", lambda *_: None)
     shop.publish()
     with pytest.raises(Violation, match="Rows left in the outbox"):
         shop.finish()

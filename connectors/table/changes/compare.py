@@ -54,11 +54,11 @@ def open_original(
     read_rows = partial(_read_rows_by_key if table.key else _read_keyless_rows, copier)
     copier.use_state(table)
     server.copy_slot(held.slot, temporary_slot)
-    copier.may_disconnect = False
+    copier.session.may_disconnect = False
     try:
         yield Original(schema, key, rows=read_rows, changed=read_changed_keys)
     finally:
-        copier.may_disconnect = True
+        copier.session.may_disconnect = True
         # Behind a pooler, the server's session outlives the connection.
         for description, statement in server.drop_statements(temporary_slot, None).items():
             server.execute(f"drop {description}", statement)

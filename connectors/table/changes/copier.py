@@ -11,9 +11,12 @@ from connectors.table.changes.catalog.reader import oid_array
 from connectors.table.changes.position.coverage import Snapshot
 from connectors.table.changes.position.state import TableState
 from connectors.table.changes.slot.server import Server
-from connectors.table.databases.base import Column, Expression, schema_of
-from connectors.table.databases.postgresql import PostgreSql, sent_encoding
+from connectors.table.databases.parts.columns import schema_of
+from connectors.table.databases.parts.errors import Errors
+from connectors.table.databases.parts.statements import Expression
+from connectors.table.databases.postgresql import PostgreSql, PostgreSqlSession, sent_encoding
 from connectors.table.settings import Limit, Settings, Value
+from windowlog.access.sql.databases.types import ResultColumn
 from windowlog.rows.declared import declared_type, without_declarations
 from windowlog.rows.spill import Spill
 from windowlog.rows.unfit import joined
@@ -31,25 +34,46 @@ _SNAPSHOT = sql.text("SELECT pg_current_snapshot()::text")
 _SESSION = sql.text("SELECT pg_backend_pid()")
 
 
-class Copier(PostgreSql):
-    """One table of a ChangeInput, on the input's connection."""
+class _CopierSession(PostgreSqlSession):
+    """Leaves the settings of a transaction to the input's connection."""
 
     link: Server
-
-    def __init__(self, server: Server, settings: Settings) -> None:
-        super().__init__(server.engine, settings)
-        self.link = server
-        # The table or partitions whose writers a copy waits for, and those writers' transactions.
-        self._watched_oids: set[int] = set()
-        self._awaited_writers: set[str] | None = None
 
     def begin(self, connection: sql.Connection) -> None:
         """Use the settings with which the changes are read."""
         self.link.begin(connection)
 
+
+class _CopierErrors(Errors):
+    """Gives the advice for a mirror, which has no query= in which to cast a column."""
+
+    _link: Server
+
+    def unsupported(self, column: ResultColumn, reason: object) -> Exception:
+        """Build the error for a value that its column's type in a frame cannot hold."""
+        finding = f"column {column.name} of {self._settings.source} has a value that cannot be read"
+        finding += f" as {column.type} ({str(reason)[:200].rstrip('.')})"
+        return self._link.loss_error(finding, self._settings.table, first="correct the value, and ")
+
+
+class Copier(PostgreSql):
+    """One table of a ChangeInput, on the input's connection."""
+
+    link: Server
+    session_class = _CopierSession
+    errors_class = _CopierErrors
+
+    def __init__(self, server: Server, settings: Settings) -> None:
+        super().__init__(server.engine, settings, server)
+        # The table or partitions whose writers a copy waits for, and those writers' transactions.
+        self._watched_oids: set[int] = set()
+        self._awaited_writers: set[str] | None = None
+
     def read_schema(self, names: Sequence[str]) -> pyarrow.Schema:
         """Return the types that TableInput would give these columns."""
-        schema = schema_of(self._read(lambda connection: self.describe(connection, names)))
+        schema = schema_of(
+            self.session.read(lambda connection: self.columns.describe(connection, names))
+        )
         return schema if self.link.declares else without_declarations(schema)
 
     def use_state(self, table: TableState) -> None:
@@ -63,16 +87,16 @@ class Copier(PostgreSql):
             self._watched_oids = watched_oids
             self._awaited_writers = None
         columns = [
-            Column(field.name, field.type, declared=declared_type(field)) for field in table.schema
+            ResultColumn(field.name, field.type, declared=declared_type(field))
+            for field in table.schema
         ]
-        self._columns = {column.name: column for column in columns}
-        self._order = self._primary_key = list(table.definition.key)
-        self._whole_table = self.relation(table.schema.names)
+        self.columns.assume(columns, table.definition.key)
+        self._whole_table = self.statements.relation
         if coverage.partitions is None:
             # A table that inherits from this one has changes of its own.
             query = sql.select(self._whole_table).with_hint(self._whole_table, "ONLY", "postgresql")
             self._whole_table = query.subquery("own")
-        self._relation = self._whole_table
+        self.statements.relation = self._whole_table
 
     def _restrict_to_copied_partitions(self) -> None:
         """Have a copy read only the partitions that it began with, and none attached since."""
@@ -85,12 +109,12 @@ class Copier(PostgreSql):
         )
         if coverage.part is not None:
             # Unlike the oids, the bounds let the server skip the other partitions.
-            bounds = self._read(
+            bounds = self.session.read(
                 lambda connection: connection.scalars(_BOUNDS, {"oids": oids}).all()
             )
             conditions: list[Expression] = [sql.literal_column(f"({bound})") for bound in bounds]
             query = query.where(sql.or_(sql.false(), *conditions))
-        self._relation = query.subquery("own")
+        self.statements.relation = query.subquery("own")
 
     def earlier_writer(self) -> str | None:
         """Name an open transaction that was already writing to the table at the first call.
@@ -99,7 +123,7 @@ class Copier(PostgreSql):
         this returns None, the next call counts as the first again.
         """
         parameters = {"oids": oid_array(self._watched_oids)}
-        locks = self._read(lambda connection: connection.execute(_WRITERS, parameters).all())
+        locks = self.session.read(lambda connection: connection.execute(_WRITERS, parameters).all())
         pid_by_writer = {lock.virtualtransaction: lock.pid for lock in locks}
         writers = set(pid_by_writer)
         if self._awaited_writers is not None:
@@ -117,11 +141,11 @@ class Copier(PostgreSql):
         """Return the rows after this key that fit a window, and their last key if more follow."""
         self._restrict_to_copied_partitions()
         lower_limits = [] if after is None else [Limit(">", after)]
-        rows = self._window(lower_limits, [])
+        rows = self.rows.fetch_window(lower_limits, [])
         if rows is None:
             return None, None
-        last_key = self.position_of(rows)
-        if self.count([Limit(">", last_key)], 1):
+        last_key = self.rows.position_of(rows)
+        if self.rows.count([Limit(">", last_key)], 1):
             return rows, last_key
         return rows, None
 
@@ -135,9 +159,9 @@ class Copier(PostgreSql):
         def read_in_one_snapshot(connection: sql.Connection) -> tuple[Spill, str, int]:
             connection.rollback()
             connection.exec_driver_sql("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
-            self.begin(connection)
+            self.session.begin(connection)
             rows = Spill()
-            self.fetch_all(connection, list(self._columns.values()), rows.add)
+            self.fetcher.fetch_all(connection, list(self.columns.by_name.values()), rows.add)
             return rows, connection.scalar(_SNAPSHOT), session_pid(connection)
 
         while True:
@@ -163,19 +187,15 @@ class Copier(PostgreSql):
             # The text is fetched as bytes, since the server refuses to send one that is not UTF-8.
             selected.append(sql.func.convert_to(text, sql.literal_column(f"'{encoding}'")))
         conditions = []
-        for name, key_text in zip(self._order, key, strict=True):
-            parameter = self.bound(Column(name, pyarrow.string()), str(key_text))
+        for name, key_text in zip(self.columns.order, key, strict=True):
+            parameter = self.statements.parameter(
+                ResultColumn(name, pyarrow.string()), str(key_text)
+            )
             conditions.append(self._whole_table.c[name] == parameter)
         row = connection.execute(sql.select(*selected).where(*conditions)).one_or_none()
         if row is None:
             return None
         return [None if value is None else str(value, errors="surrogateescape") for value in row]
-
-    def unsupported(self, column: Column, reason: object) -> Exception:
-        """Build the error for a value that its column's type in a frame cannot hold."""
-        finding = f"column {column.name} of {self.settings.source} has a value that cannot be read"
-        finding += f" as {column.type} ({str(reason)[:200].rstrip('.')})"
-        return self.link.loss_error(finding, self.settings.table, first="correct the value, and ")
 
     def close(self) -> None:
         """Forget the columns and the awaited transactions."""

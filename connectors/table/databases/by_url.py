@@ -48,7 +48,7 @@ def source_of(given: Any, password: Password, settings: Settings) -> Source:
     is_known = engine.dialect.name in ("postgresql", "mysql", "mariadb")
     source = (_BY_DRIVER.get(engine.driver, Generic) if is_known else Generic)(engine, settings)
     # The user's engine may give one connection to both the input and a sink.
-    source.reads_ahead = isinstance(given, str) and not isinstance(source, Generic)
+    source.session.reads_ahead = isinstance(given, str) and not isinstance(source, Generic)
     return source
 
 

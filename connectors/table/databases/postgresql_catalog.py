@@ -1,4 +1,4 @@
-"""What PostgreSQL's catalog shows of tables, types, open transactions and row security.
+"""What PostgreSQL shows of open transactions, of who sets a cursor, and of row security.
 
 Every role may run these statements.
 """
@@ -12,7 +12,9 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Listed, Select, Transactions, is_computed
+from connectors.table.databases.parts.clock import Transactions
+from connectors.table.databases.parts.columns import is_computed
+from windowlog.access.sql.databases.catalog import Select
 
 # A transaction has its now() before it has an xid, but never before its virtual xid. A write and
 # nextval() both take a lock that is stronger than a reader's, and keep it until the end.
@@ -37,7 +39,6 @@ _READ_ONLY = re.compile(r"(?i)\s*(BEGIN|(START|SET)\s+TRANSACTION)\b[\w\s,]*\bRE
 _ENDS_READ_ONLY = re.compile(r"(?i)\b(COMMIT|END|ROLLBACK|ABORT|WRITE)\b")
 _EVENTS = re.compile(r" BEFORE (.*?) ON ")
 _READ_ONLY_ROLE = re.compile(r"(?i)default_transaction_read_only=(on|true|yes|1)")
-
 # A view's column is taken to come from the columns of the same name that the view uses. Logical
 # replication applies neither defaults nor ordinary triggers.
 _SETTERS = sql.text("""
@@ -71,7 +72,6 @@ _SETTERS = sql.text("""
     JOIN pg_class c ON c.oid = a.attrelid AND c.relkind <> 'v'
     LEFT JOIN pg_attrdef e ON (e.adrelid, e.adnum) = (a.attrelid, a.attnum)
 """)
-
 # The tables that this transaction has used are those that it has locked. A partition's own policies
 # do not apply when it is read through its parent. A view reads as its owner, so a policy allows all
 # rows only if it covers the owners of the users' views, whose oids start at 16384.
@@ -95,37 +95,6 @@ _SECURED = sql.text("""
       OR oid IN (SELECT polrelid FROM policies WHERE NOT polpermissive AND NOT allows_all))
 """)
 _NO_PRIVILEGE = "42501"
-
-# A result names the base type of a domain, but not that of the elements of an array.
-_TYPE_NAMES = sql.text("""
-    SELECT CASE WHEN element.typtype = 'd'
-        THEN format_type(element.typbasetype, element.typtypmod) || '[]'
-        ELSE format_type(id, modifier) END
-    FROM unnest(CAST(:ids AS oid[]), CAST(:modifiers AS int[]))
-      WITH ORDINALITY AS given (id, modifier, place)
-    LEFT JOIN pg_type whole ON whole.oid = id
-    LEFT JOIN pg_type element ON element.oid = whole.typelem
-    ORDER BY place
-""")
-_UNIQUE_KEY = sql.text("""
-    SELECT attname FROM pg_class c JOIN pg_constraint ON conrelid = c.oid AND contype = 'p',
-        unnest(conkey) WITH ORDINALITY AS k (number, place), pg_attribute
-    WHERE c.oid = to_regclass(
-        concat_ws('.', quote_ident(CAST(:schema AS text)), quote_ident(CAST(:name AS text))))
-    AND (attrelid, attnum) = (c.oid, number)
-    AND (relkind = 'p' OR NOT EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid))
-    ORDER BY place
-""")
-_TABLES = sql.text("""
-    SELECT nspname, relname, relkind::text, ARRAY(
-        SELECT ARRAY[an.nspname::text, a.relname::text] FROM pg_partition_ancestors(c.oid)
-        JOIN pg_class a ON a.oid = relid JOIN pg_namespace an ON an.oid = a.relnamespace
-        WHERE a.oid <> c.oid)
-    FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
-    WHERE relkind IN ('r', 'p', 'v', 'm', 'f')
-    AND nspname <> 'information_schema' AND nspname !~ '^pg_'
-""")
-_KINDS = {"v": "view", "m": "materialized view", "f": "foreign table"}
 # pg_class shows the relations that this transaction has locked as its snapshot has them, and the
 # functions show them as they are now.
 _OUTDATED = sql.text("""
@@ -144,32 +113,14 @@ class Secured(NamedTuple):
     hides_all: bool
 
 
-def type_names(connection: sql.Connection, types: Sequence[tuple[int, int]]) -> list[str]:
-    """Return the names of types, given as their ids and modifiers."""
-    values = {"ids": [each[0] for each in types], "modifiers": [each[1] for each in types]}
-    return list(connection.execute(_TYPE_NAMES, values).scalars())
-
-
-def unique_key(connection: sql.Connection, name: str, schema: str | None) -> list[str]:
-    """Return the primary key, unless other tables inherit from this one."""
-    return list(connection.execute(_UNIQUE_KEY, {"name": name, "schema": schema}).scalars())
-
-
-def tables(connection: sql.Connection) -> tuple[str, list[Listed]]:
-    """Return the default schema, and the users' tables and views."""
-    default = connection.exec_driver_sql("SELECT current_schema()").scalar() or ""
-    return default, [
-        Listed(schema, name, _KINDS.get(kind, "table"), list(map(tuple, above)))
-        for schema, name, kind, above in connection.execute(_TABLES)
-    ]
-
-
 def outdates_snapshot(connection: sql.Connection) -> bool:
     """Tell whether a table that this transaction has used is newer than its snapshot."""
     return bool(connection.execute(_OUTDATED).scalar())
 
 
-def transactions(connection: sql.Connection, *, with_readers: bool, lag_s: float) -> Transactions:
+def list_transactions(
+    connection: sql.Connection, *, with_readers: bool, lag_s: float
+) -> Transactions:
     """Return the transactions that have written, and if asked, those that still could.
 
     `with_readers` includes those that have written nothing and are not known to be read-only. One
@@ -210,7 +161,7 @@ def _is_read_only(session: Any) -> bool:
     )
 
 
-def setters(connection: sql.Connection, select: Select) -> tuple[str, list[str]]:
+def read_setters(connection: sql.Connection, select: Select) -> tuple[str, list[str]]:
     """Return the SQL that sets the selected column in all writes, and its caching sequences."""
     table, number = _origin(connection, select)
     found, cached = [], []
@@ -231,7 +182,9 @@ def setters(connection: sql.Connection, select: Select) -> tuple[str, list[str]]
     return " ".join(found) if all(found) else "", cached
 
 
-def secured(connection: sql.Connection, select: Select, known: Sequence[Secured]) -> list[Secured]:
+def find_secured_tables(
+    connection: sql.Connection, select: Select, known: Sequence[Secured]
+) -> list[Secured]:
     """Return the tables of which row-level security may hide rows from this statement."""
     table, _ = _origin(connection, select)
     found = [Secured(*row) for row in connection.execute(_SECURED, {"table": table})]

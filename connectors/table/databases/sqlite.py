@@ -9,22 +9,30 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import Any
 
 import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import TEXT, Add, Column, Select, Source, is_computed
-from connectors.table.settings import Settings, Value
+from connectors.table.databases.base import Source
+from connectors.table.databases.parts.checks import Checks
+from connectors.table.databases.parts.clock import Clock
+from connectors.table.databases.parts.columns import Columns, is_computed
+from connectors.table.databases.parts.fetcher import Add, Fetcher
+from connectors.table.databases.parts.session import Session
+from connectors.table.settings import Value
+from windowlog.access.sql.databases.catalog import Select
+from windowlog.access.sql.databases.names import TableName
+from windowlog.access.sql.databases.sqlite.catalog import SqliteCatalog
+from windowlog.access.sql.databases.sqlite.types import NO_AFFINITY, SqliteTypes
+from windowlog.access.sql.databases.types import TEXT, ResultColumn
 from windowlog.errors import BadArgument, tell
 from windowlog.rows.declared import Declared, declared_type
 
 logger = logging.getLogger(__name__)
 
-_PROBE = "temp.windowed_probe"
-# By affinity. A column of any other affinity arrives as text.
-_TYPES = {"INT": pyarrow.int64(), "REAL": pyarrow.float64(), "TEXT": TEXT}
 # What the values of a column without an affinity can be. A double would round a long integer.
 _INTEGER, _LONG, _REAL, _TEXT, _BLOB = "integer", "long", "real", "text", "blob"
 _CLASSES = {int: _INTEGER, float: _REAL, str: _TEXT, bytes: _BLOB}
@@ -34,8 +42,6 @@ _SHOWN_BY = {
     pyarrow.binary(): {_BLOB},
     TEXT: {_INTEGER, _TEXT},
 }
-_OPEN = "no affinity"
-_UNTYPED = sql.text("SELECT name FROM pragma_table_xinfo(:name, :schema) WHERE type = ''")
 _TIME = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)?")
 _UPDATED = re.compile(r"updat|modif", re.IGNORECASE)
 _ON_UPDATE = re.compile(r"\b(BEFORE|AFTER)\s+UPDATE\b", re.IGNORECASE)
@@ -49,77 +55,12 @@ _DEFAULT = sql.text(
 _OBJECTS = sql.text("SELECT type, sql FROM sqlite_master WHERE tbl_name = :table COLLATE NOCASE")
 
 
-class Sqlite(Source):
-    """A table or query in SQLite. A cursor of ISO text is a time, by default in UTC."""
-
-    needs_lag = False
-    has_null_keys = True
-    may_round = False
-    _separator = " "
-
-    def __init__(self, engine: sql.Engine, settings: Settings) -> None:
-        super().__init__(engine, settings)
-        # The kinds of values that each column without a type has had.
-        self._seen: defaultdict[str, set[str]] = defaultdict(set)
+class SqliteSession(Session):
+    """Begins snapshots itself, and waits only briefly for locks."""
 
     def set_up(self, connection: sql.Connection) -> None:
         """Leave the waiting for locks to the link, where it can be interrupted."""
         connection.exec_driver_sql("PRAGMA busy_timeout = 100")
-
-    def describe(self, connection: sql.Connection, names: Sequence[str] | None) -> list[Column]:
-        """Copy no rows to learn each column's affinity. Only a view keeps the declared BLOB."""
-        select = self.select(names).where(sql.false()).compile(connection)
-        found = []
-        for kind in ("TABLE", "VIEW"):
-            connection.exec_driver_sql(f"CREATE {kind} {_PROBE} AS {select}")
-            found.append(connection.exec_driver_sql("PRAGMA temp.table_info(windowed_probe)").all())
-            connection.exec_driver_sql(f"DROP {kind} {_PROBE}")
-        # From version 3.41 on, a view also says BLOB for a column without a type.
-        schema, _, name = (self.settings.table or "").rpartition(".")
-        untyped = set(connection.scalars(_UNTYPED, {"name": name, "schema": schema or None}))
-        columns = []
-        for copied, viewed in zip(*found, strict=True):
-            is_blob = not copied.type and "BLOB" in viewed.type.upper()
-            kind = pyarrow.binary() if is_blob else _TYPES.get(copied.type, TEXT)
-            reason = "" if copied.type or is_blob else "has no declared type"
-            declared = Declared("sqlite", "" if copied.name in untyped else viewed.type.lower())
-            columns.append(Column(copied.name, kind, copied.type or _OPEN, reason, declared))
-        return columns
-
-    def guessed(self, column: Column) -> Column:
-        """Give a column without a type that of its values. The sinks learn that it is a guess."""
-        if not self._is_open(column) or _BLOB in (seen := self._seen[column.name]):
-            return column
-        if seen:
-            return replace(column, type=_type_for(seen), declared=None)
-        return replace(column, type=TEXT) if column.declared == Declared("sqlite", "") else column
-
-    def _is_open(self, column: Column) -> bool:
-        """The values of a cursor or key are sent back, so they must be fetched as they are."""
-        return column.native == _OPEN and column.name not in self._order
-
-    def keep_guesses(self, schema: pyarrow.Schema) -> None:
-        """A job that began without declarations thereby keeps its texts."""
-        for field in schema:
-            if declared_type(field) is None:
-                self._seen[field.name] |= _SHOWN_BY.get(field.type, set())
-
-    def close(self) -> None:
-        """Also forget the guesses, since the next run may have another log."""
-        super().close()
-        self._seen.clear()
-
-    def primary_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
-        """Return the declared primary key."""
-        select = sql.text("SELECT name FROM pragma_table_info(:name, :schema) WHERE pk ORDER BY pk")
-        return list(connection.execute(select, {"name": name, "schema": schema}).scalars())
-
-    def unique_key(self, connection: sql.Connection, name: str, schema: str | None) -> list[str]:
-        """Return no key if a row has NULL in it, which only SQLite allows."""
-        key = self.primary_key(connection, name, schema)
-        table = self.relation(key)
-        nulls = sql.select(table).where(sql.or_(sql.false(), *(each.is_(None) for each in table.c)))
-        return [] if not key or connection.execute(nulls.limit(1)).first() else key
 
     def begin_snapshot(self, connection: sql.Connection) -> None:
         """Begin a transaction, which the driver does only before a write."""
@@ -128,6 +69,39 @@ class Sqlite(Source):
         driver: Any = connection.connection.driver_connection
         if not driver.in_transaction:
             connection.exec_driver_sql("BEGIN")
+
+
+class SqliteColumns(Columns):
+    """Guesses a type for each column that has none, from the values that are fetched."""
+
+    has_null_keys = True
+    may_round = False
+
+    @cached_property
+    def _seen(self) -> defaultdict[str, set[str]]:
+        """The kinds of values that each column without a type has had."""
+        return defaultdict(set)
+
+    def with_guessed_type(self, column: ResultColumn) -> ResultColumn:
+        """Give a column without a type that of its values. The sinks learn that it is a guess."""
+        if not self.needs_guess(column) or _BLOB in (seen := self._seen[column.name]):
+            return column
+        if seen:
+            return replace(column, type=_type_for(seen), declared=None)
+        return replace(column, type=TEXT) if column.declared == Declared("sqlite", "") else column
+
+    def needs_guess(self, column: ResultColumn) -> bool:
+        """Return whether a column has no type, and is not part of the cursor or key.
+
+        The values of a cursor or key are sent back, so they must be fetched as they are.
+        """
+        return column.native == NO_AFFINITY and column.name not in self._order
+
+    def keep_guesses(self, schema: pyarrow.Schema) -> None:
+        """A job that began without declarations thereby keeps its texts."""
+        for field in schema:
+            if declared_type(field) is None:
+                self._seen[field.name] |= _SHOWN_BY.get(field.type, set())
 
     def find_setters(self, connection: sql.Connection, cursor: str) -> str:
         """Look at each table from which a column of this name is read, also through a view."""
@@ -141,7 +115,7 @@ class Sqlite(Source):
         driver: Any = connection.connection.driver_connection
         driver.set_authorizer(note)
         try:
-            connection.execute(self.select([cursor]).limit(0)).close()
+            connection.execute(self._statements.select([cursor]).limit(0)).close()
         finally:
             driver.set_authorizer(None)
         found = []
@@ -161,64 +135,24 @@ class Sqlite(Source):
             found.append(" ".join([*defaults, *triggers]) if is_covered else "")
         return " ".join(found) if all(found) else ""
 
-    def check_order(self, connection: sql.Connection, order: Sequence[Column]) -> None:
+    def check_order(self, connection: sql.Connection, order: Sequence[ResultColumn]) -> None:
         """Also refuse to delete by a row id that SQLite would hand out again."""
         super().check_order(connection, order)
-        cursor, name = order[0], str(self.settings.table).rpartition(".")[2]
-        if not (self.settings.table and arrow.is_integer(cursor.type)):
+        cursor, name = order[0], str(self._settings.table).rpartition(".")[2]
+        if not (self._settings.table and arrow.is_integer(cursor.type)):
             return
         select = sql.text("SELECT sql FROM sqlite_master WHERE name = :name COLLATE NOCASE")
         definition = str(connection.execute(select, {"name": name}).scalar()).upper()
-        is_row_id = self.primary_key(connection, name, None) == [cursor.name]
+        is_row_id = self._catalog.primary_key(connection, TableName(name, None)) == [cursor.name]
         self.reuses_ids = is_row_id and not re.search(r"AUTOINCREMENT|WITHOUT\s+ROWID", definition)
-        if self.reuses_ids and self.settings.deletes:
-            raise self.unsuitable(
+        if self.reuses_ids and self._settings.deletes:
+            raise self._errors.unsuitable(
                 f"SQLite reuses the values of {cursor.name} once their rows are deleted",
                 "Declare the column as INTEGER PRIMARY KEY AUTOINCREMENT.",
             )
 
-    def check_position(self, cursor: Value) -> None:
-        """Look for later times that are numbers, or have a space where this one has a T."""
-        if not _TIME.fullmatch(text := str(cursor)):
-            return
-        column, day = self.column(self.order[0]), text[:10]
-        seconds = sql.cast(sql.func.strftime("%s", text), sql.Integer)
-        # Every number is less than the empty text, and "!" follows the space.
-        ranges = [(seconds, ""), *[(f"{day} {text[11:]}", f"{day}!")] * (text[10] == "T")]
-        if any(self._count([column > low, column < high], 1) for low, high in ranges):
-            raise self.unsuitable(
-                f"the times in {self.order[0]} are written in more than one way, so that a row"
-                f" which is later than {text} is sorted before it",
-                "Make every writer use that format, and convert the other rows to it. A converted"
-                " row may be read again, so a sink that appends could get it twice.",
-            )
-
-    def fetch(
-        self, connection: sql.Connection, select: Select, columns: Sequence[Column], add: Add
-    ) -> None:
-        """Name the column of a text that the driver cannot decode."""
-        try:
-            super().fetch(connection, select, columns, add)
-        except sql.exc.OperationalError as error:
-            if found := _NOT_UTF8.match(str(error.orig)):
-                reason = "it is not UTF-8, and can only be read with a cast to BLOB"
-                raise self.unsupported(columns[int(found[1])], reason) from None
-            raise
-
-    def array(self, column: Column, values: Sequence[Any]) -> pyarrow.Array:
-        """Write numbers as text where needed, and refuse a value that Arrow would convert."""
-        if self._is_open(column):
-            self._note_values(column.name, values)
-            if column.type != TEXT and _BLOB not in self._seen[column.name]:
-                values = [None if each is None else str(each).encode() for each in values]
-        if column.type == TEXT:
-            values = [str(each) if isinstance(each, int | float) else each for each in values]
-        wanted = {"int64": int, "double": float, "string": str}.get(str(column.type), bytes)
-        if others := set(map(type, values)) - {wanted, type(None)}:
-            raise ValueError(f"it is of type {others.pop().__name__}")
-        return super().array(column, values)
-
-    def _note_values(self, name: str, values: Sequence[Any]) -> None:
+    def note_values(self, name: str, values: Sequence[Any]) -> None:
+        """Note the kinds of values in a column without a type. Refuse bytes among others."""
         seen = self._seen[name]
         was_mixed = _is_mixed(seen)
         seen.update(_CLASSES[kind] for kind in set(map(type, values)) & _CLASSES.keys())
@@ -229,18 +163,84 @@ class Sqlite(Source):
         if _is_mixed(seen) and not was_mixed:
             others = "texts" if _TEXT in seen else "integers that a double would round"
             text = (
-                f"Input {self.link.input}: column {name} of {self.settings.source} is read as text,"
-                f" because it has no declared type, and {others} among its numbers."
+                f"Input {self._session.link.input}: column {name} of {self._settings.source} is"
+                f" read as text, because it has no declared type, and {others} among its numbers."
             )
             tell(text, logger)
 
-    def clock(self) -> datetime | None:
+    def has_had_bytes(self, name: str) -> bool:
+        """Return whether a BLOB was seen in a column that has no type."""
+        return _BLOB in self._seen[name]
+
+    def forget(self) -> None:
+        """Also forget the guesses, since the next run may have another log."""
+        super().forget()
+        self._seen.clear()
+
+
+class SqliteFetcher(Fetcher):
+    """Checks the type of every value, since SQLite enforces no column's type."""
+
+    _columns: SqliteColumns
+
+    def fetch(
+        self, connection: sql.Connection, select: Select, columns: Sequence[ResultColumn], add: Add
+    ) -> None:
+        """Name the column of a text that the driver cannot decode."""
+        try:
+            super().fetch(connection, select, columns, add)
+        except sql.exc.OperationalError as error:
+            if found := _NOT_UTF8.match(str(error.orig)):
+                reason = "it is not UTF-8, and can only be read with a cast to BLOB"
+                raise self._errors.unsupported(columns[int(found[1])], reason) from None
+            raise
+
+    def to_array(self, column: ResultColumn, values: Sequence[Any]) -> pyarrow.Array:
+        """Write numbers as text where needed, and refuse a value that Arrow would convert."""
+        if self._columns.needs_guess(column):
+            self._columns.note_values(column.name, values)
+            if column.type != TEXT and not self._columns.has_had_bytes(column.name):
+                values = [None if each is None else str(each).encode() for each in values]
+        if column.type == TEXT:
+            values = [str(each) if isinstance(each, int | float) else each for each in values]
+        wanted = {"int64": int, "double": float, "string": str}.get(str(column.type), bytes)
+        if others := set(map(type, values)) - {wanted, type(None)}:
+            raise ValueError(f"it is of type {others.pop().__name__}")
+        return super().to_array(column, values)
+
+
+class SqliteChecks(Checks):
+    """Finds times that are written in more than one way."""
+
+    def check_position(self, cursor: Value) -> None:
+        """Look for later times that are numbers, or have a space where this one has a T."""
+        if not _TIME.fullmatch(text := str(cursor)):
+            return
+        column, day = self._statements.column(self._columns.order[0]), text[:10]
+        seconds = sql.cast(sql.func.strftime("%s", text), sql.Integer)
+        # Every number is less than the empty text, and "!" follows the space.
+        ranges = [(seconds, ""), *[(f"{day} {text[11:]}", f"{day}!")] * (text[10] == "T")]
+        if any(self._rows.count_where([column > low, column < high], 1) for low, high in ranges):
+            raise self._errors.unsuitable(
+                f"the times in {self._columns.order[0]} are written in more than one way, so that"
+                f" a row which is later than {text} is sorted before it",
+                "Make every writer use that format, and convert the other rows to it. A converted"
+                " row may be read again, so a sink that appends could get it twice.",
+            )
+
+
+class SqliteClock(Clock):
+    """Uses this machine's clock, and the table's spelling of times."""
+
+    _separator = " "
+
+    def cursor_time(self) -> datetime | None:
         """Return this machine's time, if the greatest cursor is written as a time."""
-        last = self.last([])
+        last = self._rows.last([])
         if last is None or not _TIME.fullmatch(text := str(last[0])):
             return None
         self._separator = text[10]
-        zone = datetime.fromisoformat(text).tzinfo or self.settings.zone
+        zone = datetime.fromisoformat(text).tzinfo or self._settings.zone
         return datetime.now(zone) if zone else datetime.now(UTC).replace(tzinfo=None)
 
     def time_value(self, moment: datetime) -> Value:
@@ -250,13 +250,26 @@ class Sqlite(Source):
 
     def cursor_value(self, text: str, argument: str = "to") -> Value:
         """Spell a time as the table does, because it is compared as text."""
-        if self.clock() is None:
+        if self.cursor_time() is None:
             return super().cursor_value(text, argument)
         try:
             return self.time_value(datetime.fromisoformat(text))
         except ValueError:
             allowed = "Pass 'beginning', 'end' or a time such as '2026-01-31 12:00:00'"
             raise BadArgument(argument=argument, value=text, allowed=allowed) from None
+
+
+class Sqlite(Source):
+    """A table or query in SQLite. A cursor of ISO text is a time, by default in UTC."""
+
+    needs_lag = False
+    types_class = SqliteTypes
+    catalog_class = SqliteCatalog
+    session_class = SqliteSession
+    columns_class = SqliteColumns
+    fetcher_class = SqliteFetcher
+    checks_class = SqliteChecks
+    clock_class = SqliteClock
 
 
 def _type_for(seen: set[str]) -> pyarrow.DataType:

@@ -13,7 +13,7 @@ from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
-from jdbc_sink.databases.base import NeedsMemory
+from jdbc_sink.databases.parts.sessions import NeedsMemory
 
 # What a statement may use, and more for each of DuckDB's threads.
 ROOM_MIB, THREAD_MIB = 192, 16

@@ -17,6 +17,7 @@ import pyarrow.csv as csv
 import pyarrow.types as arrow
 
 from jdbc_sink.values import json_scalars, json_values, to_json
+from windowlog.access.sql.databases.postgresql.types import is_json
 from windowlog.rows.conversion import is_bytes, is_text
 from windowlog.rows.special import DAY_US, infinity, signs_of, units, without_infinities
 
@@ -157,13 +158,6 @@ def _encoded(batches: Iterable[pyarrow.RecordBatch]) -> Iterator[bytes]:
             encoder.write_header()
             yield (encoder.write_batch(piece) + encoder.finish())[:-2]
     yield struct.pack("!h", -1)
-
-
-def is_json(kind: pyarrow.DataType) -> bool:
-    """Return whether the type is stored as jsonb. PostgreSQL's arrays cannot be ragged."""
-    if arrow.is_struct(kind) or arrow.is_map(kind) or arrow.is_union(kind):
-        return True
-    return bool(arrow.is_nested(kind) and arrow.is_nested(kind.value_type))
 
 
 def _for_pgpq(array: pyarrow.Array) -> pyarrow.Array:

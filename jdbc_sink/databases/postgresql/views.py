@@ -9,7 +9,8 @@ import sqlalchemy as sql
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.databases.base import Column, TableName
+    from windowlog.access.sql.databases.catalog import Column
+    from windowlog.access.sql.databases.names import TableName
 
 # Each view comes after those that it reads. The names in the definitions are right for the present
 # search path. A new view gets the default privileges of its creator, so those are taken back.

@@ -3,7 +3,7 @@
 import pytest
 
 from connectors.table.databases import by_url
-from connectors.table.databases.base import Source
+from connectors.table.databases.parts.rows import Rows
 from connectors.table.errors import ColumnAdded, OrderUnsuitable, TableUnreadable
 from connectors.table.settings import Position
 from jdbc_sink import JdbcSink, upsert
@@ -41,14 +41,14 @@ def test_columns_of_a_database_without_a_module(mariadb_url, tmp_path, monkeypat
 
 def test_a_column_that_is_added_just_before_the_fetch(postgresql_url, tmp_path, monkeypatch):
     ask(postgresql_url, ORDERS, TWO)
-    fetch, changes = Source._window, [(ADD, "UPDATE orders SET phone = '555'")]
+    fetch, changes = Rows.fetch_window, [(ADD, "UPDATE orders SET phone = '555'")]
 
     def migrate_first(*arguments):
         if changes:
             ask(postgresql_url, *changes.pop())
         return fetch(*arguments)
 
-    monkeypatch.setattr(Source, "_window", migrate_first)
+    monkeypatch.setattr(Rows, "fetch_window", migrate_first)
     assert [row["phone"] for row in Copy(postgresql_url, tmp_path).run()] == ["555", "555"]
 
 

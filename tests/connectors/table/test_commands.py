@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from connectors.table.databases.base import Source
+from connectors.table.databases.parts.rows import Rows
 from connectors.table.errors import OrderUnsuitable
 from tests.connectors.table.gear import Copy, Killed, ask, ids, url_of
 from tests.windowed.worlds import command
@@ -94,7 +94,7 @@ def _kill_before_deleting(copy, monkeypatch):
         raise Killed
 
     with monkeypatch.context() as patch:
-        patch.setattr(Source, "delete", die)
+        patch.setattr(Rows, "delete", die)
         with pytest.raises(Killed):
             copy.run()
 

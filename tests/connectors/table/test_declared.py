@@ -2,7 +2,7 @@
 
 import pytest
 
-from connectors.table.databases import base
+from connectors.table.databases.parts import columns as source_columns
 from tests.connectors.table.gear import Copy, ask, url_of
 from tests.connectors.table.test_full_loads import frames_of
 from windowed.testing import ListSink
@@ -95,7 +95,7 @@ def test_a_job_that_began_without_declarations_goes_on_as_it_did(
     url = f"{postgresql_url}?options=-cIntervalStyle%3Dsql_standard"
     old, new = copying(url, tmp_path / "old"), copying(url, tmp_path / "new")
     with monkeypatch.context() as earlier:
-        earlier.setattr(base, "with_declared", lambda field, _: field)
+        earlier.setattr(source_columns, "with_declared", lambda field, _: field)
         old.run()
     ask(postgresql_url, "ALTER TABLE orders ADD token uuid", insert)
     assert old.run() == [{"id": 2, "span": "-1 2:00:00", "token": None}]

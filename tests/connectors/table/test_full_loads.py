@@ -6,9 +6,9 @@ import pyarrow
 import pytest
 
 from connectors import TableInput
-from connectors.table.databases.base import Source
-from connectors.table.databases.duckdb import DuckDb
-from connectors.table.databases.postgresql import PostgreSql
+from connectors.table.databases.duckdb import DuckDbFetcher
+from connectors.table.databases.parts.fetcher import Fetcher
+from connectors.table.databases.postgresql import PostgreSqlSession
 from connectors.table.errors import HiddenRows, TableUnavailable, TableUnreadable, ValueUnsupported
 from jdbc_sink import JdbcSink, overwrite
 from tests.connectors.table.gear import Killed, ask
@@ -197,7 +197,7 @@ def test_tables_come_from_one_snapshot_with_their_keys(url, monkeypatch):
         ask(url, "PRAGMA journal_mode = wal")
     fill(url)
     ask(url, "CREATE TABLE pairs (a integer, b integer, PRIMARY KEY (b, a))")
-    kind = DuckDb if url.startswith("duckdb") else Source
+    kind = DuckDbFetcher if url.startswith("duckdb") else Fetcher
     fetch, numbers = kind.fetch_all, iter(range(9))
 
     def fetch_and_write(*arguments):
@@ -222,7 +222,7 @@ def test_a_table_that_is_replaced_as_the_snapshot_begins_is_not_empty(
 ):
     fill(postgresql_url)
     ask(postgresql_url, "CREATE TABLE spare (LIKE units)", "CREATE TABLE other (n integer)")
-    begin, changes = PostgreSql.begin_snapshot, [change]
+    begin, changes = PostgreSqlSession.begin_snapshot, [change]
 
     def begin_and_change(source, connection):
         begin(source, connection)
@@ -230,7 +230,7 @@ def test_a_table_that_is_replaced_as_the_snapshot_begins_is_not_empty(
         if changes:
             ask(postgresql_url, changes.pop())
 
-    monkeypatch.setattr(PostgreSql, "begin_snapshot", begin_and_change)
+    monkeypatch.setattr(PostgreSqlSession, "begin_snapshot", begin_and_change)
     frames = frames_of(postgresql_url, tables=["other", "units"])
     assert frames["units"]["code"].to_pylist() == ["new"]
 

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta, timezone
 import pytest
 import sqlalchemy
 
-from connectors.table.databases.postgresql import PostgreSql
+from connectors.table.databases.postgresql import PostgreSqlClock
 from connectors.table.errors import FutureRows, LagAssumed
 from tests.connectors.table.gear import Copy, Waits, ask, ids, step, url_of
 
@@ -191,7 +191,7 @@ def test_the_hour_before_clocks_are_set_back_waits_for_its_repetition(
     with copy.pipeline().open(None) as run:
         for number, local, utc in [(1, "02:40", "00:41"), (2, "02:10", "01:50")]:
             now = datetime.fromisoformat(f"2025-10-26 {utc}Z")
-            monkeypatch.setattr(PostgreSql, "now", lambda *_, now=now: now)
+            monkeypatch.setattr(PostgreSqlClock, "now", lambda *_, now=now: now)
             save(postgresql_url, number, f"2025-10-26 {local}")
             step(run)
     assert ids(copy.rows) == [2, 1]

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from connectors.table.databases.base import Transactions
-from connectors.table.databases.postgresql import PostgreSql
+from connectors.table.databases.parts.clock import Transactions
+from connectors.table.databases.postgresql import PostgreSqlClock
 from connectors.table.errors import FutureRows, LateRows, OrderUnsuitable
 from jdbc_sink import JdbcSink, append
 from tests import servers
@@ -56,7 +56,7 @@ def test_a_table_written_by_four_connections_is_copied_whole(postgresql_url, tmp
 
 
 def test_without_the_hold_back_those_writers_lose_rows(postgresql_url, tmp_path, monkeypatch):
-    monkeypatch.setattr(PostgreSql, "open_transactions", lambda _: Transactions())
+    monkeypatch.setattr(PostgreSqlClock, "open_transactions", lambda _: Transactions())
     ask(postgresql_url, ORDERS)
     with pytest.warns(LateRows):
         _, copied = copy_under_four_writers(Copy(postgresql_url, tmp_path), NEW_ROW)

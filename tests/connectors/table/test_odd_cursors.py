@@ -102,12 +102,12 @@ def test_a_session_east_of_the_writers_does_not_overtake_a_transaction(postgresq
     settings = Settings("orders", None, "c", None, 0, False, 100, 2**20, 5)
     source = source_of(f"{postgresql_url}?options=-cTimeZone%3DAsia/Tokyo", None, settings)
     hold_back = HoldBack(source)
-    while not source.count([hold_back.limit(Top(source.last([])))]):
+    while not source.rows.count([hold_back.limit(Top(source.rows.last([])))]):
         time.sleep(0.01)
     with servers.connect(postgresql_url) as slow:
         slow.execute(f"BEGIN; INSERT INTO orders VALUES (2, {now})")
         ask(postgresql_url, f"INSERT INTO orders VALUES (3, {now})")
-        readable = source.count([hold_back.limit(Top(source.last([])))])
+        readable = source.rows.count([hold_back.limit(Top(source.rows.last([])))])
     source.close()
     assert readable == 1
 

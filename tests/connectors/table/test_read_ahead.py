@@ -4,7 +4,7 @@ import threading
 
 import pytest
 
-from connectors.table.databases.base import Source
+from connectors.table.databases.parts.rows import Rows
 from connectors.table.link import Link
 from tests.connectors.table.gear import Copy, Killed, ask, ids, url_of
 from windowed import Listener
@@ -59,7 +59,7 @@ def test_the_users_engine_is_not_used_by_another_thread(url, tmp_path):
 
 
 def test_rows_that_could_not_be_fetched_ahead_are_fetched_by_the_plan(url, tmp_path, monkeypatch):
-    window, failures = Source.window, []
+    window, failures = Rows.window, []
 
     def failing(*arguments):
         if threading.current_thread() in readers():
@@ -67,7 +67,7 @@ def test_rows_that_could_not_be_fetched_ahead_are_fetched_by_the_plan(url, tmp_p
             raise OSError("the network is down")
         return window(*arguments)
 
-    monkeypatch.setattr(Source, "window", failing)
+    monkeypatch.setattr(Rows, "window", failing)
     assert ids(Copy(url, tmp_path, max_rows_per_window=10).run()) == list(range(1, 31))
     assert len(failures) == 2
 

@@ -11,7 +11,7 @@ import pytest
 
 from connectors import TableInput
 from connectors.table.databases import by_url
-from connectors.table.databases.base import Fetched
+from connectors.table.databases.parts.rows import Fetched
 from connectors.table.errors import (
     NullInOrder,
     OrderUnsuitable,

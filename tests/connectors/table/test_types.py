@@ -8,8 +8,9 @@ import pyarrow
 import pytest
 import sqlalchemy
 
-from connectors.table.databases import base, by_url
-from connectors.table.databases.generic import Generic
+from connectors.table.databases import by_url
+from connectors.table.databases.generic import GenericFetcher
+from connectors.table.databases.parts import columns as source_columns
 from connectors.table.errors import ValueUnsupported
 from tests.connectors.table.gear import Copy, ask, url_of
 
@@ -196,9 +197,12 @@ def test_a_database_without_a_module_of_its_own(mariadb_url, tmp_path, monkeypat
 
 def test_the_generic_source_refuses_a_decimal_beyond_its_declared_precision():
     column = SimpleNamespace(type=pyarrow.decimal128(38, 18))
-    assert Generic.array(None, column, [Decimal("1.5"), None]).to_pylist() == [Decimal("1.5"), None]
+    assert GenericFetcher.to_array(None, column, [Decimal("1.5"), None]).to_pylist() == [
+        Decimal("1.5"),
+        None,
+    ]
     with pytest.raises(ValueError, match="400000000000000000000"):
-        Generic.array(None, column, [Decimal(4 * 10**20)])
+        GenericFetcher.to_array(None, column, [Decimal(4 * 10**20)])
 
 
 def test_the_guessed_types_of_sqlite_only_widen_from_run_to_run(tmp_path, capsys):
@@ -217,7 +221,7 @@ def test_a_job_that_began_with_texts_from_sqlite_keeps_them(tmp_path, monkeypatc
     ask(url, "CREATE TABLE orders (id integer PRIMARY KEY, x)", insert)
     copy = Copy(url, tmp_path)
     with monkeypatch.context() as earlier:
-        earlier.setattr(base, "with_declared", lambda field, _: field)
+        earlier.setattr(source_columns, "with_declared", lambda field, _: field)
         earlier.setattr("connectors.table.databases.sqlite._type_for", lambda _: pyarrow.string())
         copy.run()
     ask(url, insert)

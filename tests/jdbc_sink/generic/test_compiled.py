@@ -10,12 +10,12 @@ import sqlalchemy
 from sqlalchemy.dialects import mssql, oracle
 
 from jdbc_sink import accumulate
-from jdbc_sink.databases.base import TableName
 from jdbc_sink.dialects import database_of
 from jdbc_sink.generic.modes import Target
-from jdbc_sink.generic.types import Types
+from jdbc_sink.generic.types import DialectTypes
 from jdbc_sink.ledger import Ledger
 from jdbc_sink.modes import with_statements
+from windowlog.access.sql.databases.names import TableName
 
 NOON = datetime.fromisoformat("2024-01-01 12:00")
 
@@ -42,8 +42,8 @@ def compiled(statement, module):
 )
 def test_types_of_new_columns(value, on_mssql, on_oracle):
     schema = pyarrow.table({"v": [value]}).schema
-    assert database("mssql").column_types(schema) == ({"v": on_mssql}, [])
-    assert database("oracle").column_types(schema) == ({"v": on_oracle}, [])
+    assert database("mssql").types.column_types(schema) == ({"v": on_mssql}, [])
+    assert database("oracle").types.column_types(schema) == ({"v": on_oracle}, [])
 
 
 @pytest.mark.parametrize(
@@ -62,7 +62,7 @@ def test_types_of_new_columns(value, on_mssql, on_oracle):
     ],
 )
 def test_what_existing_columns_store(module, kind, expected):
-    types = Types(module.dialect())
+    types = DialectTypes(module.dialect())
     assert types.to_arrow(types.name(types.reflected(kind))) == expected
 
 
@@ -75,7 +75,7 @@ def test_what_existing_columns_store(module, kind, expected):
     ],
 )
 def test_values_that_sql_server_would_change(kind, good, bad):
-    types = Types(mssql.dialect())
+    types = DialectTypes(mssql.dialect())
     check = types.value_check(types.name(kind))
     assert check(pyarrow.chunked_array([[good, None]])) is None
     assert str(bad) in check(pyarrow.chunked_array([[good, bad]]))[0]
@@ -84,8 +84,8 @@ def test_values_that_sql_server_would_change(kind, good, bad):
 @pytest.mark.parametrize("empty", ["", b""])
 def test_oracle_gets_no_empty_strings(empty):
     column = pyarrow.chunked_array([[None, empty]])
-    assert database("oracle").bad_value(column) == (repr(empty), "Oracle would store NULL")
-    assert database("mssql").bad_value(column) is None
+    assert database("oracle").values.bad_value(column) == (repr(empty), "Oracle would store NULL")
+    assert database("mssql").values.bad_value(column) is None
 
 
 @pytest.mark.parametrize(("module", "name"), [(mssql, "[order]"), (oracle, '"order"')])
@@ -122,4 +122,6 @@ def test_the_ledger_can_be_compared_and_locked(module, column, lock):
     found = database(module.dialect.name)
     table = Ledger(TableName("ledger", None), found, "pipeline", "sink").table
     assert column in compiled(sqlalchemy.schema.CreateTable(table), module)
-    assert compiled(found.locked(table.select()), module).endswith(f"FROM ledger {lock}")
+    assert compiled(found.transactions.locking_query(table.select()), module).endswith(
+        f"FROM ledger {lock}"
+    )

@@ -78,7 +78,7 @@ def test_defaults_of_mysql_have_the_servers_clock(shop):
     shop.set_global("time_zone", "+08:00")
     shop.open("(n INT, made DATETIME DEFAULT CURRENT_TIMESTAMP)")
     shop.hold(n=[1])
-    shop.sink._database.old_session = True
+    shop.sink._database.sessions.old_session = True
     shop.hold(n=[2])
     assert shop.rows("n, round(timestampdiff(MINUTE, utc_timestamp(), made) / 60)") == [
         (1, 8),

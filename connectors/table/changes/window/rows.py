@@ -28,7 +28,7 @@ from connectors.table.changes.slot.pgoutput import (
     encode_row,
     parse_columns,
 )
-from connectors.table.databases.base import INSTANT
+from windowlog.access.sql.databases.types import INSTANT
 from windowlog.rows.keyless import as_changes
 from windowlog.rows.pieces import slices
 from windowlog.rows.postgresql_texts import decoded, is_special

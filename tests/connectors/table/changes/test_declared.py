@@ -2,7 +2,7 @@
 
 import pytest
 
-from connectors.table.databases import base
+from connectors.table.databases.parts import columns as source_columns
 from tests.connectors.table.test_declared import types_of
 
 
@@ -16,7 +16,7 @@ def test_only_a_job_that_began_with_declarations_has_them(mirror, monkeypatch, i
     mirror.change("INSERT INTO orders VALUES (1)")
     with monkeypatch.context() as earlier:
         if not is_new:
-            earlier.setattr(base, "with_declared", lambda field, _: field)
+            earlier.setattr(source_columns, "with_declared", lambda field, _: field)
         mirror.run(transform=transform)
     mirror.change("ALTER TABLE orders ADD token uuid", "INSERT INTO orders VALUES (2)")
     mirror.run(transform=transform)

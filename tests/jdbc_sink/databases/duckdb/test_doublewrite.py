@@ -43,7 +43,7 @@ class Moment:
             for statement in changes(5):
                 self.connection.exec_driver_sql(statement)
         self.before = self._files()
-        self.kind.after_large_window(self.connection)
+        self.kind.sessions.after_large_window(self.connection)
         self.after = self._files()
         self.holds = self.connection.exec_driver_sql(WHOLE).fetchall()
         self._close()
@@ -55,7 +55,7 @@ class Moment:
 
     def _close(self) -> None:
         self.connection.close()
-        self.kind.after_close(self.engine)
+        self.kind.sessions.after_close(self.engine)
 
     def _files(self) -> dict[str, bytes]:
         endings = ("", ".wal", ".doublewrite")
@@ -100,7 +100,7 @@ def through_the_kit(path: Path) -> list[Any]:
     kind, engine, _ = database_of(f"duckdb:///{path}")
     with engine.connect() as connection:
         found = connection.exec_driver_sql(WHOLE).fetchall()
-    kind.after_close(engine)
+    kind.sessions.after_close(engine)
     return [tuple(row) for row in found]
 
 
@@ -262,6 +262,6 @@ def test_a_step_of_a_migration_has_its_copy_too(tmp_path: Path) -> None:
     with engine.connect() as connection:
         connection.exec_driver_sql("CREATE TABLE words (word text)")
         assert not (tmp_path / "x.duckdb.doublewrite").exists()
-        kind.end_step(connection)
+        kind.transactions.end_step(connection)
         assert (tmp_path / "x.duckdb.doublewrite").exists()
-    kind.after_close(engine)
+    kind.sessions.after_close(engine)

@@ -81,10 +81,10 @@ def test_a_damaged_wal_is_an_error_that_names_it(tmp_path: Path) -> None:
 def test_making_a_file_leaves_nothing_beside_it(tmp_path: Path) -> None:
     """And a file that is there already stays as it is: one of two drivers was first."""
     path = tmp_path / "x.duckdb"
-    DuckDb().create_file(path)
+    DuckDb().sessions.create_file(path)
     with duckdb.connect(str(path)) as connection:
         connection.execute("CREATE TABLE mine AS SELECT 7 AS x")
-    DuckDb().create_file(path)
+    DuckDb().sessions.create_file(path)
     assert [each.name for each in tmp_path.iterdir()] == ["x.duckdb"]
     with duckdb.connect(str(path)) as connection:
         assert connection.execute("SELECT x FROM mine").fetchall() == [(7,)]
@@ -154,7 +154,7 @@ def test_a_file_without_the_right_to_write_is_refused(tmp_path: Path, what: str)
             folder.chmod(0o755)
     path = tmp_path / "x.duckdb"
     if what == "file":
-        DuckDb().create_file(path)
+        DuckDb().sessions.create_file(path)
         path.chmod(0o444)
     else:
         tmp_path.chmod(0o555)
@@ -231,7 +231,7 @@ def test_a_full_disk_at_the_start_names_the_remedy(tmp_path: Path) -> None:
 )
 def test_every_reason_has_a_remedy(reason: str, advice: str) -> None:
     """Those that a test cannot bring about, as DuckDB words them."""
-    assert advice in DuckDb().remedy(reason)
+    assert advice in DuckDb().errors.remedy(reason)
 
 
 def test_a_holder_that_is_gone_is_still_named() -> None:
@@ -240,8 +240,8 @@ def test_a_holder_that_is_gone_is_still_named() -> None:
         'IO Error: Could not set lock on file "/x": Conflicting lock is held in /usr/bin/python3.11'
         " (PID 4194999). See also https://duckdb.org/docs/stable/connect/concurrency"
     )
-    assert DuckDb().lock_holder(ENGINE, reason) == "process 4194999 (/usr/bin/python3.11)"
-    assert DuckDb().lock_holder(ENGINE, "IO Error: Permission denied") is None
+    assert DuckDb().errors.lock_holder(ENGINE, reason) == "process 4194999 (/usr/bin/python3.11)"
+    assert DuckDb().errors.lock_holder(ENGINE, "IO Error: Permission denied") is None
 
 
 def test_a_file_that_was_replaced_while_the_sink_was_idle_is_named(tmp_path: Path) -> None:

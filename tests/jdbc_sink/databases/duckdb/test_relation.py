@@ -11,7 +11,7 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate, append
-from jdbc_sink.databases.duckdb import database as databases_duckdb
+from jdbc_sink.databases.duckdb import loader as duckdb_loader
 from tests.jdbc_sink.windows import Bench, ask
 from windowlog.errors import NotHeld
 
@@ -27,16 +27,16 @@ def rows(*pairs: tuple[str, int]) -> pyarrow.Table:
 def registered(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> list[Any]:
     """What DuckDB is given a name for, from now on."""
     found: list[Any] = []
-    inner = databases_duckdb._in_place
+    inner = duckdb_loader._in_place
 
     def counted(connection: Any, schema: pyarrow.Schema) -> Any:
-        before = connection.info.get(databases_duckdb._IN_PLACE)
+        before = connection.info.get(duckdb_loader._IN_PLACE)
         after = inner(connection, schema)
         if after is not before:
             found.append(after)
         return after
 
-    monkeypatch.setattr(databases_duckdb, "_in_place", counted)
+    monkeypatch.setattr(duckdb_loader, "_in_place", counted)
     return found
 
 
@@ -56,7 +56,7 @@ def test_small_and_large_windows_take_turns(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two rows are many here."""
-    monkeypatch.setattr(databases_duckdb, "_ROWS_IN_PLACE_MAX", 1)
+    monkeypatch.setattr(duckdb_loader, "_ROWS_IN_PLACE_MAX", 1)
     bench = Bench(tmp_path / "x.duckdb", mode=append())
     bench.hold_all(rows(("a", 1)), rows(("b", 2), ("c", 3)), rows(("d", 4)), rows(("e", 5)))
     bench.sink.close()
@@ -116,9 +116,7 @@ def test_a_statement_that_fails_is_given_its_rows_again(
     bench.hold_all(rows(("a", 1)))
     window = bench.stage(rows(("b", 2)))
     with monkeypatch.context() as patch:
-        patch.setattr(
-            databases_duckdb, "quote", lambda connection, name: f'"no such column {name}"'
-        )
+        patch.setattr(duckdb_loader, "quote", lambda connection, name: f'"no such column {name}"')
         with pytest.raises(NotHeld):
             bench.sink.hold(window)
     bench.sink.stage(window, rows(("b", 2)))

@@ -50,14 +50,14 @@ def test_a_sum_of_several_threads_that_leaves_128_bits_is_an_error(times: int) -
     a number like any other."""
     value = "CAST('85' || repeat('0', 36) AS DECIMAL(38,0))"
     rows = " UNION ALL ".join([f"SELECT {value} AS n"] * times)
-    total = DuckDb().sum_sql("n", "DECIMAL(38,0)")
+    total = DuckDb().statements.sum_sql("n", "DECIMAL(38,0)")
     with duckdb.connect() as connection, pytest.raises(duckdb.Error, match="Error"):
         connection.execute(f"SELECT {total} FROM ({rows})")
 
 
 def test_no_value_makes_no_sum() -> None:
     """NULL stays NULL."""
-    total = DuckDb().sum_sql("n", "DECIMAL(38,2)")
+    total = DuckDb().statements.sum_sql("n", "DECIMAL(38,2)")
     with duckdb.connect() as connection:
         query = f"SELECT {total} FROM (SELECT CAST(NULL AS DECIMAL(38,2)) AS n)"
         assert connection.execute(query).fetchall() == [(None,)]

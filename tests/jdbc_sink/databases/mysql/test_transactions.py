@@ -9,7 +9,7 @@ from hypothesis import given, settings, strategies
 from pymysql.converters import escape_string
 
 from jdbc_sink import call, sql
-from jdbc_sink.databases.mysql.database import ends_transaction
+from jdbc_sink.databases.mysql.transactions import ends_transaction
 from jdbc_sink.errors import DatabaseUnusable, TransactionEnded
 from tests.servers import connect
 from windowlog.errors import NotHeld

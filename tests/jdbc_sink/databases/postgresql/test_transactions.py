@@ -12,7 +12,7 @@ from sqlalchemy.exc import DBAPIError
 
 from jdbc_sink import call, sql
 from jdbc_sink.databases.postgresql.copy import load_rows
-from jdbc_sink.databases.postgresql.database import ends_transaction
+from jdbc_sink.databases.postgresql.transactions import ends_transaction
 from jdbc_sink.errors import BadValue, DatabaseUnusable, TargetUnsuitable, TransactionEnded
 from tests.servers import connect
 

@@ -215,7 +215,7 @@ def test_a_driver_that_dies_before_its_commit_leaves_nothing(tmp_path: Path, jou
     bench.sink.idle()
 
     def die() -> None:
-        load, calls = bench.sink._database, []
+        load, calls = bench.sink._database.loader, []
         append = load.append
 
         def appended(*words: object) -> None:
@@ -246,4 +246,4 @@ def test_a_driver_that_dies_before_its_commit_leaves_nothing(tmp_path: Path, jou
 )
 def test_every_reason_has_a_remedy(reason: str, advice: str) -> None:
     """Those that a test cannot bring about, as SQLite words them."""
-    assert advice in Sqlite().remedy(reason)
+    assert advice in Sqlite().errors.remedy(reason)

@@ -13,7 +13,7 @@ import sqlalchemy
 from sqlalchemy import Engine, event
 
 from jdbc_sink import JdbcSink
-from jdbc_sink.databases.sqlite import flaw_of
+from jdbc_sink.databases.sqlite.sessions import flaw_of
 from jdbc_sink.errors import DatabaseUnusable
 from tests.jdbc_sink.windows import ask
 from windowed.testing.sink_story import Story, hold

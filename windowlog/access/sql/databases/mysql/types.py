@@ -1,35 +1,28 @@
-"""The column types of MySQL and MariaDB, and the values that they would change."""
+"""The column types of MySQL and MariaDB, by their names in SQL."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
-from functools import partial
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
 
 import pyarrow
-import pyarrow.compute as compute
 import pyarrow.types as arrow
+import sqlalchemy as sql
 
-from jdbc_sink.casts.rules import Form
-from jdbc_sink.values import (
-    broken_text,
-    first_beyond,
-    is_name,
-    leaves,
-    maps,
-    opaque_type,
-    per_second,
-    repeated_key,
-)
-from windowlog.rows.conversion import is_bytes, is_text, shown_value
+from windowlog.access.sql.databases.types import Types, opaque_type
+from windowlog.rows.conversion import is_bytes, is_text
 from windowlog.rows.declared import JSON_TYPES, Declared
 
-# (value, reason), or None if all values are good.
-Finding = tuple[str, str] | None
+if TYPE_CHECKING:
+    from sqlalchemy.types import TypeEngine
 
-# ----------------------------------------------------------------------------
-# Types
-
+# The collation that compares bytes and does not ignore trailing spaces. Each server has its own
+# name for it, and executes only the comment that is meant for it.
+EXACT_COLLATION = "/*M! COLLATE utf8mb4_nopad_bin */ /*!80017 COLLATE utf8mb4_0900_bin */"
+# InnoDB's longest key, and the most that a number or a time takes of it.
+KEY_BYTES = 3072
+_NUMBER_BYTES = 32
 TEXT = "LONGTEXT"
 BYTES = "LONGBLOB"
 LOCAL = "DATETIME(6)"
@@ -89,7 +82,7 @@ def sizes(kind: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", kind)]
 
 
-def normalized(declared: str, *, nullable: bool) -> str:
+def normalize_type(declared: str, *, nullable: bool) -> str:
     """Return a type from the catalog in upper case, and without what only affects display."""
     name = family(declared).upper()
     if name in ("ENUM", "SET"):
@@ -152,7 +145,10 @@ def _is_json(kind: pyarrow.DataType) -> bool:
 
 
 def fits(source: str, target: str) -> bool:
-    """Return whether values of our type `source` can be sent to the column as they are."""
+    """Return whether values of our type `source` can be sent to the column as they are.
+
+    This includes narrower texts and times, whose values the sink examines.
+    """
     if source in (target, UNTYPED) or (source, target) == ("FLOAT", "DOUBLE"):
         return True
     if source in INTEGERS and target in INTEGERS:
@@ -191,148 +187,58 @@ def sent_type(source: pyarrow.DataType, kind: str, *, rounds: bool) -> pyarrow.D
     return arrow_type(kind)
 
 
-def form_of(kind: str, collation: str | None, *, cuts: bool, is_mariadb: bool) -> Form:
-    """Describe what a column does with values. With `cuts`, it drops fractions of a second."""
-    name = family(kind)
-    is_coarse = name in ("DATETIME", "TIMESTAMP", "TIME") and sizes(kind) != [6]
-    has_members = name in ("ENUM", "SET") and kind != UNTYPED
-    return Form(
-        "mysql",
-        second_digits=sum(sizes(kind)) if is_coarse else None,
-        cuts_seconds=cuts,
-        padded=name == "CHAR" or has_members,
-        length=sizes(kind)[0] if name == "BINARY" else None,
-        members=_members(kind) if has_members else (),
-        ignores_case=has_members and str(collation).endswith("_ci"),
-        is_set=name == "SET",
-        prints_floats=kind == "DOUBLE",
-        rounds_binary=name in ("DOUBLE", "FLOAT") and "," in kind,
-        rounds_json=kind == "JSON" and not is_mariadb,
-    )
-
-
-def _members(kind: str) -> tuple[str, ...]:
+def enum_members(kind: str) -> tuple[str, ...]:
+    """Return the members of an ENUM or SET type, without their quotes."""
     quoted = re.findall("'((?:[^']|'')*)'", kind)
     return tuple(each.replace("''", "'").replace("\\\\", "\\") for each in quoted)
 
 
-# ----------------------------------------------------------------------------
-# Values that no column can store
+class MySqlTypes(Types):
+    """The types of both servers. A sink sets `nests_as_json` once it has connected to MariaDB."""
 
-# 0001-01-01 and 10000-01-01 as days since 1970.
-_FIRST_DAY, _END_DAY = -719_162, 2_932_897
+    fits = staticmethod(fits)
+    arrow_type = staticmethod(arrow_type)
+    placeholder_type = UNTYPED
 
+    def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
+        """Map the Arrow types, and report those that cannot be stored."""
+        kinds = {field.name: declared_type(field.type) for field in schema}
+        findings = [
+            f"column {field.name} is {opaque_type(field.type) or field.type}:"
+            " MySQL and MariaDB cannot store this type, so cast it"
+            for field in schema
+            if not kinds[field.name]
+        ]
+        return {name: kind for name, kind in kinds.items() if kind}, findings
 
-def bad_value(column: pyarrow.ChunkedArray) -> Finding:
-    """Find a value that the server or JSON cannot represent."""
-    for array, _ in leaves(column):
-        found = broken_text(array) or _bad_float(array) or _bad_time(array)
-        if found:
-            return found
-    for each in maps(column):
-        key = repeated_key(each) if is_name(each.type.value_type.field(0).type) else None
-        if key is not None:
-            return key, "a map with this key twice would lose one of its values"
-    return None
+    def own_type(self, kind: str, declared: Declared | None, present: str = "") -> str:
+        """Give a text the type that it has in its source."""
+        if declared is None or kind != TEXT:
+            return kind
+        return source_type(declared, is_mariadb=self.nests_as_json)
 
+    def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
+        """Share the longest possible key among its texts and bytes."""
+        long = sum(kind in (TEXT, BYTES) for kind in kinds.values())
+        each = (KEY_BYTES - _NUMBER_BYTES * (len(kinds) - long)) // max(1, long)
+        bounded = {TEXT: f"VARCHAR({each // 4})", BYTES: f"VARBINARY({each})"}
+        return {name: bounded.get(kind, kind) for name, kind in kinds.items()}
 
-def _first(array: pyarrow.Array, bad: pyarrow.Array, reason: str) -> Finding:
-    if not compute.any(bad).as_py():
-        return None
-    value = array.filter(bad)[0]
-    if arrow.is_temporal(array.type):
-        return str(value.cast(pyarrow.string())), reason
-    return shown_value(value.as_py()), reason
+    def exact_text(self, length: int | None) -> TypeEngine[str]:
+        """Avoid TEXT, which ends at 64 KB. The collation comes from `table_options`."""
+        from sqlalchemy.dialects.mysql import LONGTEXT
 
+        return LONGTEXT() if length is None else sql.String(length)
 
-def _bad_float(array: pyarrow.Array) -> Finding:
-    if not arrow.is_floating(array.type):
-        return None
-    array = array.cast(pyarrow.float64())
-    if compute.any(compute.is_nan(array)).as_py():
-        return "NaN", "MySQL and MariaDB have no such number"
-    return _first(array, compute.is_inf(array), "MySQL and MariaDB have no such number")
+    def has_order(self, kind: str) -> bool:
+        """Exclude JSON."""
+        return kind != "JSON"
 
-
-def _bad_time(array: pyarrow.Array) -> Finding:
-    kind = array.type
-    if arrow.is_duration(kind):
-        most = (2**63 - 1) * per_second(kind) // 10**6
-        value = None if kind.unit == "us" else first_beyond(array, -most, most)
-        return None if value is None else (value, "it does not fit into 64 bits of microseconds")
-    if not (arrow.is_date32(kind) or arrow.is_timestamp(kind)):
-        return None
-    day = 1 if arrow.is_date32(kind) else 86_400 * per_second(kind)
-    value = first_beyond(array, _FIRST_DAY * day, _END_DAY * day - 1)
-    return None if value is None else (value, "MySQL and MariaDB support only the years 1 to 9999")
-
-
-# ----------------------------------------------------------------------------
-# Values that a column changes without an error, even in strict mode
-
-
-def value_check(kind: str) -> Callable[[pyarrow.ChunkedArray], Finding] | None:
-    """Return the search for values that a column of this type would change, if it needs one."""
-    if family(kind) not in _CHECKS or kind in ("DATETIME(6)", "TIMESTAMP(6)", "TIME(6)", UNTYPED):
-        return None
-    return partial(_changed_value, kind)
-
-
-def _changed_value(kind: str, column: pyarrow.ChunkedArray) -> Finding:
-    if column.null_count and kind.endswith("NOT NULL"):
-        return "NULL", f"a column of type {kind} may store the current time instead"
-    changed, outcome = _CHECKS[family(kind)]
-    for leaf, nested in leaves(column):
-        if not nested and leaf.null_count < len(leaf):
-            array = leaf.cast(pyarrow.large_string()) if is_text(leaf.type) else leaf
-            found = _first(array, changed(array, kind), f"a column of type {kind} {outcome}")
-            if found:
-                return found
-    return None
-
-
-def _too_precise(times: pyarrow.Array, kind: str) -> pyarrow.Array:
-    step = max(1, per_second(times.type) // 10 ** sum(sizes(kind)))
-    units = times.view(pyarrow.int32() if times.type.bit_width == 32 else pyarrow.int64())
-    return compute.not_equal(compute.multiply(compute.divide(units, step), step), units)
-
-
-def _too_long(texts: pyarrow.Array, kind: str) -> pyarrow.Array:
-    # The server refuses most of these, but cuts off spaces, tabs and line breaks.
-    if kind in _TEXT_BYTES:
-        return compute.greater(compute.binary_length(texts), _TEXT_BYTES[kind])
-    return compute.greater(compute.utf8_length(texts), sizes(kind)[0])
-
-
-def _not_char(texts: pyarrow.Array, kind: str) -> pyarrow.Array:
-    return compute.or_(compute.ends_with(texts, " "), _too_long(texts, kind))
-
-
-def _other_length(values: pyarrow.Array, kind: str) -> pyarrow.Array:
-    lengths = compute.binary_length(values.cast(pyarrow.large_binary()))
-    return compute.not_equal(lengths, sizes(kind)[0])
-
-
-def _not_member(texts: pyarrow.Array, kind: str) -> pyarrow.Array:
-    # The server ignores letter case, takes '2' for the second member, and sorts a set.
-    good = members = [*_members(kind)]
-    if family(kind) == "SET":
-        given = compute.unique(texts.drop_null()).to_pylist()
-        good = [",".join(each for each in members if each in text.split(",")) for text in given]
-    return compute.invert(compute.is_in(texts, pyarrow.array([*good, None], texts.type)))
-
-
-def _short_year(years: pyarrow.Array, kind: str) -> pyarrow.Array:
-    return compute.less(years, 1901)
-
-
-_TEXT_BYTES = {"TINYTEXT": 2**8 - 1, "TEXT": 2**16 - 1, "MEDIUMTEXT": 2**24 - 1}
-_CHECKS: dict[str, tuple[Callable[[pyarrow.Array, str], pyarrow.Array], str]] = {
-    **dict.fromkeys(("DATETIME", "TIMESTAMP", "TIME"), (_too_precise, "would round its seconds")),
-    **dict.fromkeys(("VARCHAR", *_TEXT_BYTES), (_too_long, "is too short for it")),
-    "CHAR": (_not_char, "stores neither longer text nor trailing spaces"),
-    "BINARY": (_other_length, "stores only values of that length"),
-    "ENUM": (_not_member, "stores only these members, spelled exactly so"),
-    "SET": (_not_member, "stores only these members, spelled and ordered exactly so"),
-    "YEAR": (_short_year, "begins with 1901"),
-}
+    def sum_type(self, summand: str) -> str | None:
+        """Widen integers to 64 bits, and decimals to Spark's 38 digits."""
+        if family(summand) == "DECIMAL":
+            digits, places = sizes(summand)
+            return f"DECIMAL({max(38, digits)},{places})"
+        if summand in ("BIGINT UNSIGNED", "DOUBLE", UNTYPED):
+            return summand
+        return "BIGINT" if summand in INTEGERS else "DOUBLE" if summand == "FLOAT" else None

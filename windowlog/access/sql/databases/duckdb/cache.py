@@ -12,12 +12,10 @@ from typing import TYPE_CHECKING, Any
 
 from sqlalchemy import event
 
-from jdbc_sink.databases.base import execute, fold
+from windowlog.access.sql.databases.names import TableName, execute, fold
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
-
-    from jdbc_sink.databases.base import TableName
 
 # Each lists a schema, a table's name, and more.
 TABLES = "schema_name, table_name, sql, comment FROM duckdb_tables()"
@@ -31,9 +29,9 @@ _KNOWN = "windowed_catalog"
 _KEEPS_CATALOG = re.compile(r"(SELECT|DESCRIBE|EXPLAIN|INSERT|UPDATE|DELETE) [^;]*")
 
 
-def listed(connection: Connection, what: str, table: TableName) -> list[Any]:
+def list_for_table(connection: Connection, what: str, table: TableName) -> list[Any]:
     """Return what one of the lists above has for a table of the current database."""
-    known = _known(connection)
+    known = _cache_of(connection)
     if what not in known:
         found = defaultdict(list)
         row: Any
@@ -46,19 +44,19 @@ def listed(connection: Connection, what: str, table: TableName) -> list[Any]:
 
 def current_schema(connection: Connection) -> str:
     """Return the schema of tables that are named without one."""
-    known = _known(connection)
+    known = _cache_of(connection)
     if "schema" not in known:
         known["schema"] = execute(connection, "SELECT current_schema()").scalar()
     return str(known["schema"])
 
 
-def forget(connection: Connection) -> None:
+def forget_catalog(connection: Connection) -> None:
     """Call this after code has used the driver's own connection."""
     if not (connection.closed or connection.invalidated):
         connection.info.pop(_KNOWN, None)
 
 
-def _known(connection: Connection) -> dict[str, Any]:
+def _cache_of(connection: Connection) -> dict[str, Any]:
     if not event.contains(connection, "before_cursor_execute", _before_statement):
         event.listen(connection, "before_cursor_execute", _before_statement)
     transaction = connection.get_transaction()
@@ -72,4 +70,4 @@ def _known(connection: Connection) -> dict[str, Any]:
 
 def _before_statement(connection: Connection, cursor: Any, statement: str, *_: Any) -> None:
     if not _KEEPS_CATALOG.fullmatch(statement):
-        forget(connection)
+        forget_catalog(connection)

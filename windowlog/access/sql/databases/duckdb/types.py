@@ -1,30 +1,26 @@
-"""DuckDB's column types, and the values that they can store."""
+"""DuckDB's column types, and the Arrow types in which they are written and read."""
 
 from __future__ import annotations
 
 import functools
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
 import pyarrow
 import pyarrow.types as arrow
 
-from jdbc_sink.values import (
-    broken_text,
-    first_beyond,
-    leaves,
-    maps,
+from windowlog.access.sql.databases.types import (
+    DECIMAL_DIGITS_MAX,
+    INSTANT,
+    LOCAL_TIME,
+    TEXT,
+    Types,
     opaque_type,
-    per_second,
-    repeated_key,
 )
-from windowlog.rows.conversion import first_failing, inner_types, lacks_type, shown_value
+from windowlog.rows.conversion import inner_types, lacks_type
 from windowlog.rows.declared import MARIADB_JSON, Declared
-from windowlog.rows.special import without_infinities
-
-# ----------------------------------------------------------------------------
-# Column types
 
 # Type -> (bits, signed). A HUGEINT's range is a little less than 128 bits have, and is not needed.
 _INTEGERS = {
@@ -40,12 +36,9 @@ _INTEGERS = {
     "UHUGEINT": (128, False),
 }
 _FLOATS = ("FLOAT", "DOUBLE")
-_DECIMAL = re.compile(r"DECIMAL\((\d+),\s*(\d+)\)")
-_DECIMAL_DIGITS_MAX = 38
-# With this many digits, it takes 10 billion summands to overflow 128 bits.
-_DECIMAL_DIGITS_SAFE = 28
+DECIMAL_TYPE = re.compile(r"DECIMAL\((\d+),\s*(\d+)\)")
 # A table name in a scratch database.
-_PROBE = "probe"
+PROBE = "probe"
 # Stands for Arrow's null type, which DuckDB would store as INTEGER. Tables contain this text, so
 # never reword it.
 PLACEHOLDER = "ENUM('no type yet')"
@@ -70,7 +63,7 @@ _ARROW_TYPES = {
     PLACEHOLDER: pyarrow.null(),
 }
 # The types of sources whose texts DuckDB parses without a change. MySQL's TIME is a length of time.
-_COUNTERPARTS = {
+COUNTERPARTS = {
     "postgresql": {
         "uuid": "UUID",
         "json": "JSON",
@@ -93,6 +86,23 @@ _COUNTERPARTS = {
         )
     },
 }
+# DuckDB's name for each Arrow type that was seen. Opening a database to ask takes 20 ms.
+_column_types: dict[bytes, str] = {}
+# Spark has no such types, but wider ones.
+_READ_WIDER = {
+    "UTINYINT": pyarrow.int16(),
+    "USMALLINT": pyarrow.int32(),
+    "UINTEGER": pyarrow.int64(),
+    "UBIGINT": pyarrow.decimal128(20, 0),
+    "TIMESTAMP_S": LOCAL_TIME,
+    "TIMESTAMP_MS": LOCAL_TIME,
+    "TIMESTAMP WITH TIME ZONE": INSTANT,
+}
+# A column with any other type in it, however deeply nested, arrives as DuckDB's text.
+_READ_AS_TEXT = re.compile(
+    r"\b(U?HUGEINT|U(TINY|SMALL|BIG)INT|UINTEGER|BIGNUM|VARINT|BIT|UUID|ENUM|UNION|VARIANT|GEOMETRY"
+    r"|INTERVAL|TIME(?! ZONE)|TIME_NS|TIMESTAMP_(S|MS|NS))\b"
+)
 
 
 def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
@@ -101,48 +111,8 @@ def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
     if declared is None or kind != f"VARCHAR{brackets}" or not declared.type.endswith(brackets):
         return kind
     name = re.sub(r"\(\d\)|(?<=^interval) [a-z ]+", "", declared.type.removesuffix(brackets))
-    found = _COUNTERPARTS.get(declared.database, {}).get(name)
+    found = COUNTERPARTS.get(declared.database, {}).get(name)
     return kind if found is None else found + brackets
-
-
-def cast_sql(value: str, source: str, target: str) -> str:
-    """Parse texts before rows are grouped, so that two spellings are one key."""
-    item = target.removesuffix("[]")
-    if source.removesuffix("[]") != "VARCHAR" or item not in _COUNTERPARTS["duckdb"].values():
-        return value
-    if item == "INTERVAL":
-        # DuckDB does not read the plus sign that PostgreSQL prints after a negative part.
-        value = _for_each("replace({}, '+', '')", value, target)
-        # Nor does it read ten digits of hours in a time of day.
-        units = r"'(-?)(\d{{10}}):(\d+):([\d.]+)', '\1\2 hours \1\3 minutes \1\4 seconds'"
-        value = _for_each(f"regexp_replace({{}}, {units})", value, target)
-    return value if target == "JSON" else f"CAST({value} AS {target})"
-
-
-def converted_sql(value: str, old: str, kind: str) -> str:
-    """Convert through text, or give NULL. Local times are taken to be in UTC."""
-    if {old, kind} == {"TIMESTAMP", "TIMESTAMP WITH TIME ZONE"}:
-        return f"timezone('UTC', {value})"
-    text = f"CAST({value} AS VARCHAR)"
-    if kind == "JSON":
-        return f"CAST(CASE WHEN json_valid({text}) THEN {text} END AS JSON)"
-    return f"TRY_CAST({text} AS {kind})"
-
-
-def text_sql(column: str, stored: str) -> str:
-    """Print a column of an `own_type` as PostgreSQL does, whose changes a mirror has."""
-    text = "CAST({} AS VARCHAR)"
-    if stored.startswith("INTERVAL"):
-        text = rf"regexp_replace(replace({text}, 'month', 'mon'), '(-1 [a-z]+[rny])\b', '\1s', 'g')"
-        text = rf"regexp_replace({text}, '(-\d+ [a-z]+) (\d)', '\1 +\2', 'g')"
-    is_own = stored.removesuffix("[]") in _COUNTERPARTS["duckdb"].values()
-    return _for_each(text, column, stored) if is_own else column
-
-
-def _for_each(template: str, value: str, kind: str) -> str:
-    if kind.endswith("[]"):
-        return f"[{template.format('windowed_item')} FOR windowed_item IN {value}]"
-    return template.format(value)
 
 
 def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
@@ -152,7 +122,7 @@ def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
     types: dict[str, str] = {}
     findings: list[str] = []
     for field in schema:
-        why = _unstorable(field.type)
+        why = _why_unstorable(field.type)
         try:
             types[field.name] = "" if why else _column_type(field.type)
         except duckdb.Error as error:
@@ -164,10 +134,6 @@ def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
     return types, findings
 
 
-# DuckDB's name for each Arrow type that was seen. Opening a database to ask takes 20 ms.
-_column_types: dict[bytes, str] = {}
-
-
 def _column_type(kind: pyarrow.DataType) -> str:
     import duckdb
 
@@ -176,7 +142,7 @@ def _column_type(kind: pyarrow.DataType) -> str:
     if key not in _column_types:
         # Use a scratch database, because an unsupported type would abort the transaction.
         with duckdb.connect() as scratch:
-            _column_types[key] = _described(scratch, kind)
+            _column_types[key] = _ask_type_name(scratch, kind)
     return _column_types[key]
 
 
@@ -218,7 +184,7 @@ def fits(source: str, target: str) -> bool:
         )
     if source in _FLOATS and target in _FLOATS:
         return _FLOATS.index(source) <= _FLOATS.index(target)
-    ours, theirs = _DECIMAL.fullmatch(source), _DECIMAL.fullmatch(target)
+    ours, theirs = DECIMAL_TYPE.fullmatch(source), DECIMAL_TYPE.fullmatch(target)
     if ours is None or theirs is None:
         return False
     whole = int(ours[1]) - int(ours[2]), int(theirs[1]) - int(theirs[2])
@@ -227,9 +193,9 @@ def fits(source: str, target: str) -> bool:
 
 def sum_type(summand: str) -> str | None:
     """Widen to BIGINT, DOUBLE or 38 decimal digits."""
-    decimal = _DECIMAL.fullmatch(summand)
+    decimal = DECIMAL_TYPE.fullmatch(summand)
     if decimal is not None:
-        return f"DECIMAL({_DECIMAL_DIGITS_MAX},{decimal[2]})"
+        return f"DECIMAL({DECIMAL_DIGITS_MAX},{decimal[2]})"
     if summand in _FLOATS:
         return "DOUBLE"
     if summand in _INTEGERS:
@@ -237,29 +203,7 @@ def sum_type(summand: str) -> str | None:
     return summand if summand in ("INTERVAL", PLACEHOLDER) else None
 
 
-def sum_sql(column: str, kind: str) -> str:
-    """Use sum(), with special cases for intervals and wide decimals."""
-    if kind == "INTERVAL":
-        # DuckDB has no sum() for intervals. Those of a frame have no days or months.
-        return f"to_microseconds(CAST(sum(epoch_us({column})) AS BIGINT))"
-    decimal = _DECIMAL.fullmatch(kind)
-    if decimal is not None and int(decimal[1]) > _DECIMAL_DIGITS_SAFE:
-        return _checked_total(column, int(decimal[2]))
-    return f"sum({column})"
-
-
-def _checked_total(column: str, scale: int) -> str:
-    """Build a decimal sum that fails beyond 38 digits.
-
-    DuckDB checks only for an overflow of 128 bits, and only within one thread.
-    """
-    wide = f"DECIMAL({_DECIMAL_DIGITS_MAX},{scale})"
-    # The approximate sum is enough to detect an overflow of 128 bits: the cast then fails.
-    fits = f"CAST(sum(CAST({column} AS DOUBLE)) / 1.5 AS {wide}) IS NOT NULL"
-    return f"CASE WHEN {fits} THEN sum({column}) + CAST(0 AS {wide}) END"
-
-
-def _unstorable(kind: pyarrow.DataType) -> str:
+def _why_unstorable(kind: pyarrow.DataType) -> str:
     """Return why DuckDB would change values of this type, or ""."""
     if opaque_type(kind):
         return f"DuckDB would store the internal encoding of a {opaque_type(kind)}, so cast it"
@@ -271,87 +215,55 @@ def _unstorable(kind: pyarrow.DataType) -> str:
     if arrow.is_interval(kind) or ((zoned or arrow.is_duration(kind)) and kind.unit == "ns"):
         return "nanoseconds would be cut to microseconds, so cast it"
     if arrow.is_dictionary(kind):
-        return _unstorable(kind.value_type)
-    inner = (_unstorable(kind.field(number).type) for number in range(kind.num_fields))
+        return _why_unstorable(kind.value_type)
+    inner = (_why_unstorable(kind.field(number).type) for number in range(kind.num_fields))
     return next(filter(None, inner), "")
 
 
-def _described(scratch: Any, kind: pyarrow.DataType) -> str:
+def _ask_type_name(scratch: Any, kind: pyarrow.DataType) -> str:
     if arrow.is_null(kind):
         return PLACEHOLDER
     if lacks_type(kind):
         inner = {
-            name: scratch.sqltype(_described(scratch, each))
+            name: scratch.sqltype(_ask_type_name(scratch, each))
             for name, each in inner_types(kind).items()
         }
         if arrow.is_struct(kind):
             return str(scratch.struct_type(inner))
         make = scratch.map_type if arrow.is_map(kind) else scratch.list_type
         return str(make(*inner.values()))
-    scratch.register(_PROBE, pyarrow.schema([("x", kind)]).empty_table())
-    row = scratch.execute(f"DESCRIBE SELECT * FROM {_PROBE}").fetchall()[0]
-    scratch.unregister(_PROBE)
+    scratch.register(PROBE, pyarrow.schema([("x", kind)]).empty_table())
+    row = scratch.execute(f"DESCRIBE SELECT * FROM {PROBE}").fetchall()[0]
+    scratch.unregister(PROBE)
     return str(row[1])
 
 
-# ----------------------------------------------------------------------------
-# Value ranges
-
-# DuckDB's ranges. It uses the adjacent values for its infinities.
-_DAYS = (-(2**31) + 2, 2**31 - 2)
-_MICROSECONDS = (-9_223_372_022_400_000_000, 2**63 - 2)
-_NANOSECONDS = (-9_223_286_400_000_000_000, 2**63 - 2)
-_INTERVAL = (-(2**63), 2**63 - 1)
-_PER_SECOND = 10**6
-
-
-def bad_value(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
-    """Find invalid UTF-8, times out of range and duplicate map keys."""
-    for array, _ in leaves(column):
-        broken = broken_text(array)
-        if broken is not None:
-            return broken
-        value = _outside(without_infinities(array))
-        if value is not None:
-            return value, "it is outside the range that DuckDB supports"
-    for each in maps(column):
-        if arrow.is_nested(each.type.value_type.field(0).type):
-            return _duplicate_nested_key(column)
-        value = repeated_key(each)
-        if value is not None:
-            return value, "DuckDB does not allow a duplicate key in a map"
-    return None
+def read_type(name: str, sent_type: pyarrow.DataType) -> pyarrow.DataType:
+    """Return the Arrow type in which an input reads a column that DuckDB sends as `sent_type`."""
+    if name in _READ_WIDER:
+        return _READ_WIDER[name]
+    if _READ_AS_TEXT.search(name):
+        return TEXT
+    if arrow.is_fixed_size_list(sent_type):
+        return pyarrow.list_(sent_type.value_type)
+    return sent_type
 
 
-def _outside(array: pyarrow.Array) -> str | None:
-    kind = array.type
-    if arrow.is_date32(kind):
-        return first_beyond(array, *_DAYS)
-    if not (arrow.is_timestamp(kind) or arrow.is_duration(kind)):
-        return None
-    ends = _INTERVAL if arrow.is_duration(kind) else _MICROSECONDS
-    if kind.unit == "ns":
-        return first_beyond(array, *_NANOSECONDS)
-    units = _PER_SECOND // per_second(kind)
-    return first_beyond(array, -(-ends[0] // units), ends[1] // units)
+class DuckDbTypes(Types):
+    """The types of DuckDB, which has one for nearly every Arrow type."""
 
+    limits_texts = False
+    placeholder_type = PLACEHOLDER
+    column_types = staticmethod(column_types)
+    arrow_type = staticmethod(arrow_type)
+    own_type = staticmethod(own_type)
+    fits = staticmethod(fits)
+    sum_type = staticmethod(sum_type)
 
-def _duplicate_nested_key(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
-    """Find a map with a duplicate nested key, by DuckDB's own definition of equality."""
-    reason = _load_error(column)
-    if reason is None:
-        return None
-    row = first_failing(column, lambda part: _load_error(part) is not None)
-    return shown_value(row[0].as_py()), _load_error(row) or reason
+    def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
+        """Keep an interval as its text, since DuckDB cannot index it."""
+        return {name: "VARCHAR" if kind == "INTERVAL" else kind for name, kind in kinds.items()}
 
-
-def _load_error(column: pyarrow.ChunkedArray) -> str | None:
-    import duckdb
-
-    with duckdb.connect() as scratch:
-        scratch.register(_PROBE, pyarrow.table({"x": column}))
-        try:
-            scratch.execute(f"SELECT count(x) FROM {_PROBE}")
-        except duckdb.Error as error:
-            return str(error).partition("\n")[0]
-    return None
+    def has_order(self, kind: str) -> bool:
+        """Exclude maps, which have no order in Spark either."""
+        return "MAP(" not in kind

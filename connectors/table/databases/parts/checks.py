@@ -1,0 +1,86 @@
+"""Looks for what could keep rows of a table from ever being read."""
+
+from __future__ import annotations
+
+import re
+
+import sqlalchemy as sql
+
+from connectors.table.databases.parts.columns import DATE_CURSOR_REASON, Columns
+from connectors.table.databases.parts.errors import Errors
+from connectors.table.databases.parts.rows import Rows
+from connectors.table.databases.parts.session import Session
+from connectors.table.databases.parts.statements import Statements
+from connectors.table.settings import Limit, Settings, Value
+from windowlog.access.sql.databases.types import TEXT
+from windowlog.errors import KitWarning
+
+_DATE = re.compile(r"\d{4}-\d\d-\d\d")
+_NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)
+_NUMBERED = re.compile(r"[A-Za-z]\D*\d+")
+_RANDOM_UUID = re.compile(r"\w{8}-\w{4}-4\w{3}-[89abAB]\w{3}-\w{12}")
+
+
+class Checks:
+    """Checks the cursor's stored values, and what the database may hide."""
+
+    def __init__(
+        self,
+        settings: Settings,
+        session: Session,
+        statements: Statements,
+        columns: Columns,
+        rows: Rows,
+        errors: Errors,
+    ) -> None:
+        self._settings = settings
+        self._session = session
+        self._statements = statements
+        self._columns = columns
+        self._rows = rows
+        self._errors = errors
+
+    def doubts(self) -> list[KitWarning]:
+        """Return what the catalog shows now that could keep rows from being read."""
+        return []
+
+    def hidden_rows(self, column: str) -> list[KitWarning]:
+        """Report what may hide rows from a SELECT of this column."""
+        return []
+
+    def check_position(self, cursor: Value) -> None:
+        """Raise OrderUnsuitable if a newer row is sorted before this value of the cursor."""
+
+    def check_greatest(self, cursor: Value) -> None:
+        """Raise OrderUnsuitable if the greatest cursor shows that later rows would be below it."""
+        name, text = self._columns.order[0], str(cursor)
+        if _NOT_FINITE.fullmatch(text):
+            reason = f"the greatest {name} is {text}, so no later row could follow it"
+            raise self._errors.unsuitable(reason, "Correct that row, or leave it out with query=.")
+        if _DATE.fullmatch(text):
+            raise self._errors.bad_cursor(name, DATE_CURSOR_REASON)
+        if _RANDOM_UUID.fullmatch(text):
+            # One ULID in 64 looks like a random UUID.
+            greatest = self._rows.fetch_sorted([], 10, last=True)[name].to_pylist()
+            if all(map(_RANDOM_UUID.fullmatch, greatest)):
+                raise self._errors.bad_cursor(name, "holds random UUIDs, which do not grow")
+        if _NUMBERED.fullmatch(text) or self._is_digits_in_text_order(cursor):
+            length = sql.func.char_length(sql.cast(self._statements.column(name), sql.String))
+            if self._rows.count_where([length > len(text)], 1):
+                raise self._errors.bad_cursor(
+                    name, f"is text, in which longer numbers sort before {text}"
+                )
+
+    def _is_digits_in_text_order(self, greatest: Value) -> bool:
+        """Wide numbers arrive as text too, but the database sorts them before a longer one."""
+        if not (
+            self._columns.by_name[self._columns.order[0]].type == TEXT and str(greatest).isdecimal()
+        ):
+            return False
+        return self._rows.count([Limit(">", ["1" + "0" * len(str(greatest))])], 1) > 0
+
+    def refuse_null_cursors(self) -> None:
+        """Raise NullInOrder if a row has no cursor."""
+        for name in self._columns.nullable_among(self._columns.order[:1]):
+            if self._rows.count_where([self._statements.column(name).is_(None)], 1):
+                raise self._columns.null_error(name)

@@ -1,0 +1,101 @@
+"""Tells which values of the cursor the writers of a table may still commit."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from connectors.table.databases.parts.columns import Columns
+from connectors.table.databases.parts.rows import Rows
+from connectors.table.databases.parts.session import Session
+from connectors.table.databases.parts.statements import as_value, parse_value
+from connectors.table.settings import Settings, Value
+from windowlog.access.sql.databases.types import INSTANT, LOCAL_TIME, TEXT
+from windowlog.errors import BadArgument
+
+
+@dataclass(frozen=True, slots=True)
+class Transactions:
+    """The open transactions that may yet commit a row with a cursor from the past.
+
+    Attributes:
+        running: Their descriptions by id.
+        prepared: The same for prepared transactions.
+        reading_since: For those that have written nothing, a time not after their start.
+        passed: The descriptions of those that are not awaited because they look like a backup.
+    """
+
+    running: dict[str, str] = field(default_factory=dict)
+    prepared: dict[str, str] = field(default_factory=dict)
+    reading_since: dict[str, datetime] = field(default_factory=dict)
+    passed: dict[str, str] = field(default_factory=dict)
+
+
+class Clock:
+    """Reads the database's time and its open transactions, and spells times as the cursor does.
+
+    Attributes:
+        margin_s: How far a timestamp cursor is held back beyond `lag_s`.
+    """
+
+    margin_s = 0.0
+
+    def __init__(self, settings: Settings, session: Session, columns: Columns, rows: Rows) -> None:
+        self._settings = settings
+        self._session = session
+        self._columns = columns
+        self._rows = rows
+
+    def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
+        """Return the database's clock: in UTC for an INSTANT, else in the session's zone."""
+        found: datetime = connection.execute(sql.select(sql.func.current_timestamp())).scalar_one()
+        if not kind.tz:
+            return found.replace(tzinfo=None)
+        return found.astimezone(UTC) if found.tzinfo else datetime.now(UTC)
+
+    def set_back(self) -> timedelta:
+        """Return by how much the session's zone sets its clocks back in the next 61 minutes."""
+        return timedelta(0)
+
+    def open_transactions(self) -> Transactions:
+        """Return the transactions of others, if the database shows them."""
+        return Transactions()
+
+    def cursor_time(self) -> datetime | None:
+        """Return the time that a row written now would get, or None if the cursor is no time.
+
+        If the writers' zone is unknown, the result has none and is that of the session's clock.
+        """
+        kind = self._columns.by_name[self._columns.order[0]].type if self._columns.by_name else TEXT
+        if not arrow.is_timestamp(kind):
+            return None
+        zone = UTC if kind.tz else self._settings.zone
+        asked = INSTANT if zone else LOCAL_TIME
+        now = self._session.link.run(
+            "read the clock", lambda connection: self.now(connection, asked)
+        )
+        return now.astimezone(zone) if zone else now
+
+    def time_value(self, moment: datetime) -> Value:
+        """Return a time of `cursor_time` as a value of the cursor."""
+        has_zone = self._columns.by_name[self._columns.order[0]].type.tz
+        return as_value(moment if has_zone else moment.replace(tzinfo=None))
+
+    def cursor_value(self, text: str, argument: str = "to") -> Value:
+        """Check the user's value of the cursor. A time without a zone is UTC for an INSTANT."""
+        kind = self._columns.by_name[self._columns.order[0]].type if self._columns.by_name else TEXT
+        try:
+            value = parse_value(kind, text)
+        except (ValueError, ArithmeticError):
+            allowed = f"Pass 'beginning', 'end' or a value of {self._settings.cursor} ({kind})"
+            raise BadArgument(argument=argument, value=text, allowed=allowed) from None
+        if isinstance(value, datetime) and kind.tz:
+            value = value.astimezone(UTC) if value.tzinfo else value.replace(tzinfo=UTC)
+        elif isinstance(value, datetime) and value.tzinfo:
+            allowed = f"Column {self._settings.cursor} has no time zone. Pass a time without one"
+            raise BadArgument(argument=argument, value=text, allowed=allowed)
+        return as_value(value)

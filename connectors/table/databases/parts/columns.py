@@ -1,0 +1,294 @@
+"""Finds the columns, the cursor and the key of a table or query."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import replace
+from difflib import get_close_matches
+from typing import Any
+
+import pyarrow
+import pyarrow.types as arrow
+import sqlalchemy as sql
+
+from connectors.table.databases.parts.errors import Errors
+from connectors.table.databases.parts.session import Session
+from connectors.table.databases.parts.statements import Statements
+from connectors.table.errors import NullInOrder
+from connectors.table.settings import Settings
+from windowlog.access.sql.databases.catalog import Catalog, Select
+from windowlog.access.sql.databases.names import TableName
+from windowlog.access.sql.databases.types import ResultColumn, Types
+from windowlog.rows.declared import with_declared
+from windowlog.rows.pieces import map_slices
+from windowlog.rows.unfit import mixed_like
+from windowlog.words import Fix
+
+# The width of rows is unknown until the driver has returned them, so it is asked for few.
+ROWS_AT_ONCE = 32
+DATE_CURSOR_REASON = "is a date, which later rows of that day share"
+_LITERAL = re.compile(r"'[^']*'|::[\w ]+(\([\d,]+\)[\w ]*)?|\bNULL\b", re.IGNORECASE)
+_CLOCK = re.compile(r"\bnow\b|(current_|local|_)timestamp|unixepoch|strftime", re.IGNORECASE)
+_SAMPLE_ROWS = 1000
+
+
+class Columns:
+    """The columns that are read. They are looked up on first use, and again after each window.
+
+    Attributes:
+        has_null_keys: A column of the primary key can be NULL.
+        may_round: `fetch` may round the values of a column whose type changes during a run.
+        setters: The SQL by which the database sets the cursor, or "" if the catalog shows none.
+        reuses_ids: A new row can get the cursor of a deleted last row.
+    """
+
+    has_null_keys = False
+    may_round = True
+
+    def __init__(
+        self,
+        settings: Settings,
+        session: Session,
+        catalog: Catalog,
+        types: Types,
+        statements: Statements,
+        errors: Errors,
+    ) -> None:
+        self._settings = settings
+        self._session = session
+        self._catalog = catalog
+        self._types = types
+        self._statements = statements
+        self._errors = errors
+        self._table = None if settings.table is None else _parse_table_name(settings.table)
+        self._known: dict[str, ResultColumn] = {}
+        self._unlisted: list[str] = []
+        self._order: list[str] = []
+        self.primary_key: list[str] = []
+        self.setters = ""
+        self.reuses_ids = False
+
+    def describe(
+        self, connection: sql.Connection, names: Sequence[str] | None
+    ) -> list[ResultColumn]:
+        """Return these columns of the table or query, or for None those of SELECT *."""
+        select = self._statements.select(names)
+        described = self._catalog.result_columns(connection, select, self._table)
+        if described is not None:
+            return described
+        if self._table is None:
+            return self._describe_by_sample(connection, select)
+        reflected = self._catalog.reflect_columns(connection, self._table)
+        columns = {column.name: column for column in reflected}
+        return [columns[self.resolve_name(name, columns)] for name in names or columns]
+
+    def _describe_by_sample(self, connection: sql.Connection, select: Select) -> list[ResultColumn]:
+        """Go by a query's first rows. Without rows, return no columns, or texts in a full load."""
+        samples: dict[int, Any] = {}
+        with execute_streaming(connection, select.limit(_SAMPLE_ROWS)) as result:
+            for row in result.yield_per(ROWS_AT_ONCE):
+                for index, value in enumerate(row):
+                    if samples.get(index) is None:
+                        samples[index] = value
+            if not (samples or self._settings.cursor):
+                samples = dict.fromkeys(range(len(result.keys())))
+            return list(map(self._types.sampled_column, result.keys(), samples.values()))
+
+    def describe_invisible(
+        self, connection: sql.Connection, names: Sequence[str]
+    ) -> list[ResultColumn]:
+        """Return these columns if they exist, although SELECT * leaves them out."""
+        return []
+
+    def find_setters(self, connection: sql.Connection, cursor: str) -> str:
+        """Return the SQL of the default and the triggers that set this column."""
+        return ""
+
+    def with_guessed_type(self, column: ResultColumn) -> ResultColumn:
+        """Return a column as the sinks get it. Without a type, it is fetched as text and cast."""
+        return column
+
+    def keep_guesses(self, schema: pyarrow.Schema) -> None:
+        """Guess no narrower types than those of these earlier rows."""
+
+    @property
+    def by_name(self) -> dict[str, ResultColumn]:
+        """The columns by name. Empty while they cannot be known. Raises OrderUnsuitable."""
+        if not self._known:
+            self._session.read(self._look_up)
+        return self._known
+
+    @property
+    def order(self) -> list[str]:
+        """The cursor's column, then those of the key."""
+        return self._order if self.by_name else []
+
+    @property
+    def schema(self) -> pyarrow.Schema:
+        """The schema of the rows."""
+        return schema_of([*map(self.with_guessed_type, self.by_name.values())])
+
+    @property
+    def unlisted(self) -> list[str]:
+        """The columns that are read only because they are part of the cursor or key."""
+        return self._unlisted if self.by_name else []
+
+    @property
+    def is_set_by_clock(self) -> bool:
+        """Whether the cursor's default or trigger reads the database's clock."""
+        return bool(_CLOCK.search(self.setters))
+
+    def _look_up(self, connection: sql.Connection) -> None:
+        """Find and check the columns, the cursor and the key."""
+        listed = self.describe(connection, self._settings.columns)
+        if not listed:
+            return
+        if self._table is not None:
+            self.primary_key = self._catalog.primary_key(connection, self._table)
+        key = self.primary_key if self._settings.key is None else self._settings.key
+        more = self._describe_missing(connection, listed, [self._settings.cursor, *key])
+        columns = self._index_by_name([*listed, *more])
+        self._unlisted = [each.name for each in more if self._settings.columns]
+        names = [self.resolve_name(each, columns) for each in (self._settings.cursor, *key)]
+        self._order = list(dict.fromkeys(names))
+        self.check_order(connection, [columns[name] for name in self._order])
+        self.setters = self.find_setters(connection, self._order[0])
+        self._statements.relation = self._statements.build_relation(list(columns))
+        self._known = columns
+
+    def look_up_all(self, connection: sql.Connection) -> tuple[list[ResultColumn], list[str]]:
+        """Return the columns for a full load, and the primary key if they include it."""
+        listed, key = self.describe(connection, self._settings.columns), []
+        if self._table is not None:
+            key = self._catalog.identifying_key(connection, self._table)
+        if not self._settings.columns:
+            listed += self._describe_missing(connection, listed, key)
+        names = {name.lower(): name for name in self._index_by_name(listed)}
+        self._statements.relation = self._statements.build_relation([each.name for each in listed])
+        if not all(name.lower() in names for name in key):
+            return listed, []
+        return listed, [n if n in self._statements.relation.c else names[n.lower()] for n in key]
+
+    def _describe_missing(
+        self, connection: sql.Connection, found: Sequence[ResultColumn], needed: Sequence[str]
+    ) -> list[ResultColumn]:
+        """Describe the needed columns that are not among the given ones."""
+        present = {column.name.lower() for column in found}
+        missing = list(dict.fromkeys(name for name in needed if name.lower() not in present))
+        describe = self.describe if self._settings.columns else self.describe_invisible
+        return describe(connection, missing) if missing else []
+
+    def _index_by_name(self, found: Sequence[ResultColumn]) -> dict[str, ResultColumn]:
+        columns = {column.name: column for column in found}
+        if len(columns) < len(found):
+            raise self._errors.unsuitable("two columns have the same name", "Rename one with AS.")
+        return columns
+
+    def resolve_name(self, name: str, columns: dict[str, ResultColumn]) -> str:
+        """Return a name as the table spells it, or raise OrderUnsuitable if it is missing."""
+        alike = [each for each in columns if each.lower() == name.lower()]
+        if name not in columns and len(alike) != 1:
+            remedy = f"Its columns are {', '.join(columns)}."
+            near = get_close_matches(name, columns, 1) if name == self._settings.cursor else []
+            fixes = (Fix(f"follow the column {each}", {"cursor": each}) for each in near)
+            raise self._errors.unsuitable(f"it has no column {name}", remedy).fixed_by(*fixes)
+        return name if name in columns else alike[0]
+
+    def check_order(self, connection: sql.Connection, order: Sequence[ResultColumn]) -> None:
+        """Raise OrderUnsuitable if rows could be lost in this order."""
+        for column in order:
+            if reason := column.unordered or ("is nested" * arrow.is_nested(column.type)):
+                remedy = "Choose another column, or cast it with query=."
+                raise self._errors.unsuitable(f"column {column.name} {reason}", remedy)
+        cursor = order[0]
+        if arrow.is_date(cursor.type):
+            raise self._errors.bad_cursor(cursor.name, DATE_CURSOR_REASON)
+        if arrow.is_timestamp(cursor.type) and self._settings.key is None and not self.primary_key:
+            reason = f"it has no primary key to tell rows with the same {cursor.name} apart"
+            raise self._errors.unsuitable(reason, "Pass key= with the columns that identify a row.")
+
+    def with_guesses(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """Return the rows of a `window` with the types of `schema`."""
+        return with_types(rows, self.schema)
+
+    def follow_changes(self, connection: sql.Connection) -> bool:
+        """Take on new columns and return whether there are any. Refuse a type that has changed."""
+        listed = self.describe(connection, self._settings.columns)
+        more = self._describe_missing(connection, listed, self._order) if listed else []
+        found = self._index_by_name([*listed, *more])
+        for column in found.values():
+            was = self._known.get(column.name, column).type
+            if was != column.type and self.may_round:
+                reason = f"the type of {column.name} has changed from {was} to {column.type}"
+                remedy = "Start the run again, and it will use the new type."
+                raise self._session.link.unreadable(f"read {self._settings.source}", reason, remedy)
+        for name in found.keys() & self._known.keys():
+            # A longer varchar has the same type in Arrow.
+            if found[name].type == self._known[name].type:
+                self._known[name] = replace(self._known[name], declared=found[name].declared)
+        if found.keys() <= self._known.keys():
+            return False
+        # In the table's order, which the next run will use too.
+        self._known = found | self._known
+        self._statements.relation = self._statements.build_relation(list(self._known))
+        return True
+
+    def nullable_among(self, names: Sequence[str]) -> list[str]:
+        """Return those of these columns that the primary key does not keep from being NULL."""
+        return [name for name in names if self.has_null_keys or name not in self.primary_key]
+
+    def null_error(self, name: str) -> Exception:
+        """Build NullInOrder for a column of the cursor or key."""
+        role = "cursor" if name == self.order[0] else "key"
+        source = self._settings.source
+        return NullInOrder(input=self._session.link.input, source=source, role=role, column=name)
+
+    @property
+    def are_known(self) -> bool:
+        """Whether the columns have been looked up."""
+        return bool(self._known)
+
+    def assume(self, columns: Sequence[ResultColumn], key: Sequence[str]) -> None:
+        """Read these columns in the order of this primary key, without looking them up."""
+        self._known = {column.name: column for column in columns}
+        self._order = list(key)
+        self.primary_key = list(key)
+        self._statements.relation = self._statements.build_relation(list(self._known))
+
+    def forget(self) -> None:
+        """Have the next use look up the columns again."""
+        self._known = {}
+
+
+def _parse_table_name(text: str) -> TableName:
+    schema, _, name = text.rpartition(".")
+    return TableName(name, schema or None)
+
+
+def execute_streaming(connection: sql.Connection, select: Select) -> sql.CursorResult[Any]:
+    """Return a result whose rows the driver fetches on demand, if it can."""
+    # A cursor in the server needs a transaction.
+    streams = getattr(connection.connection.driver_connection, "autocommit", None) is not True
+    return connection.execute(select, execution_options={"stream_results": streams})
+
+
+def schema_of(columns: Sequence[ResultColumn]) -> pyarrow.Schema:
+    """Return the Arrow schema of these columns."""
+    return pyarrow.schema(map(_field, columns))
+
+
+def with_types(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
+    """Give fetched rows the types that were guessed from them."""
+    schema = mixed_like(schema, rows.schema.types)
+    return rows if rows.schema == schema else map_slices(lambda some: some.cast(schema), rows)
+
+
+def _field(column: ResultColumn) -> pyarrow.Field:
+    plain = pyarrow.field(column.name, column.type)
+    return with_declared(plain, column.declared) if column.declared else plain
+
+
+def is_computed(default: str) -> bool:
+    """Return whether a column's default is more than a constant."""
+    return any(map(str.isalpha, _LITERAL.sub("", default)))

@@ -1,0 +1,46 @@
+"""What makes a table of DuckDB unsafe to write."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+from jdbc_sink.databases.parts.checks import Checks
+from windowlog.access.sql.databases.names import TableName, fold, quote
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+# Pairs of different strings. Comparing them reveals an inexact collation, whatever its name.
+_PAIRS = (("a", "A"), ("a", "á"), ("é", "e\u0301"), ("a", "a "))
+
+
+class DuckDbChecks(Checks):
+    """Finds ambiguous schema names and inexact collations."""
+
+    creates_schemas = True
+
+    def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Refuse the name of a database, since DuckDB could not tell the two apart."""
+        names = connection.exec_driver_sql("SELECT database_name FROM duckdb_databases()").scalars()
+        if fold(table.schema or "") in map(fold, names) and not self._catalog.has_schema(
+            connection, table
+        ):
+            return [f"there is no schema {table.schema}, and a database has that name: use another"]
+        return super().schema_findings(connection, table)
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Probe the collation of each string column."""
+        there = self._catalog.columns(connection, table)
+        texts = [name for name in columns if there[fold(name)].type == "VARCHAR"]
+        return [column for column in texts if _is_inexact(connection, table, column)]
+
+
+def _is_inexact(connection: Connection, table: TableName, column: str) -> bool:
+    # A NULL that carries the column's collation.
+    nothing = f"(SELECT {quote(connection, column)} FROM {table.quoted(connection)} WHERE false)"
+    equal = " OR ".join(f"coalesce({nothing}, '{one}') = '{other}'" for one, other in _PAIRS)
+    answer: Any = connection.exec_driver_sql(f"SELECT {equal}").scalar()
+    return bool(answer)

@@ -1,0 +1,96 @@
+"""Creates and alters tables in DuckDB."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from jdbc_sink.databases.create_text import renamed_index
+from jdbc_sink.databases.parts.ddl import widened_sql
+from jdbc_sink.databases.rebuilding import RebuildingDdl
+from windowlog.access.sql.databases.catalog import Column, Origin
+from windowlog.access.sql.databases.duckdb.cache import INDEXES, list_for_table
+from windowlog.access.sql.databases.duckdb.catalog import stored_statements
+from windowlog.access.sql.databases.names import TableName, fold, quote
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+
+def converted_sql(value: str, old: str, kind: str) -> str:
+    """Convert through text, or give NULL. Local times are taken to be in UTC."""
+    if {old, kind} == {"TIMESTAMP", "TIMESTAMP WITH TIME ZONE"}:
+        return f"timezone('UTC', {value})"
+    text = f"CAST({value} AS VARCHAR)"
+    if kind == "JSON":
+        return f"CAST(CASE WHEN json_valid({text}) THEN {text} END AS JSON)"
+    return f"TRY_CAST({text} AS {kind})"
+
+
+class DuckDbDdl(RebuildingDdl):
+    """Alters a table where DuckDB can, and rebuilds it otherwise."""
+
+    renames_in_views = False
+    converted_sql = staticmethod(converted_sql)
+
+    def widening_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Make the table again if an index is in the way of ALTER TABLE."""
+        altering = super().widening_statements(connection, table, column, kind)
+        keyed = {fold(name) for key in self._catalog.unique_keys(connection, table) for name in key}
+        has_index = list_for_table(connection, INDEXES, table)
+        if not (has_index or fold(column.name) in keyed):
+            return altering
+        value = widened_sql(connection, column, kind)
+        return self._rebuild_with_type(connection, table, column, kind, value) or altering
+
+    def replacing_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Make the table again, or else alter it first. ALTER TABLE brings back deleted keys."""
+        altering = super().replacing_statements(connection, table, column, kind)[1:]
+        if self._catalog.origin(connection, table) is Origin.OTHER:
+            return altering
+        return self._rebuild_with_type(connection, table, column, kind, None) or altering
+
+    def emptying_statements(self, connection: Connection, tables: Sequence[TableName]) -> list[str]:
+        """Make tables again that refer to each other. Until the commit, deleted rows still do."""
+        places = [self._catalog.place_of(connection, table) for table in tables]
+        pairs = [
+            (parent, self._catalog.place_of(connection, child))
+            for parent in places
+            for child in self._catalog.referrers(connection, parent)
+        ]
+        if any(child not in places for _, child in pairs):
+            return []
+        linked = [table for table in places if any(table in pair for pair in pairs)]
+        drops = [f"DROP TABLE {table.quoted(connection)}" for table in reversed(linked)]
+        return drops + [
+            each for t in linked for each in self._catalog.table_statements(connection, t)
+        ]
+
+    def renaming_statements(
+        self, connection: Connection, table: TableName, names: Mapping[str, str]
+    ) -> list[str]:
+        """Make the table again without its indexes. DuckDB 1.5 crashes on DROP INDEX and ALTER."""
+        renaming = super().renaming_statements(connection, table, names)
+        if not (indexes := stored_statements(connection, table, INDEXES)):
+            return renaming
+        quoted = {fold(old): quote(connection, new) for old, new in names.items()}
+        bare = [
+            e
+            for e in self._rebuilding_statements(connection, table, lambda _: None, {})
+            if e not in indexes
+        ]
+        return bare and [*bare, *renaming, *(renamed_index(each, quoted) for each in indexes)]
+
+    @contextmanager
+    def unconvertible_sql(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Try each value there and back."""
+        name = quote(connection, column.name)
+        back = self.converted_sql(self.converted_sql(name, column.type, kind), kind, column.type)
+        yield f"CAST({back} AS VARCHAR) IS DISTINCT FROM CAST({name} AS VARCHAR)"

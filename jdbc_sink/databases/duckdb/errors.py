@@ -1,0 +1,63 @@
+"""What the errors of DuckDB mean."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from jdbc_sink.databases.parts.errors import Errors, process_name
+from windowlog.access.sql.embedded.duckdb_engines import NEEDS_DEFAULT
+
+if TYPE_CHECKING:
+    from sqlalchemy import Engine
+
+_REMEDIES = (
+    ("deleted or replaced", "Close all of its duckdb connections to that file, or restart it."),
+    ("already attached", "DETACH it, or USE it and pass that connection to the sink."),
+    ("is a SQLite database", "Use the URL sqlite:///FILE for it, or choose another file."),
+    ("Is a directory", "Add a file name to the path."),
+    ("No such file or directory", "Create the folder, or correct the path."),
+    ("Permission denied", "Give this user permission to read and write the file and its folder."),
+    ("Read-only file system", "Choose a file on a writable file system."),
+    ("No space left", "Free some space and run again."),
+    ("File too large", "Raise the file size limit (ulimit -f) and run again."),
+    ("not a valid DuckDB", "It is not a DuckDB database. Move it, or choose another file."),
+    (
+        "Could not read enough bytes",
+        "The file is truncated. Restore it from a backup, or move it away.",
+    ),
+    (
+        NEEDS_DEFAULT,
+        "Keep FILE.wal. Start duckdb without a file, and run: ATTACH 'FILE' AS d; CHECKPOINT d.",
+    ),
+    (
+        "replaying WAL",
+        "Its FILE.wal is damaged: restore both files from one backup.",
+    ),
+    ("version number", "Another version of duckdb wrote it. Install that version or a newer one."),
+)
+_HOLDER = re.compile(r"[Cc]onflicting lock is held in (?:(.*?) \()?PID (\d+)")
+_LOCKED = re.compile(r"Could not set lock.*(is held|is already held|temporarily unavailable)")
+_OTHER_SETTINGS = "with a different configuration"
+
+
+class DuckDbErrors(Errors):
+    """Goes by the text of DuckDB's messages."""
+
+    remedies = _REMEDIES
+
+    def lock_holder(self, engine: Engine, reason: str) -> str | None:
+        """Take the process from DuckDB's message."""
+        if _OTHER_SETTINGS in reason:
+            return "this process itself, opened with other settings,"
+        match = _HOLDER.search(reason)
+        if match is not None and int(match[2]):
+            return process_name(int(match[2]), match[1] or "")
+        # The system reports PID 0 for a process that is not visible from here.
+        if match is not None:
+            return "a process in another container or on another machine"
+        return "another process" if _LOCKED.search(reason) else None
+
+    def is_write_conflict(self, error: Exception) -> bool:
+        """Recognize DuckDB's conflict messages."""
+        return "onflict" in str(error)

@@ -1,0 +1,104 @@
+"""Sends rows to DuckDB."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+from sqlalchemy import event
+
+from jdbc_sink.databases.duckdb.sessions import DuckDbSessions
+from jdbc_sink.databases.parts.loader import RELATION, ROWS_PER_PIECE, Loader
+from windowlog.access.sql.databases.names import quote
+from windowlog.rows.pieces import piece_bytes, slices
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+# Registering and unregistering rows takes 0.9 ms, a fifth of a small window's statement, so small
+# windows reuse one registration. Large tables are faster when registered directly.
+_ROWS_IN_PLACE_MAX = 10_000
+_IN_PLACE = "windowed_rows_in_place"
+
+
+class DuckDbLoader(Loader):
+    """Lets DuckDB read Arrow: 6.7 million rows/s, compared with 58,000 through executemany."""
+
+    _sessions: DuckDbSessions
+
+    def read_pieces(
+        self, connection: Connection, query: str, size: int = ROWS_PER_PIECE
+    ) -> Generator[Sequence[Any], None, None]:
+        """Fetch Arrow. As Python values, instants need pytz and nanoseconds are lost."""
+        driver: Any = connection.connection.driver_connection
+        return (batch.columns for batch in driver.execute(query).to_arrow_reader(size))
+
+    def split_rows(self, rows: pyarrow.Table, most: int) -> list[pyarrow.Table]:
+        """Also cut by bytes, since a statement holds its rows several times."""
+        parts = super().split_rows(rows, most)
+        return [some for part in parts for some in slices(part, 2 * piece_bytes())]
+
+    @contextmanager
+    def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:
+        """Register the Arrow table. DuckDB keeps a large one until the transaction ends."""
+        driver: Any = connection.connection.driver_connection
+        self._sessions.memory_limit.adjust(driver)
+        if rows.num_rows <= _ROWS_IN_PLACE_MAX:
+            with _in_place(connection, rows.schema).filled(rows):
+                yield RELATION
+            return
+        connection.info.pop(_IN_PLACE, None)
+        driver.register(RELATION, rows)
+        try:
+            yield RELATION
+        finally:
+            driver.unregister(RELATION)
+
+    def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> None:
+        """Insert all rows with one INSERT … SELECT."""
+        names = ", ".join(quote(connection, name) for name in rows.schema.names)
+        with self.relation(connection, rows) as source:
+            connection.exec_driver_sql(
+                f"INSERT INTO {table} ({names}) SELECT {names} FROM {source}"
+            )
+
+
+class _InPlace:
+    """An Arrow stream that stays registered with DuckDB while its rows are replaced."""
+
+    def __init__(self, schema: pyarrow.Schema) -> None:
+        self.schema = schema
+        self._rows: pyarrow.Table | None = None
+
+    @contextmanager
+    def filled(self, rows: pyarrow.Table) -> Iterator[None]:
+        """Serve these rows inside the block."""
+        self._rows = rows
+        try:
+            yield
+        finally:
+            self._rows = None
+
+    def __arrow_c_stream__(self, requested_schema: object = None) -> object:
+        # Asked outside of `filled` it is empty.
+        rows = self.schema.empty_table() if self._rows is None else self._rows
+        return rows.__arrow_c_stream__(requested_schema)
+
+
+def _in_place(connection: Connection, schema: pyarrow.Schema) -> _InPlace:
+    """Return the connection's registered stream. A rollback undoes the registration."""
+    known: _InPlace | None = connection.info.get(_IN_PLACE)
+    if known is None or not known.schema.equals(schema, check_metadata=True):
+        driver: Any = connection.connection.driver_connection
+        known = _InPlace(schema)
+        driver.register(RELATION, known)
+        if not event.contains(connection, "rollback", _forget_stream):
+            event.listen(connection, "rollback", _forget_stream)
+        connection.info[_IN_PLACE] = known
+    return known
+
+
+def _forget_stream(connection: Connection) -> None:
+    connection.info.pop(_IN_PLACE, None)

@@ -1,0 +1,135 @@
+"""Creates and alters tables in MySQL and MariaDB."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from jdbc_sink.databases.parts.ddl import Ddl
+from windowlog.access.sql.databases.catalog import Column, Origin
+from windowlog.access.sql.databases.mysql.catalog import unique_indexes
+from windowlog.access.sql.databases.mysql.types import EXACT_COLLATION, TEXT, family
+from windowlog.access.sql.databases.names import TableName, execute, fold, quote
+from windowlog.rows.conversion import is_text
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+_TABLE_OPTIONS = {
+    "engine": "InnoDB",
+    "row_format": "DYNAMIC",
+    "charset": f"utf8mb4 {EXACT_COLLATION}",
+}
+TABLE_OPTIONS_SQL = " ".join(map("=".join, _TABLE_OPTIONS.items()))
+_TRIED = "windowed_tried_values"
+
+
+class MySqlDdl(Ddl):
+    """Makes each change in one statement, since every statement commits."""
+
+    renames_in_views = False
+    table_options: ClassVar[Mapping[str, Any]] = {
+        f"{dialect}_{name}": value
+        for dialect in ("mysql", "mariadb")
+        for name, value in _TABLE_OPTIONS.items()
+    }
+
+    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+        """Give the table its comment in the same statement, since each one commits."""
+        return [f"CREATE TABLE {table} {definition} COMMENT '{origin.value}'"]
+
+    def window_column_statements(self, table: str, column: str) -> list[str]:
+        """Add an index, without which the DELETE would read and lock all rows."""
+        return [f"ALTER TABLE {table} ADD INDEX ({column})"]
+
+    def retype_sql(self, column: str, kind: str) -> str:
+        """Return the clause that replaces the placeholder type."""
+        return f"MODIFY COLUMN {column} {kind}"
+
+    def widening_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Repeat the rest of the column's definition, which MODIFY would otherwise drop."""
+        has_text = family(kind) in ("CHAR", "VARCHAR", TEXT)
+        collation = f" COLLATE {column.collation}" if has_text and column.collation else ""
+        return self._modifying_statements(
+            connection, table, column, lambda _, rest: kind + collation + rest
+        )
+
+    def _modifying_statements(
+        self,
+        connection: Connection,
+        table: TableName,
+        column: Column,
+        edit: Callable[[str, str], str],
+    ) -> list[str]:
+        """Return MODIFY COLUMN with the definition that `edit` returns.
+
+        `edit` takes the column's present type, and the rest of its present definition.
+        """
+        name = quote(connection, column.name)
+        sized = r"\w+(?:\((?:[\d,]|'(?:[^']|'')*')+\))?"
+        declared = rf"{sized}(?: unsigned| zerofill| (?:CHARACTER SET|COLLATE) \w+)*"
+        line = rf"(?m)^  [`\"]?{re.escape(name[1:-1])}[`\"]? ({declared})(.*?),?$"
+        found = re.search(line, self._catalog.definition(connection, table))
+        alter = f"ALTER TABLE {table.quoted(connection)} MODIFY COLUMN {name}"
+        return [f"{alter} {edit(found[1], found[2])}"] if found else []
+
+    def renaming_statements(
+        self, connection: Connection, table: TableName, names: Mapping[str, str]
+    ) -> list[str]:
+        """Use one statement, so that a kill leaves all names or none."""
+        pairs = ((quote(connection, old), quote(connection, new)) for old, new in names.items())
+        changes = ", ".join(f"RENAME COLUMN {old} TO {new}" for old, new in pairs)
+        return [f"ALTER TABLE {table.quoted(connection)} {changes}"]
+
+    def relaxing_statements(
+        self, connection: Connection, table: TableName, column: Column
+    ) -> list[str]:
+        """Repeat the rest of the column's definition."""
+
+        def edit(kind: str, rest: str) -> str:
+            return f"{kind} NULL{re.sub('^ NOT NULL', '', rest)}"
+
+        return self._modifying_statements(connection, table, column, edit)
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Drop the index, whose name is PRIMARY for a primary key."""
+        return [
+            f"ALTER TABLE {table.quoted(connection)} DROP INDEX {quote(connection, name)}"
+            for name, columns in unique_indexes(connection, table).items()
+            if set(map(fold, columns)) == set(map(fold, key))
+        ]
+
+    @contextmanager
+    def unconvertible_sql(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Store each value in both types, since CAST knows only few, and note those that agree."""
+        name, types = quote(connection, column.name), (column.type, kind)
+        mark = f"UNHEX(SHA2({name}, 256))"
+        is_printed = any(is_text(self._types.arrow_type(each)) for each in types)
+        same = "CAST(CONCAT({}) AS BINARY)" if is_printed else "{}"
+        columns = f"mark BINARY(32) PRIMARY KEY, given {column.type}, converted {kind}"
+        values = f"{mark}, {name}, {name} FROM {table.quoted(connection)} WHERE {name} IS NOT NULL"
+        differ = f"NOT {same.format('given')} <=> {same.format('converted')}"
+        execute(connection, f"CREATE TEMPORARY TABLE {_TRIED} ({columns}) {TABLE_OPTIONS_SQL}")
+        execute(connection, f"INSERT IGNORE INTO {_TRIED} SELECT {values}")
+        execute(connection, f"DELETE IGNORE FROM {_TRIED} WHERE {differ}")
+        yield f"{mark} NOT IN (SELECT {_TRIED}.mark FROM {_TRIED})"
+        execute(connection, f"DROP TEMPORARY TABLE {_TRIED}")
+
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Leave out the default and the check, which are meant for the old type."""
+
+        def edit(_: str, rest: str) -> str:
+            kept = re.findall(r"^ NOT NULL| COMMENT '(?:[^'\\]|\\.|'')*'", rest)
+            return kind + "".join(kept)
+
+        return self._modifying_statements(connection, table, column, edit)

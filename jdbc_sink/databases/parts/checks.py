@@ -1,0 +1,111 @@
+"""What the sink asks before it creates a table, writes to it or deletes from it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from enum import Enum
+from typing import TYPE_CHECKING
+
+from windowlog.access.sql.databases.catalog import Catalog, Column
+from windowlog.access.sql.databases.names import TableName, fold
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+_QUOTED = re.compile(r'".+"|`.+`|\[.+\]')
+
+
+class RowSecurity(Enum):
+    """Which rows of a table the policies let this user see and delete."""
+
+    NONE = "no policies apply"
+    OPEN = "all"
+    CONDITIONAL = "some"
+    CLOSED = "none"
+
+    @property
+    def may_hide_rows(self) -> bool:
+        """Whether the table may have rows that this user can neither count nor delete."""
+        return self in (RowSecurity.CONDITIONAL, RowSecurity.CLOSED)
+
+
+class Checks:
+    """Finds why a table is unsafe to write, and what else a write would change.
+
+    Attributes:
+        creates_schemas: CREATE SCHEMA works.
+    """
+
+    creates_schemas = False
+
+    def __init__(self, catalog: Catalog, *, in_file: bool) -> None:
+        self._catalog = catalog
+        self._in_file = in_file
+
+    def may_create(self, connection: Connection, table: TableName) -> bool:
+        """Return whether the user may create this table, or write it if it exists."""
+        return self._catalog.has_schema(connection, table)
+
+    def schema_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Return why the table's schema cannot be created, if it is missing."""
+        if self._catalog.has_schema(connection, table):
+            return []
+        if not self.creates_schemas or _QUOTED.fullmatch(table.schema or ""):
+            return [f"there is no schema {table.schema}: create it first"]
+        return []
+
+    def is_writable_view(self, connection: Connection, table: TableName) -> bool:
+        """Return whether this is a view that takes an INSERT."""
+        return False
+
+    def find_dependents(self, connection: Connection, table: TableName) -> list[TableName]:
+        """Return the tables whose rows a foreign key deletes or changes along with this one's."""
+        return []
+
+    def find_triggers(self, connection: Connection, table: TableName) -> list[str]:
+        """Name the triggers that this session fires, which a copied schema may have brought."""
+        return []
+
+    def row_security(self, connection: Connection, table: TableName) -> RowSecurity:
+        """Return how row-level security limits this user's deletes."""
+        return RowSecurity.NONE
+
+    def may_keep_rows(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a policy, rule or trigger may keep rows from a DELETE without an error."""
+        return True
+
+    def may_route_rows(self, connection: Connection, table: TableName) -> bool:
+        """Return whether rows that an INSERT does not count may be stored in another table."""
+        return False
+
+    def other_time_form(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> str | None:
+        """Return a stored value that no timestamp of this type equals, though it means a time."""
+        return None
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Return those key columns whose collation may treat different strings as equal."""
+        found = self._catalog.columns(connection, table)
+        return [column for column in columns if "COLLATE" in found[fold(column)].type]
+
+    def name_findings(self, connection: Connection, table: TableName) -> list[str]:
+        """Return why a new table cannot have this name, if CREATE TABLE would not say so."""
+        # Spark's dbtable is SQL, so a name that was copied from there may have quotes.
+        if not self._in_file and _QUOTED.fullmatch(table.name):
+            return [
+                f"its quotes would become part of the name: write {table.name[1:-1]} without them"
+            ]
+        return []
+
+    def table_findings(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Return why an existing table is unsafe to write, such as a lack of transactions.
+
+        Also asked for the ledger and the dead letters. `key` is empty unless rows are merged.
+        """
+        return []

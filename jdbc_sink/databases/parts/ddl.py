@@ -1,0 +1,153 @@
+"""How the sink creates and changes tables."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from windowlog.access.sql.databases.catalog import Catalog, Column, Origin
+from windowlog.access.sql.databases.names import TableName, execute, quote
+from windowlog.access.sql.databases.types import Types
+from windowlog.errors import tell
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+logger = logging.getLogger(__name__)
+
+
+class Ddl:
+    """Builds the statements that create and alter tables.
+
+    An empty list of statements means that the table cannot be altered in that way.
+
+    Attributes:
+        table_options: SQLAlchemy's dialect options for new tables, such as `mysql_engine`.
+        add_column: The clause of ALTER TABLE that adds a column.
+        can_widen: `widening_statements` works.
+        renames_in_views: A view goes on reading a column that is renamed.
+    """
+
+    table_options: ClassVar[Mapping[str, Any]] = {}
+    add_column = "ADD COLUMN"
+    can_widen = True
+    renames_in_views = True
+
+    def __init__(self, catalog: Catalog, types: Types) -> None:
+        self._catalog = catalog
+        self._types = types
+
+    def create_schema(self, connection: Connection, table: TableName) -> None:
+        """Create the table's schema if it is missing. Call `schema_findings` first."""
+        if table.schema is not None and not self._catalog.has_schema(connection, table):
+            execute(connection, f"CREATE SCHEMA IF NOT EXISTS {quote(connection, table.schema)}")
+            tell(f"Creating schema {table.schema}.", logger)
+
+    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+        """Return the statements that create the quoted table."""
+        create = f"CREATE TABLE {table} {definition}"
+        if origin is Origin.OTHER:
+            return [create]
+        return [create, f"COMMENT ON TABLE {table} IS '{origin.value}'"]
+
+    def emptying_statements(self, connection: Connection, tables: Sequence[TableName]) -> list[str]:
+        """Empty those of these tables, parents first, that DELETE cannot in one transaction."""
+        return []
+
+    def window_column_statements(self, table: str, column: str) -> list[str]:
+        """Return what prepares a new table for the search by window id in each window."""
+        return []
+
+    def keyless_statements(self, table: str) -> list[str]:
+        """Return what a new table without a key needs before rows can be deleted from it."""
+        return []
+
+    def retype_sql(self, column: str, kind: str) -> str:
+        """Return the clause of ALTER TABLE that replaces the placeholder type of a column."""
+        # Without USING, DuckDB cannot write the implied cast of a nested type to its WAL.
+        return f"ALTER COLUMN {column} TYPE {kind} USING {column}"
+
+    def widening_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Return the statements that give a column a wider type, and keep all else about it."""
+        value = widened_sql(connection, column, kind)
+        change = f"ALTER COLUMN {quote(connection, column.name)} TYPE {kind} USING {value}"
+        return [f"ALTER TABLE {table.quoted(connection)} {change}"]
+
+    def replacing_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Return the statements that give a column any type, in a table that loses all rows."""
+        target = table.quoted(connection)
+        change = f"ALTER COLUMN {quote(connection, column.name)} TYPE {kind} USING NULL"
+        return [f"DELETE FROM {target}", f"ALTER TABLE {target} {change}"]
+
+    def renaming_statements(
+        self, connection: Connection, table: TableName, names: Mapping[str, str]
+    ) -> list[str]:
+        """Rename all these columns at once. Two may swap their names."""
+        steps = [(old, f"windowed_renamed_{at}") for at, old in enumerate(names)]
+        steps += [(passing, names[old]) for old, passing in steps]
+        alter = f"ALTER TABLE {table.quoted(connection)} RENAME COLUMN"
+        return [f"{alter} {quote(connection, a)} TO {quote(connection, b)}" for a, b in steps]
+
+    def relaxing_statements(
+        self, connection: Connection, table: TableName, column: Column
+    ) -> list[str]:
+        """Let a column take NULL."""
+        change = f"ALTER COLUMN {quote(connection, column.name)} DROP NOT NULL"
+        return [f"ALTER TABLE {table.quoted(connection)} {change}"]
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Drop one of the `unique_keys`."""
+        return []
+
+    def keying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str], *, is_primary: bool
+    ) -> list[str]:
+        """Add a primary key or a unique constraint."""
+        constraint = key_sql(connection, key, is_primary=is_primary)
+        return [f"ALTER TABLE {table.quoted(connection)} ADD {constraint}"]
+
+    @contextmanager
+    def unconvertible_sql(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Yield a condition for the values, other than NULL, that type `kind` cannot keep."""
+        yield "1 = 1"
+
+    def converted_sql(self, value: str, old: str, kind: str) -> str:
+        """Return SQL that converts a value of type `old`, unless `unconvertible_sql` finds it."""
+        return f"CAST(CAST({value} AS TEXT) AS {kind})"
+
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Give any type to a column in which `unconvertible_sql` finds no values."""
+        return []
+
+    def around_views(
+        self, connection: Connection, table: TableName, column: Column, statements: list[str]
+    ) -> list[str]:
+        """Add what the column's views need to the statements that change its type."""
+        return statements
+
+
+def widened_sql(connection: Connection, column: Column, kind: str) -> str:
+    """Return SQL for a column's values in a wider type."""
+    name = quote(connection, column.name)
+    # The direct cast of a wide decimal can miss the nearest double.
+    is_printed = re.match(r"(DECIMAL|NUMERIC)[^\[]*$|TEXT$", column.type)
+    return f"CAST(CAST({name} AS TEXT) AS {kind})" if is_printed else f"CAST({name} AS {kind})"
+
+
+def key_sql(connection: Connection, key: Sequence[str], *, is_primary: bool) -> str:
+    """Return the constraint for a key."""
+    names = ", ".join(quote(connection, name) for name in key)
+    return f"{'PRIMARY KEY' if is_primary else 'UNIQUE'} ({names})"

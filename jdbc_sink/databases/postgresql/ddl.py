@@ -1,0 +1,78 @@
+"""Creates and alters tables in PostgreSQL."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sql
+
+from jdbc_sink.databases.parts.ddl import Ddl
+from jdbc_sink.databases.postgresql import views
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.names import TableName, execute, quote
+from windowlog.access.sql.databases.postgresql.catalog import indexes_of_key
+from windowlog.access.sql.databases.postgresql.types import PLACEHOLDER, cast_sql
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+_CONVERTS = "pg_temp.windowed_converts"
+_DROP_KEY = sql.text("""
+SELECT coalesce(
+    (SELECT format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname)
+    FROM pg_constraint WHERE conindid = to_regclass(:index) AND contype IN ('p', 'u')),
+    'DROP INDEX ' || :index)
+""")
+
+
+class PostgreSqlDdl(Ddl):
+    """Alters tables in place, and makes their views again where that is needed."""
+
+    around_views = staticmethod(views.around_views)
+
+    def window_column_statements(self, table: str, column: str) -> list[str]:
+        """Add an index."""
+        return [f"CREATE INDEX ON {table} ({column})"]
+
+    def keyless_statements(self, table: str) -> list[str]:
+        """Add the identity without which a published table refuses any DELETE."""
+        return [f"ALTER TABLE {table} REPLICA IDENTITY FULL"]
+
+    def retype_sql(self, column: str, kind: str) -> str:
+        """Keep the NULLs, and the lists of NULLs, that the column holds."""
+        value = cast_sql(column, f"{PLACEHOLDER}[]", kind)
+        return f"ALTER COLUMN {column} TYPE {kind} USING {value}"
+
+    def unkeying_statements(
+        self, connection: Connection, table: TableName, key: Sequence[str]
+    ) -> list[str]:
+        """Drop the constraint, or the index if it has none."""
+        names = (index.name for index in indexes_of_key(connection, table, key))
+        return [connection.scalar(_DROP_KEY, {"index": name}) for name in names]
+
+    @contextmanager
+    def unconvertible_sql(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> Iterator[str]:
+        """Try each value there and back. Before PostgreSQL 16, only a function survives a cast."""
+        there = self.converted_sql("$1", column.type, kind)
+        back = self.converted_sql(there, kind, column.type)
+        # A document stays the same if its spaces change.
+        same = f"{there} IS NOT NULL" if kind == "JSONB" else f"concat({back}) = concat($1)"
+        body = f"BEGIN RETURN {same}; EXCEPTION WHEN data_exception THEN RETURN false; END"
+        function = f"{_CONVERTS}({column.type})"
+        create = f"CREATE FUNCTION {function} RETURNS boolean STRICT LANGUAGE plpgsql"
+        execute(connection, f"{create} AS $windowed${body}$windowed$")
+        yield f"NOT {_CONVERTS}({quote(connection, column.name)})"
+        execute(connection, f"DROP FUNCTION {function}")
+
+    def retyping_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> list[str]:
+        """Drop the default, which has the old type."""
+        name = quote(connection, column.name)
+        value = self.converted_sql(name, column.type, kind)
+        change = f"ALTER {name} DROP DEFAULT, ALTER {name} TYPE {kind} USING {value}"
+        return [f"ALTER TABLE {table.quoted(connection)} {change}"]

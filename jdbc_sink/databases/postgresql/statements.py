@@ -1,0 +1,99 @@
+"""The SQL of the write modes for PostgreSQL."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+
+import pyarrow
+import pyarrow.types as arrow
+
+from jdbc_sink.databases.parts.statements import Merge, Statements
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.postgresql.types import (
+    DOUBLE,
+    PLACEHOLDER,
+    SHAPES,
+    arrow_type,
+    cast_sql,
+)
+from windowlog.rows.conversion import is_text
+from windowlog.rows.special import has_infinity, infinity
+
+_HAS_MIN_AND_MAX = re.compile(r"TEXT|\w*INT|NUMERIC|REAL|DOUBLE|DATE$|TIME|.*\[\]$")
+_NO_EQUALITY = ("JSON", "XML", *SHAPES)
+_GIVEN = "windowed_given"
+
+
+class PostgreSqlStatements(Statements):
+    """Merges without using up sequences, and compares the types that lack operators."""
+
+    def cast_sql(self, value: str, kind: str, column: Column) -> str:
+        """Cast text to uuid, enums and the like, and lists to JSON."""
+        return cast_sql(value, kind, column.type)
+
+    def merge_statements(self, merge: Merge) -> list[str]:
+        """Give known keys their stored ids, since defaults are computed before conflicts.
+
+        Both INSERTs share one snapshot, so each row goes to exactly one of them.
+        """
+        if not merge.serials:
+            return super().merge_statements(merge)
+        shared = replace(merge, rows=f"TABLE {_GIVEN}")
+        known, new = shared.with_stored_ids(), shared.of_new_keys()
+        known = replace(known, rows=f"OVERRIDING SYSTEM VALUE {known.rows}")
+        # Reading the updates' result makes them run first, so new rows can take over their values.
+        new = replace(new, rows=f"{new.rows} AND (SELECT count(*) FROM windowed_updated) >= 0")
+        (update,), (insert,) = super().merge_statements(known), super().merge_statements(new)
+        return [
+            f"WITH {_GIVEN} AS ({merge.rows}), windowed_updated AS ({update} RETURNING 1) {insert}"
+        ]
+
+    def order_sql(self, column: str, kind: str) -> str:
+        """Compare strings by their bytes."""
+        return f'{column} COLLATE "C"' if kind == "TEXT" else column
+
+    def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
+        """Keep the driver from parsing texts such as JSON, which would round their numbers."""
+        if pyarrow.types.is_list(kind) and is_text(kind.value_type):
+            return f"CAST(CAST({column} AS TEXT) AS TEXT[])"
+        if has_infinity(kind) and arrow_type(stored) == kind:
+            return units_sql(column, kind)
+        # A cast would drop the padding of char(n), and add a netmask to an inet.
+        printed = f"CASE WHEN num_nonnulls({column}) = 1 THEN concat({column}) END"
+        return printed if is_text(kind) else column
+
+    def distinct_sql(self, column: str, kind: str) -> str:
+        """Compare as text where equality is missing or, as in an extension's type, may be loose."""
+        as_text = "." in kind or kind.removesuffix("[]") in _NO_EQUALITY
+        return f"CAST({column} AS TEXT)" if as_text else column
+
+    def extreme_sql(self, function: str, value: str, kind: str) -> str:
+        """Sort the values of types that lack min and max, such as boolean, bytea and uuid."""
+        if _HAS_MIN_AND_MAX.match(kind):
+            return f"{function}({value})"
+        direction = "ASC" if function == "min" else "DESC"
+        order = f"CAST({value} AS TEXT)" if kind in _NO_EQUALITY else value
+        values = f"array_agg({value} ORDER BY {order} {direction})"
+        return f"({values} FILTER (WHERE {value} IS DISTINCT FROM NULL))[1]"
+
+    def sum_sql(self, column: str, kind: str) -> str:
+        """Add floats in double precision, as Spark does."""
+        if kind == PLACEHOLDER:
+            return f"CAST(NULL AS {kind})"
+        return f"sum(CAST({column} AS {DOUBLE}))" if kind == "REAL" else f"sum({column})"
+
+
+def units_sql(column: str, kind: pyarrow.DataType) -> str:
+    """Read a time as Arrow counts it. The drivers refuse or change infinities and far years."""
+    most = infinity(kind)
+    if arrow.is_date(kind):
+        finite = f"{column} - DATE '1970-01-01'"
+    else:
+        # Before version 14, extract() returns a double.
+        whole = f"CAST(extract(epoch FROM date_trunc('second', {column})) AS NUMERIC)"
+        part = f"mod(CAST(extract(microseconds FROM {column}) AS INTEGER), 1000000)"
+        number = f"least({whole} * 1000000 + {part}, {most - 1})"
+        finite = f"CASE WHEN {column} IS NOT NULL THEN CAST({number} AS BIGINT) END"
+    ends = f"WHEN 'infinity' THEN {most} WHEN '-infinity' THEN -{most}"
+    return f"CASE {column} {ends} ELSE {finite} END"

@@ -1,0 +1,45 @@
+"""What makes a table of SQLite unsafe to write."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from jdbc_sink.databases.parts.checks import Checks
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.names import TableName, execute, fold, quote
+from windowlog.access.sql.databases.sqlite.catalog import index_columns, read_pragma
+from windowlog.access.sql.databases.sqlite.types import TIME_FORMS
+from windowlog.wiring import ROWS_COUNTED_MAX
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+
+class SqliteChecks(Checks):
+    """Finds collations and spellings of times that would confuse keys."""
+
+    def inexact_keys(
+        self, connection: Connection, table: TableName, columns: Sequence[str]
+    ) -> list[str]:
+        """Read the collations of the unique indexes."""
+        inexact = {
+            name
+            for index in read_pragma(connection, table, "index_list")
+            if index["unique"]
+            for name, collation in index_columns(connection, table, index)
+            if collation.upper() != "BINARY"
+        }
+        return [column for column in columns if fold(column) in inexact]
+
+    def other_time_form(
+        self, connection: Connection, table: TableName, column: Column, kind: str
+    ) -> str | None:
+        """Look among the first rows, since times are compared as text."""
+        if kind not in TIME_FORMS:
+            return None
+        name = quote(connection, column.name)
+        first = f"SELECT {name} FROM {table.quoted(connection)} LIMIT {ROWS_COUNTED_MAX}"
+        query = f"SELECT * FROM ({first}) WHERE {name} NOT GLOB '{TIME_FORMS[kind]}' LIMIT 1"
+        found = execute(connection, query).scalar()
+        return None if found is None else str(found)

@@ -1,0 +1,1 @@
+"""The catalog and the types of MySQL and MariaDB."""

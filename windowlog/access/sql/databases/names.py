@@ -1,0 +1,58 @@
+"""Names tables, quotes names, and runs the SQL that contains them."""
+
+from __future__ import annotations
+
+import re
+import string
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection, CursorResult
+
+_ASCII_LOWER = str.maketrans(string.ascii_uppercase, string.ascii_lowercase)
+
+
+@dataclass(frozen=True, slots=True)
+class TableName:
+    """A table's name. A `schema` of None means the connection's default schema."""
+
+    name: str
+    schema: str | None
+
+    def __str__(self) -> str:
+        return self.name if self.schema is None else f"{self.schema}.{self.name}"
+
+    def quoted(self, connection: Connection) -> str:
+        """Return the name quoted for use in SQL."""
+        return ".".join(quote(connection, part) for part in (self.schema, self.name) if part)
+
+
+def execute(connection: Connection, statement: str) -> CursorResult[Any]:
+    """Run SQL without parameters. No driver takes a % or : in it for a placeholder."""
+    return connection.exec_driver_sql(statement, execution_options={"no_parameters": True})
+
+
+def fold(name: str) -> str:
+    """Return a name in lower case as databases compare it: only ASCII letters have a case."""
+    return name.translate(_ASCII_LOWER)
+
+
+def mentions(statement: str, table: TableName) -> bool:
+    """Return whether a view's SQL may name the table."""
+    spellings = {table.name.replace(mark, mark * 2) for mark in '"`'}
+    return any(re.search(rf"(?i)(?<!\w){re.escape(each)}(?!\w)", statement) for each in spellings)
+
+
+def quote(connection: Connection, name: str) -> str:
+    """Return an identifier quoted as the database reads it, for use with `execute`."""
+    preparer = connection.dialect.identifier_preparer
+    # Oracle and Snowflake store plain names in upper case, so quotes would change their meaning.
+    plain = connection.dialect.requires_name_normalize
+    quoted = preparer.quote(name) if plain else preparer.quote_identifier(name)
+    return quoted.replace(escaped_percent(connection), "%") if "%" in name else quoted
+
+
+def escaped_percent(connection: Connection) -> str:
+    """Return how the driver wants a % written in a statement that has parameters."""
+    return connection.dialect.identifier_preparer.quote_identifier("%")[1:-1]
