@@ -11,60 +11,106 @@ import sqlalchemy as sql
 from jdbc_sink import databases
 from jdbc_sink.databases.base import Database
 from jdbc_sink.generic.database import Generic, refuse_without_transactions
+from windowlog.access.sql.databases.description import ENTRY_POINT_GROUP, load_registered_class
 from windowlog.access.sql.servers import Password, server_url
 from windowlog.access.urls import redacted, shown_place
-from windowlog.discovery import module_names
+from windowlog.discovery import entry_point_names, module_names
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
     from sqlalchemy import Engine
 
+# The hooks that `Database` had in version 0.4, and that have another name in their part.
+_RENAMED_HOOKS = {
+    "dependents": "find_dependents",
+    "guard_transaction": "guard",
+    "locked": "locking_query",
+    "parts": "split_rows",
+    "source": "from_item",
+    "triggers": "find_triggers",
+    "unconvertible": "unconvertible_sql",
+}
+
 
 def database_of(given: Any, password: Password = None) -> tuple[Database, Engine, bool]:
-    """Return the database for a URL, an engine or a connection, and the result of its `engine`.
+    """Return the database for a URL, an engine or a connection, with its `sessions.engine`.
 
     Raises:
         BadArgument: It is none of these, or the database cannot be used.
+        PluginUnusable: The package that has registered the dialect cannot be used.
     """
-    supported = _supported()
-    database: Database | None
     if isinstance(given, sql.URL):
         given = given.render_as_string(hide_password=False)
-    if isinstance(given, str):
-        dialect = re.split("[:+]", given.removeprefix("jdbc:"))[0]
-        if dialect not in supported and ("://" in given or given.startswith("jdbc:")):
-            refuse_without_transactions(given)
-            database = supported.get(server_url(given).get_backend_name(), Generic())
-        else:
-            database = supported.get(dialect)
-    elif hasattr(given, "dialect") and hasattr(given, "connect"):
-        database = supported.get(given.dialect.name, Generic())
-    else:
-        database = next(
-            (kind for kind in supported.values() if kind.sessions.is_own_connection(given)), None
-        )
-    if database is None:
+    database_class = _choose_class(given)
+    if database_class is None:
+        supported = sorted({*_built_in_classes(), *entry_point_names(ENTRY_POINT_GROUP)})
         allowed = (
             "Pass a URL such as duckdb:///counts.duckdb or postgresql://user@host/shop, a"
             " SQLAlchemy engine, or an open duckdb connection. Supported databases:"
-            f" {', '.join(sorted(supported))}, and others by their SQLAlchemy dialect"
+            f" {', '.join(supported)}, and others by their SQLAlchemy dialect"
         )
         shown = redacted(shown_place(given)) if isinstance(given, str) else type(given).__name__
         raise BadArgument(argument="database", value=shown, allowed=allowed)
+    database = database_class()
+    _refuse_misplaced_overrides(database)
     if database.in_file and password is not None:
         allowed = "A database in a file has no password. Remove password="
         raise BadArgument(argument="password", value="***", allowed=allowed)
     return database, *database.sessions.engine(given, password)
 
 
-def _supported() -> dict[str, Database]:
-    found = {}
-    for file in module_names(databases.__path__):
-        if file == "base":
+def _choose_class(given: Any) -> type[Database] | None:
+    """Return the class for a URL, an engine or a connection, and None for anything else."""
+    if isinstance(given, str):
+        scheme = re.split("[:+]", given.removeprefix("jdbc:"))[0]
+        database_class = _class_of_dialect(scheme)
+        is_url = "://" in given or given.startswith("jdbc:")
+        if database_class is not None or not is_url:
+            return database_class
+        refuse_without_transactions(given)
+        # A scheme such as jdbc:sqlserver has another name in SQLAlchemy.
+        return _class_of_dialect(server_url(given).get_backend_name()) or Generic
+    if hasattr(given, "dialect") and hasattr(given, "connect"):
+        return _class_of_dialect(given.dialect.name) or Generic
+    for database_class in _built_in_classes().values():
+        if database_class().sessions.is_own_connection(given):
+            return database_class
+    return None
+
+
+def _class_of_dialect(dialect: str) -> type[Database] | None:
+    """Prefer the kit's own class, so that a built-in database needs no package's metadata."""
+    return _built_in_classes().get(dialect) or load_registered_class(dialect, Database)
+
+
+def _built_in_classes() -> dict[str, type[Database]]:
+    """Return the class of each module in `databases` that defines one, by the module's name."""
+    classes = {}
+    for name in module_names(databases.__path__):
+        if name == "base":
             continue
-        module = import_module(f"{databases.__name__}.{file}")
+        module = import_module(f"{databases.__name__}.{name}")
         for member in vars(module).values():
             is_database = isinstance(member, type) and issubclass(member, Database)
             if is_database and f"{member.__module__}.".startswith(f"{module.__name__}."):
-                found[file] = member()
-    return found
+                classes[name] = member
+    return classes
+
+
+def _refuse_misplaced_overrides(database: Database) -> None:
+    """Refuse a subclass that defines a member of a part, such as `begin`, on itself.
+
+    The sink would never call it, and so could write without a lock or a check that it relies on.
+    """
+    added = {name for name in dir(type(database)) if not name.startswith("_")} - {*dir(Database)}
+    for name in sorted(added):
+        hook = _RENAMED_HOOKS.get(name, name)
+        for part_name, part in vars(Database()).items():
+            if hasattr(part, hook):
+                allowed = (
+                    f"The sink would not use its {name}. Define {hook} in a subclass of"
+                    f" {type(part).__module__}.{type(part).__name__}, and name that subclass in"
+                    f" {part_name}_class"
+                )
+                shown = type(database).__name__
+                raise BadArgument(argument="database", value=shown, allowed=allowed)

@@ -15,11 +15,13 @@ from connectors.table.databases.mysql import MySql
 from connectors.table.databases.postgresql import PostgreSql
 from connectors.table.databases.sqlite import Sqlite
 from connectors.table.settings import Settings
+from windowlog.access.sql.databases.description import load_registered_class
 from windowlog.access.sql.embedded.duckdb_engines import duckdb_engine
 from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
 from windowlog.access.sql.servers import Password, server_engine
 from windowlog.errors import BadArgument
 
+_BUILT_IN_SERVERS = ("postgresql", "mysql", "mariadb")
 _BY_DRIVER: dict[str, type[Source]] = {
     "psycopg": PostgreSql,
     "psycopg2": PostgreSql,
@@ -43,13 +45,24 @@ def source_of(given: Any, password: Password, settings: Settings) -> Source:
             allowed = "Another connection cannot see its rows. Pass a SQLite database in a file"
             raise BadArgument(argument="database", value="SQLite in memory", allowed=allowed)
         return Sqlite(engine, settings)
+    registered = _registered_class(dialect)
     engine = server_engine(given, password=password)
+    if registered is None and isinstance(given, str):
+        # A scheme such as jdbc:sqlserver has another name in SQLAlchemy.
+        registered = _registered_class(engine.url.get_backend_name())
+    if registered is not None:
+        return registered(engine, settings)
     # Other databases use PostgreSQL's drivers too, without its catalog.
-    is_known = engine.dialect.name in ("postgresql", "mysql", "mariadb")
+    is_known = engine.dialect.name in _BUILT_IN_SERVERS
     source = (_BY_DRIVER.get(engine.driver, Generic) if is_known else Generic)(engine, settings)
     # The user's engine may give one connection to both the input and a sink.
     source.session.reads_ahead = isinstance(given, str) and not isinstance(source, Generic)
     return source
+
+
+def _registered_class(dialect: str) -> type[Source] | None:
+    """Return another package's class for a dialect. A built-in one needs no package's metadata."""
+    return None if dialect in _BUILT_IN_SERVERS else load_registered_class(dialect, Source)
 
 
 def dialect_of(given: Any) -> str:

@@ -53,6 +53,18 @@ def test_other_modules_of_the_package_are_no_dialects(module):
         JdbcSink(f"{module}:///x.db", table="words")
 
 
+def test_only_databases_are_listed_as_supported():
+    with pytest.raises(BadArgument, match="mariadb, mysql, postgresql, sqlite, and others"):
+        JdbcSink("x.db", table="words")
+
+
+@pytest.mark.parametrize("hook", ["begin", "locked"])
+def test_a_hook_that_is_not_in_its_part_is_refused(dropped_in, hook):
+    dropped_in.write_text(f"{MODULE}    def {hook}(self, *arguments): ...\n")
+    with pytest.raises(BadArgument, match=f"not use its {hook}.*Transactions.*transactions_class"):
+        JdbcSink("acme:///x.db", table="words")
+
+
 def test_a_file_takes_no_password():
     with pytest.raises(BadArgument, match="Remove password="):
         JdbcSink("sqlite:///x.db", table="words", password=str)
