@@ -36,24 +36,24 @@ class Snapshot:
 
     def schemas(self) -> dict[str, pyarrow.Schema]:
         """Return today's columns, and warn of rows that the database may hide."""
-        found = {}
+        schemas = {}
         with self._link.in_use():
             for part, source in self._sources.items():
                 action = f"read {source.settings.source}"
-                found[part] = self._link.run(action, partial(_schema, source))
-                for doubt in source.checks.hidden_rows(found[part].names[0]):
+                schemas[part] = self._link.run(action, partial(_schema, source))
+                for doubt in source.checks.hidden_rows(schemas[part].names[0]):
                     if str(doubt) not in self.warned:
                         self.warned.add(str(doubt))
                         warn(doubt)
-        return found
+        return schemas
 
     def tables(self) -> dict[str, pyarrow.Table]:
         """Return all rows. Beyond the budget for memory, they are mapped from a temporary file."""
         self.schemas()
         try:
             for _ in range(_ATTEMPTS):
-                if (found := self._link.run(self._action, self._fetch)) is not None:
-                    return found
+                if (tables := self._link.run(self._action, self._fetch)) is not None:
+                    return tables
         finally:
             # The next load is far off, and needs another isolation level at first.
             self._link.drop()
@@ -67,15 +67,15 @@ class Snapshot:
             self._first.session.begin_snapshot(connection)
         self._first.session.begin(connection)
         # This also locks the tables against changes of their columns.
-        found = {
+        layouts = {
             part: source.columns.look_up_all(connection) for part, source in self._sources.items()
         }
         if is_several and self._first.session.outdates_snapshot(connection):
             return None
         spill = Spill()
         for part, source in self._sources.items():
-            source.fetcher.fetch_all(connection, found[part][0], partial(spill.add, group=part))
-        return {part: _table(spill, part, self._sources[part], *found[part]) for part in found}
+            source.fetcher.fetch_all(connection, layouts[part][0], partial(spill.add, group=part))
+        return {part: _table(spill, part, self._sources[part], *layouts[part]) for part in layouts}
 
     def batches(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
         """Yield the rows of the only table while they arrive. `schema` comes from `schemas`."""
@@ -83,7 +83,7 @@ class Snapshot:
         with self._link.once(self._action) as connection:
             source.session.begin(connection)
             columns, key = source.columns.look_up_all(connection)
-            if _marked(columns, key) != schema:
+            if _schema_with_key(columns, key) != schema:
                 reason = f"the columns of {source.settings.source} changed as the load began"
                 raise self._link.unavailable(0, reason, "Run again.")
             for rows in source.fetcher.stream(
@@ -98,10 +98,10 @@ def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
     if not columns:
         action = f"read {source.settings.source}"
         raise source.link.unreadable(action, "it has no columns", "Leave it out.")
-    return _marked([*map(source.columns.with_guessed_type, columns)], key)
+    return _schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
 
 
-def _marked(columns: list[ResultColumn], key: list[str]) -> pyarrow.Schema:
+def _schema_with_key(columns: list[ResultColumn], key: list[str]) -> pyarrow.Schema:
     return pyarrow.schema(
         with_key_position(field, key.index(field.name)) if field.name in key else field
         for field in schema_of(columns)
@@ -111,7 +111,7 @@ def _marked(columns: list[ResultColumn], key: list[str]) -> pyarrow.Schema:
 def _table(
     spill: Spill, part: str, source: Source, columns: list[ResultColumn], key: list[str]
 ) -> pyarrow.Table:
-    schema = _marked([*map(source.columns.with_guessed_type, columns)], key)
+    schema = _schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
     if not (batches := spill.batches_of([part])):
         return schema.empty_table()
     return table_of(with_types(joined(batches), schema).columns, schema)

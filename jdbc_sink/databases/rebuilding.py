@@ -45,7 +45,7 @@ class RebuildingDdl(Ddl):
         statements = self._rebuilding_statements(
             connection, table, lambda text: text.drop_key(key), {}
         )
-        return [each for each in statements if not is_unique_index(each, key)]
+        return [statement for statement in statements if not is_unique_index(statement, key)]
 
     def keying_statements(
         self, connection: Connection, table: TableName, key: Sequence[str], *, is_primary: bool
@@ -63,7 +63,7 @@ class RebuildingDdl(Ddl):
         """
         values = None if value is None else {column.name: value}
         return self._rebuilding_statements(
-            connection, table, lambda t: t.set_type(column.name, kind), values
+            connection, table, lambda text: text.set_type(column.name, kind), values
         )
 
     def _rebuilding_statements(
@@ -85,8 +85,12 @@ class RebuildingDdl(Ddl):
         if values is None:
             return [f"DROP TABLE {target}", str(create), *statements[1:]]
         stored = self._catalog.columns(connection, table).values()
-        names = {each.name: quote(connection, each.name) for each in stored if not each.generated}
-        selected = ", ".join(f"{values.get(name, each)} AS {each}" for name, each in names.items())
+        names = {
+            column.name: quote(connection, column.name) for column in stored if not column.generated
+        }
+        selected = ", ".join(
+            f"{values.get(name, quoted)} AS {quoted}" for name, quoted in names.items()
+        )
         return [
             f"CREATE TEMPORARY TABLE {_KEPT} AS SELECT {selected} FROM {target}",
             f"DROP TABLE {target}",

@@ -79,7 +79,8 @@ class GenericTypes(Types):
 
     def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
         """Return the dialect's name for each type."""
-        kinds, findings = {}, []
+        kinds = {}
+        findings = []
         for field in schema:
             kind = self.of_dialect.for_arrow(field.type)
             if kind is not None:
@@ -98,7 +99,8 @@ class GenericTypes(Types):
 
     def fits(self, source: str, target: str) -> bool:
         """Compare by Arrow types, since a database may report a type under another name."""
-        given, stored = self.arrow_type(source), self.arrow_type(target)
+        given = self.arrow_type(source)
+        stored = self.arrow_type(target)
         if arrow.is_boolean(given) and (arrow.is_integer(stored) or arrow.is_decimal(stored)):
             return True
         if arrow.is_integer(given) and arrow.is_decimal(stored):
@@ -157,28 +159,34 @@ class GenericCatalog(Catalog):
 
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns, and remember their types for `write_rows`."""
-        found = sql.inspect(connection).get_columns(table.name, table.schema)
-        types = {each["name"]: self._types.of_dialect.reflected(each["type"]) for each in found}
+        reflected = sql.inspect(connection).get_columns(table.name, table.schema)
+        types = {
+            column["name"]: self._types.of_dialect.reflected(column["type"]) for column in reflected
+        }
         self.reflected_types[table] = types
         return {
-            fold(each["name"]): Column(
-                name=each["name"],
-                type=self._types.of_dialect.name(types[each["name"]]),
-                optional=each["nullable"]
-                or each.get("autoincrement") is True
-                or any(map(each.get, ("default", "computed", "identity"))),
-                generated="computed" in each,
-                refuses_null=not each["nullable"],
+            fold(column["name"]): Column(
+                name=column["name"],
+                type=self._types.of_dialect.name(types[column["name"]]),
+                optional=column["nullable"]
+                or column.get("autoincrement") is True
+                or any(map(column.get, ("default", "computed", "identity"))),
+                generated="computed" in column,
+                refuses_null=not column["nullable"],
             )
-            for each in found
+            for column in reflected
         }
 
     def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Add unique indexes, which is how some dialects report unique constraints."""
-        inspector, where = sql.inspect(connection), (table.name, table.schema)
+        inspector = sql.inspect(connection)
+        where = (table.name, table.schema)
         keys = [inspector.get_pk_constraint(*where)["constrained_columns"]]
         with suppress(NotImplementedError):
-            keys += [each["column_names"] for each in inspector.get_unique_constraints(*where)]
+            keys += [
+                constraint["column_names"]
+                for constraint in inspector.get_unique_constraints(*where)
+            ]
         with suppress(NotImplementedError):
             for index in inspector.get_indexes(*where):
                 options = index.get("dialect_options", {}).items()
@@ -210,17 +218,17 @@ class GenericSessions(Sessions):
         sink: str,
     ) -> None:
         """Change `updated_at`, on which nothing depends, and see that a rollback restores it."""
-        mine = (ledger.c.pipeline == pipeline) & (ledger.c.sink == sink)
-        read = sql.select(ledger.c.updated_at).where(mine)
+        is_sinks_row = (ledger.c.pipeline == pipeline) & (ledger.c.sink == sink)
+        read = sql.select(ledger.c.updated_at).where(is_sinks_row)
         with trial() as connection:
             name = describe_engine(connection.engine)
             before = connection.scalar(read)
             if before is None:
                 return  # Without its row, the sink cannot commit any window.
             changed = before.replace(microsecond=0) - timedelta(minutes=1)
-            one = sql.update(ledger).where(mine).values(updated_at=changed)
-            none = one.where(ledger.c.skips < 0)
-            counts = [connection.execute(update).rowcount for update in (one, none)]
+            update_one = sql.update(ledger).where(is_sinks_row).values(updated_at=changed)
+            update_none = update_one.where(ledger.c.skips < 0)
+            counts = [connection.execute(update).rowcount for update in (update_one, update_none)]
         with trial() as connection:
             if connection.scalar(read) == changed:
                 reason = f"a rollback did not undo a change to table {ledger.name}"

@@ -86,10 +86,10 @@ class DuckDbRows(Rows):
         """Measure the rows, because DuckDB sorts all that are selected in this process."""
         sizes: list[Expression] = [
             sql.func.octet_length(self._statements.column(name))
-            if arrow.is_binary(each.type)
+            if arrow.is_binary(column.type)
             else sql.func.strlen(sql.cast(self._statements.column(name), _Native("VARCHAR")))
-            for name, each in self._columns.by_name.items()
-            if not (arrow.is_primitive(each.type) or arrow.is_decimal(each.type))
+            for name, column in self._columns.by_name.items()
+            if not (arrow.is_primitive(column.type) or arrow.is_decimal(column.type))
         ]
         if not sizes:
             return limits
@@ -98,12 +98,12 @@ class DuckDbRows(Rows):
         size = sql.func.list_sum(sql.func.list_value(0, *sizes)).cast(_Native("BIGINT"))
         order = map(self._statements.column, self._columns.order)
         select = sql.select(size).where(*self._conditions(limits)).order_by(*order).limit(count)
-        found = self._session.read(
+        row_sizes = self._session.read(
             lambda connection: execute_on_driver(connection, select).to_arrow_table()
         )
-        is_over = compute.greater(compute.cumulative_sum(found[0]), bytes_max)
-        at = compute.index(is_over, value=True).as_py()
-        return limits if at < 0 else self._limit_to_first_rows(limits, at + 1)
+        is_over = compute.greater(compute.cumulative_sum(row_sizes[0]), bytes_max)
+        first_over = compute.index(is_over, value=True).as_py()
+        return limits if first_over < 0 else self._limit_to_first_rows(limits, first_over + 1)
 
     def _limit_to_first_rows(self, limits: list[Limit], count: int) -> list[Limit]:
         keys = self.fetch_sorted(limits, count)
@@ -123,7 +123,7 @@ class DuckDbClock(Clock):
         """Compare the offsets of the session's zone."""
         select = sql.text("SELECT timezone(now()) - timezone(now() + INTERVAL 61 MINUTE)")
         seconds = self._session.link.run(
-            "read the clock", lambda each: each.execute(select).scalar_one()
+            "read the clock", lambda connection: connection.execute(select).scalar_one()
         )
         return timedelta(seconds=max(0, seconds))
 
@@ -164,4 +164,4 @@ class _Native(sql.types.UserDefinedType[Any]):
 
 def _cast_to_columns(rows: pyarrow.Table, columns: Sequence[ResultColumn]) -> pyarrow.Table:
     """The infinities arrive as the numbers that stand for them in every frame."""
-    return rows.rename_columns([each.name for each in columns]).cast(schema_of(columns))
+    return rows.rename_columns([column.name for column in columns]).cast(schema_of(columns))

@@ -46,11 +46,11 @@ class GenericFetcher(Fetcher):
         if column.type == TEXT:
             return pyarrow.array(map(_to_text, values), TEXT)
         try:
-            found = pyarrow.array(values)
-            if pyarrow.types.is_decimal(found.type) and pyarrow.types.is_decimal(column.type):
+            inferred = pyarrow.array(values)
+            if pyarrow.types.is_decimal(inferred.type) and pyarrow.types.is_decimal(column.type):
                 # Arrow's own cast can overflow without an error.
-                return convert(pyarrow.chunked_array([found]), column.type).chunk(0)
-            return found.cast(column.type)
+                return convert(pyarrow.chunked_array([inferred]), column.type).chunk(0)
+            return inferred.cast(column.type)
         except Changed as value:
             raise ValueError(f"{value} does not fit {column.type}") from None
         except pyarrow.ArrowNotImplementedError as error:

@@ -143,8 +143,8 @@ class MySqlClock(Clock):
         """Read the clock, for a DATETIME in the zone that the session had at first."""
         select = sql.text("SELECT CONVERT_TZ(UTC_TIMESTAMP(6), '+00:00', :zone)")
         zone = "+00:00" if kind.tz else self._session.initial_zone
-        found: datetime = connection.execute(select, {"zone": zone}).scalar_one()
-        return found.replace(tzinfo=UTC) if kind.tz else found
+        moment: datetime = connection.execute(select, {"zone": zone}).scalar_one()
+        return moment.replace(tzinfo=UTC) if kind.tz else moment
 
     def set_back(self) -> timedelta:
         """Measure how far the clock of the session's first zone advances in that time."""

@@ -101,8 +101,8 @@ class PostgreSqlStatements(Statements):
         self, sign: str, left: Sequence[Expression], right: Sequence[Expression]
     ) -> Expression:
         """Compare rows, which an index answers even if millions of rows share a cursor."""
-        found: Expression = _SIGNS[sign](sql.tuple_(*left), sql.tuple_(*right))
-        return found
+        condition: Expression = _SIGNS[sign](sql.tuple_(*left), sql.tuple_(*right))
+        return condition
 
 
 class PostgreSqlColumns(Columns):
@@ -137,8 +137,8 @@ class PostgreSqlFetcher(Fetcher):
             else:
                 for piece in _copy_psycopg(*_prepare_copy(connection, select)):
                     parse(piece)
-        for each in parsing:
-            add(each.result())
+        for future in parsing:
+            add(future.result())
 
     @property
     def streams(self) -> bool:
@@ -149,14 +149,14 @@ class PostgreSqlFetcher(Fetcher):
         self, connection: sql.Connection, select: Select, columns: Sequence[ResultColumn]
     ) -> Iterator[pyarrow.Table]:
         """Parse each piece while the next one arrives."""
-        pieces = (memoryview(each) for each in _copy_psycopg(*_prepare_copy(connection, select)))
+        pieces = (memoryview(piece) for piece in _copy_psycopg(*_prepare_copy(connection, select)))
         with ThreadPool(1) as parser:
             yield from parser.map_ahead(partial(self._parse_csv, columns=columns), pieces, 2)
 
     def _parse_csv(self, data: memoryview, columns: Sequence[ResultColumn]) -> pyarrow.Table:
         if len(data) == len(_FIRST_LINE):
             return schema_of(columns).empty_table()
-        kinds = [_BYTES if _is_encoded(each.type) else each.type for each in columns]
+        kinds = [_BYTES if _is_encoded(column.type) else column.type for column in columns]
         try:
             rows = _read_csv(data, kinds)
         except pyarrow.ArrowInvalid:
@@ -190,7 +190,7 @@ class PostgreSqlChecks(Checks):
         """Report row-level security. Refuse a table that shows no row."""
         select = self._statements.select([column])
         self._secured = self._session.read(
-            lambda each: find_secured_tables(each, select, self._secured)
+            lambda connection: find_secured_tables(connection, select, self._secured)
         )
         return list(map(self._hidden_rows_warning, self._secured))
 
@@ -230,13 +230,13 @@ class PostgreSqlClock(Clock):
         """Read the clock in the session's own zone, in which a column's default is stored."""
         clock = "clock_timestamp() AT TIME ZONE 'UTC'" if kind.tz else "clock_timestamp()"
         select = f"SELECT to_char({clock}, 'YYYY-MM-DD HH24:MI:SS.US')"
-        found = datetime.fromisoformat(connection.exec_driver_sql(select).scalar_one())
-        return found.replace(tzinfo=UTC) if kind.tz else found
+        moment = datetime.fromisoformat(connection.exec_driver_sql(select).scalar_one())
+        return moment.replace(tzinfo=UTC) if kind.tz else moment
 
     def set_back(self) -> timedelta:
         """Compare the offsets of the session's zone."""
         seconds = self._session.link.run(
-            "read the clock", lambda each: each.execute(_SET_BACK).scalar_one()
+            "read the clock", lambda connection: connection.execute(_SET_BACK).scalar_one()
         )
         return timedelta(seconds=max(0, int(seconds)))
 
@@ -305,7 +305,8 @@ def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytea
     line = driver.pgconn
     text = psycopg.ClientCursor(driver).mogrify(statement, values)  # type: ignore[arg-type]
     result = line.exec_(text.encode(driver.info.encoding))
-    piece, take = bytearray(_FIRST_LINE), line.get_copy_data
+    piece = bytearray(_FIRST_LINE)
+    take = line.get_copy_data
     with selectors.DefaultSelector() as socket:
         socket.register(line.socket, selectors.EVENT_READ)
         while result.status == psycopg.pq.ExecStatus.COPY_OUT:
@@ -345,7 +346,7 @@ def _copy_psycopg2(driver: Any, statement: str, values: object, parse: _Parse) -
 
 
 def _read_csv(data: memoryview, kinds: Sequence[pyarrow.DataType]) -> pyarrow.Table:
-    names = [str(at) for at in range(len(kinds))]
+    names = [str(index) for index in range(len(kinds))]
     return pyarrow.csv.read_csv(
         pyarrow.BufferReader(pyarrow.py_buffer(data)),
         # A row must not be longer than a block.

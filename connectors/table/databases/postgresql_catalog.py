@@ -129,9 +129,9 @@ def list_transactions(
     # In this order, a session's details are never older than its transaction, and a transaction
     # that is prepared in between is seen.
     running = connection.execute(_RUNNING).all()
-    sessions = {each.pid: each for each in connection.execute(_SESSIONS)}
+    sessions = {row.pid: row for row in connection.execute(_SESSIONS)}
     prepared = connection.execute(_PREPARED)
-    found = Transactions(
+    transactions = Transactions(
         prepared={key: f"the prepared transaction {gid!r}" for key, gid in prepared}
     )
     for key, pid, has_written in running:
@@ -141,14 +141,14 @@ def list_transactions(
         who = ", ".join(filter(None, (session.usename, session.application_name)))
         name = f"the open transaction of pid {pid} ({who})"
         if has_written:
-            found.running[key] = name
+            transactions.running[key] = name
         elif with_readers and not _is_read_only(session):
             if 0 < lag_s < (session.snapshot_age or 0):
-                found.passed[key] = name
+                transactions.passed[key] = name
             else:
-                found.running[key] = name
-                found.reading_since[key] = datetime.fromtimestamp(float(session.start), UTC)
-    return found
+                transactions.running[key] = name
+                transactions.reading_since[key] = datetime.fromtimestamp(float(session.start), UTC)
+    return transactions
 
 
 def _is_read_only(session: Any) -> bool:
@@ -164,7 +164,8 @@ def _is_read_only(session: Any) -> bool:
 def read_setters(connection: sql.Connection, select: Select) -> tuple[str, list[str]]:
     """Return the SQL that sets the selected column in all writes, and its caching sequences."""
     table, number = _origin(connection, select)
-    found, cached = [], []
+    setters = []
+    cached = []
     for column in connection.execute(_SETTERS, {"table": table, "number": number}):
         name = re.escape(column.name)
         # A plain = assigns only at the start of a statement.
@@ -173,13 +174,13 @@ def read_setters(connection: sql.Connection, select: Select) -> tuple[str, list[
         # The last form is the argument of a general function, such as moddatetime.
         triggers = list(filter(re.compile(rf"(?i){forms}|\('{name}'").search, column.triggers))
         text = " ".join([*filter(is_computed, [column.expression]), *triggers])
-        events = " ".join(event for each in triggers for event in _EVENTS.findall(each)[:1])
+        events = " ".join(event for trigger in triggers for event in _EVENTS.findall(trigger)[:1])
         # A default does nothing in an update. An id is not meant to change, but a time is.
         in_inserts = is_computed(column.expression) or "INSERT" in events
         in_updates = "UPDATE" in events or "nextval" in text or not column.is_updated
-        found.append(text if column.is_written_here and in_inserts and in_updates else "")
+        setters.append(text if column.is_written_here and in_inserts and in_updates else "")
         cached += column.cached
-    return " ".join(found) if all(found) else "", cached
+    return " ".join(setters) if all(setters) else "", cached
 
 
 def find_secured_tables(
@@ -187,20 +188,20 @@ def find_secured_tables(
 ) -> list[Secured]:
     """Return the tables of which row-level security may hide rows from this statement."""
     table, _ = _origin(connection, select)
-    found = [Secured(*row) for row in connection.execute(_SECURED, {"table": table})]
+    secured = [Secured(*row) for row in connection.execute(_SECURED, {"table": table})]
     # Each test leaves an error in the server's log, so a known result is not tested again.
-    if found == known:
-        return found
-    if found:
+    if secured == known:
+        return secured
+    if secured:
         # Owners and some roles are exempt. For others, this setting turns a policy into an error.
         connection.exec_driver_sql("SET LOCAL row_security = off")
         try:
             connection.execute(select.limit(0)).close()
         except sql.exc.DBAPIError as error:
             if _NO_PRIVILEGE in (
-                getattr(error.orig, each, None) for each in ("sqlstate", "pgcode")
+                getattr(error.orig, attribute, None) for attribute in ("sqlstate", "pgcode")
             ):
-                return found
+                return secured
             raise
     return []
 

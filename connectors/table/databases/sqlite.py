@@ -34,7 +34,11 @@ from windowlog.rows.declared import Declared, declared_type
 logger = logging.getLogger(__name__)
 
 # What the values of a column without an affinity can be. A double would round a long integer.
-_INTEGER, _LONG, _REAL, _TEXT, _BLOB = "integer", "long", "real", "text", "blob"
+_INTEGER = "integer"
+_LONG = "long"
+_REAL = "real"
+_TEXT = "text"
+_BLOB = "blob"
 _CLASSES = {int: _INTEGER, float: _REAL, str: _TEXT, bytes: _BLOB}
 _SHOWN_BY = {
     pyarrow.int64(): {_INTEGER},
@@ -118,7 +122,7 @@ class SqliteColumns(Columns):
             connection.execute(self._statements.select([cursor]).limit(0)).close()
         finally:
             driver.set_authorizer(None)
-        found = []
+        setters = []
         for table, name, schema in read:
             objects = connection.execute(_OBJECTS, {"table": table}).all()
             if any(kind == "view" for kind, _ in objects):
@@ -127,18 +131,17 @@ class SqliteColumns(Columns):
             assigns = re.compile(rf"{update}\b{re.escape(name)}\W?\s*=")
             place = {"table": table, "name": name, "schema": schema}
             defaults = filter(is_computed, connection.execute(_DEFAULT, place).scalars())
-            triggers = [
-                each for kind, each in objects if kind == "trigger" and assigns.search(each)
-            ]
+            triggers = [ddl for kind, ddl in objects if kind == "trigger" and assigns.search(ddl)]
             # A default does nothing in an update. Only the name shows that updates set the column.
             is_covered = _UPDATED.search(name) is None or any(map(_ON_UPDATE.search, triggers))
-            found.append(" ".join([*defaults, *triggers]) if is_covered else "")
-        return " ".join(found) if all(found) else ""
+            setters.append(" ".join([*defaults, *triggers]) if is_covered else "")
+        return " ".join(setters) if all(setters) else ""
 
     def check_order(self, connection: sql.Connection, order: Sequence[ResultColumn]) -> None:
         """Also refuse to delete by a row id that SQLite would hand out again."""
         super().check_order(connection, order)
-        cursor, name = order[0], str(self._settings.table).rpartition(".")[2]
+        cursor = order[0]
+        name = str(self._settings.table).rpartition(".")[2]
         if not (self._settings.table and arrow.is_integer(cursor.type)):
             return
         select = sql.text("SELECT sql FROM sqlite_master WHERE name = :name COLLATE NOCASE")
@@ -158,7 +161,7 @@ class SqliteColumns(Columns):
         seen.update(_CLASSES[kind] for kind in set(map(type, values)) & _CLASSES.keys())
         if _BLOB in seen and len(seen) > 1:
             raise ValueError("the column has both bytes and other values")
-        if _INTEGER in seen and any(type(each) is int and abs(each) > 2**53 for each in values):
+        if _INTEGER in seen and any(type(value) is int and abs(value) > 2**53 for value in values):
             seen.add(_LONG)
         if _is_mixed(seen) and not was_mixed:
             others = "texts" if _TEXT in seen else "integers that a double would round"
@@ -190,9 +193,9 @@ class SqliteFetcher(Fetcher):
         try:
             super().fetch(connection, select, columns, add)
         except sql.exc.OperationalError as error:
-            if found := _NOT_UTF8.match(str(error.orig)):
+            if match := _NOT_UTF8.match(str(error.orig)):
                 reason = "it is not UTF-8, and can only be read with a cast to BLOB"
-                raise self._errors.unsupported(columns[int(found[1])], reason) from None
+                raise self._errors.unsupported(columns[int(match[1])], reason) from None
             raise
 
     def to_array(self, column: ResultColumn, values: Sequence[Any]) -> pyarrow.Array:
@@ -200,9 +203,9 @@ class SqliteFetcher(Fetcher):
         if self._columns.needs_guess(column):
             self._columns.note_values(column.name, values)
             if column.type != TEXT and not self._columns.has_had_bytes(column.name):
-                values = [None if each is None else str(each).encode() for each in values]
+                values = [None if value is None else str(value).encode() for value in values]
         if column.type == TEXT:
-            values = [str(each) if isinstance(each, int | float) else each for each in values]
+            values = [str(value) if isinstance(value, int | float) else value for value in values]
         wanted = {"int64": int, "double": float, "string": str}.get(str(column.type), bytes)
         if others := set(map(type, values)) - {wanted, type(None)}:
             raise ValueError(f"it is of type {others.pop().__name__}")
@@ -216,10 +219,13 @@ class SqliteChecks(Checks):
         """Look for later times that are numbers, or have a space where this one has a T."""
         if not _TIME.fullmatch(text := str(cursor)):
             return
-        column, day = self._statements.column(self._columns.order[0]), text[:10]
+        column = self._statements.column(self._columns.order[0])
+        day = text[:10]
         seconds = sql.cast(sql.func.strftime("%s", text), sql.Integer)
         # Every number is less than the empty text, and "!" follows the space.
-        ranges = [(seconds, ""), *[(f"{day} {text[11:]}", f"{day}!")] * (text[10] == "T")]
+        ranges: list[tuple[Any, str]] = [(seconds, "")]
+        if text[10] == "T":
+            ranges.append((f"{day} {text[11:]}", f"{day}!"))
         if any(self._rows.count_where([column > low, column < high], 1) for low, high in ranges):
             raise self._errors.unsuitable(
                 f"the times in {self._columns.order[0]} are written in more than one way, so that"

@@ -33,14 +33,14 @@ class DuckDbChecks(Checks):
         self, connection: Connection, table: TableName, columns: Sequence[str]
     ) -> list[str]:
         """Probe the collation of each string column."""
-        there = self._catalog.columns(connection, table)
-        texts = [name for name in columns if there[fold(name)].type == "VARCHAR"]
+        stored = self._catalog.columns(connection, table)
+        texts = [name for name in columns if stored[fold(name)].type == "VARCHAR"]
         return [column for column in texts if _is_inexact(connection, table, column)]
 
 
 def _is_inexact(connection: Connection, table: TableName, column: str) -> bool:
     # A NULL that carries the column's collation.
     nothing = f"(SELECT {quote(connection, column)} FROM {table.quoted(connection)} WHERE false)"
-    equal = " OR ".join(f"coalesce({nothing}, '{one}') = '{other}'" for one, other in _PAIRS)
+    equal = " OR ".join(f"coalesce({nothing}, '{left}') = '{right}'" for left, right in _PAIRS)
     answer: Any = connection.exec_driver_sql(f"SELECT {equal}").scalar()
     return bool(answer)

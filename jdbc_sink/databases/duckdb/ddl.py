@@ -68,7 +68,9 @@ class DuckDbDdl(RebuildingDdl):
         linked = [table for table in places if any(table in pair for pair in pairs)]
         drops = [f"DROP TABLE {table.quoted(connection)}" for table in reversed(linked)]
         return drops + [
-            each for t in linked for each in self._catalog.table_statements(connection, t)
+            statement
+            for table in linked
+            for statement in self._catalog.table_statements(connection, table)
         ]
 
     def renaming_statements(
@@ -79,12 +81,14 @@ class DuckDbDdl(RebuildingDdl):
         if not (indexes := stored_statements(connection, table, INDEXES)):
             return renaming
         quoted = {fold(old): quote(connection, new) for old, new in names.items()}
-        bare = [
-            e
-            for e in self._rebuilding_statements(connection, table, lambda _: None, {})
-            if e not in indexes
+        without_indexes = [
+            statement
+            for statement in self._rebuilding_statements(connection, table, lambda _: None, {})
+            if statement not in indexes
         ]
-        return bare and [*bare, *renaming, *(renamed_index(each, quoted) for each in indexes)]
+        if not without_indexes:
+            return []
+        return [*without_indexes, *renaming, *(renamed_index(index, quoted) for index in indexes)]
 
     @contextmanager
     def unconvertible_sql(

@@ -38,7 +38,7 @@ class DuckDbLoader(Loader):
     def split_rows(self, rows: pyarrow.Table, most: int) -> list[pyarrow.Table]:
         """Also cut by bytes, since a statement holds its rows several times."""
         parts = super().split_rows(rows, most)
-        return [some for part in parts for some in slices(part, 2 * piece_bytes())]
+        return [piece for part in parts for piece in slices(part, 2 * piece_bytes())]
 
     @contextmanager
     def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:

@@ -16,7 +16,8 @@ from typing import Any
 from jdbc_sink.databases.parts.sessions import NeedsMemory
 
 # What a statement may use, and more for each of DuckDB's threads.
-ROOM_MIB, THREAD_MIB = 192, 16
+ROOM_MIB = 192
+THREAD_MIB = 16
 _MIB = {"bytes": 2**-20, "KiB": 2**-10, "MiB": 1.0, "GiB": 2.0**10, "TiB": 2.0**20, "PiB": 2.0**30}
 _UNMOVABLE = (
     "SELECT sum(memory_usage_bytes) FROM duckdb_memory()"
@@ -36,7 +37,8 @@ class Limit:
     @contextmanager
     def applied(self, driver: Any) -> Iterator[None]:
         """Let `adjust` lower the limit in this block. Raises NeedsMemory."""
-        self._usual_mib, self._is_lower = limit_mib(driver), False
+        self._usual_mib = limit_mib(driver)
+        self._is_lower = False
         try:
             yield
         except Exception as error:
@@ -45,7 +47,8 @@ class Limit:
             self._factor *= 3
             raise NeedsMemory from error
         finally:
-            usual_mib, self._usual_mib = self._usual_mib, None
+            usual_mib = self._usual_mib
+            self._usual_mib = None
             # An aborted transaction takes no statement, and an invalidated database needs none.
             with suppress(Exception), closing(driver.duplicate()) as beside:
                 set_limit(beside, usual_mib)

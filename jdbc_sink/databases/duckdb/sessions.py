@@ -84,9 +84,9 @@ class DuckDbSessions(Sessions):
         duckdb = sys.modules.get("duckdb")
         return duckdb is not None and isinstance(given, duckdb.DuckDBPyConnection)
 
-    def refuse_open_transaction(self, own: Any, sink: str) -> None:
+    def refuse_open_transaction(self, user_connection: Any, sink: str) -> None:
         """Refuse an open transaction, which would block the sink or not see its rows."""
-        if not self.is_own_connection(own):
+        if not self.is_own_connection(user_connection):
             return
         import duckdb
 
@@ -95,7 +95,7 @@ class DuckDbSessions(Sessions):
         ids = set()
         for _ in range(2):
             try:
-                ids.add(own.execute("SELECT txid_current()").fetchall()[0][0])
+                ids.add(user_connection.execute("SELECT txid_current()").fetchall()[0][0])
             except duckdb.TransactionException as error:
                 raise TransactionOpen(sink=sink) from error
             except duckdb.ConnectionException:

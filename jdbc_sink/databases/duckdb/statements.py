@@ -32,7 +32,7 @@ def cast_sql(value: str, source: str, target: str) -> str:
 
 
 def text_sql(column: str, stored: str) -> str:
-    """Print a column of an `own_type` as PostgreSQL does, whose changes a mirror has."""
+    """Print a column of an `Types.own_type` as PostgreSQL does, whose changes a mirror has."""
     text = "CAST({} AS VARCHAR)"
     if stored.startswith("INTERVAL"):
         text = rf"regexp_replace(replace({text}, 'month', 'mon'), '(-1 [a-z]+[rny])\b', '\1s', 'g')"
@@ -95,7 +95,8 @@ class DuckDbStatements(Statements):
             return [f"UPDATE {merge.table} AS target SET {updates} FROM {source}"]
         if self._sessions.replaces_rows and merge.updates("target", "excluded"):
             # DuckDB deletes and inserts a row whose key is assigned.
-            key, others = merge.key[0], merge.updates
+            key = merge.key[0]
+            others = merge.updates
             merge = replace(
                 merge, updates=lambda old, new: {**others(old, new), key: f"{old}.{key}"}
             )

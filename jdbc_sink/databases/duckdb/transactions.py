@@ -75,4 +75,4 @@ def _ends_transaction(driver: Any, text: str) -> bool:
         statements = driver.extract_statements(text)
     except duckdb.Error:
         return False  # the database says what is wrong with it
-    return any(each.type == duckdb.StatementType.TRANSACTION for each in statements)
+    return any(statement.type == duckdb.StatementType.TRANSACTION for statement in statements)

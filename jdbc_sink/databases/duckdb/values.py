@@ -31,10 +31,10 @@ def bad_value(column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
         value = _first_out_of_range(without_infinities(array))
         if value is not None:
             return value, "it is outside the range that DuckDB supports"
-    for each in maps(column):
-        if arrow.is_nested(each.type.value_type.field(0).type):
+    for entries in maps(column):
+        if arrow.is_nested(entries.type.value_type.field(0).type):
             return _duplicate_nested_key(column)
-        value = repeated_key(each)
+        value = repeated_key(entries)
         if value is not None:
             return value, "DuckDB does not allow a duplicate key in a map"
     return None

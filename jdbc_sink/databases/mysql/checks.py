@@ -59,11 +59,13 @@ class MySqlChecks(Checks):
     def find_dependents(self, connection: Connection, table: TableName) -> list[TableName]:
         """Look for foreign keys with ON DELETE CASCADE or SET NULL."""
         query = f"{REFERRERS_QUERY} AND delete_rule IN ('CASCADE', 'SET NULL')"
-        found = []
-        for each in tables_behind(connection, table):
-            place = self._catalog.schema_of(connection, each), each.name
-            found += [TableName(row[0], row[1]) for row in connection.exec_driver_sql(query, place)]
-        return found
+        dependents = []
+        for base_table in tables_behind(connection, table):
+            place = self._catalog.schema_of(connection, base_table), base_table.name
+            dependents += [
+                TableName(row[0], row[1]) for row in connection.exec_driver_sql(query, place)
+            ]
+        return dependents
 
     def find_triggers(self, connection: Connection, table: TableName) -> list[str]:
         """Name those that this user may see."""
@@ -91,9 +93,9 @@ class MySqlChecks(Checks):
         query = "SELECT engine FROM information_schema.engines WHERE transactions = 'YES'"
         return [
             f"its storage engine {engine} cannot roll back:"
-            f" run ALTER TABLE {each.quoted(connection)} ENGINE=InnoDB"
-            for each in tables_behind(connection, table)
-            for (engine,) in read_information_schema(connection, each, "engine")
+            f" run ALTER TABLE {base_table.quoted(connection)} ENGINE=InnoDB"
+            for base_table in tables_behind(connection, table)
+            for (engine,) in read_information_schema(connection, base_table, "engine")
             if engine not in ("InnoDB", None)
             and engine not in execute(connection, query).scalars().all()
         ]

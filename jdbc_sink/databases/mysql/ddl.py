@@ -73,9 +73,9 @@ class MySqlDdl(Ddl):
         sized = r"\w+(?:\((?:[\d,]|'(?:[^']|'')*')+\))?"
         declared = rf"{sized}(?: unsigned| zerofill| (?:CHARACTER SET|COLLATE) \w+)*"
         line = rf"(?m)^  [`\"]?{re.escape(name[1:-1])}[`\"]? ({declared})(.*?),?$"
-        found = re.search(line, self._catalog.definition(connection, table))
+        match = re.search(line, self._catalog.definition(connection, table))
         alter = f"ALTER TABLE {table.quoted(connection)} MODIFY COLUMN {name}"
-        return [f"{alter} {edit(found[1], found[2])}"] if found else []
+        return [f"{alter} {edit(match[1], match[2])}"] if match else []
 
     def renaming_statements(
         self, connection: Connection, table: TableName, names: Mapping[str, str]
@@ -110,9 +110,10 @@ class MySqlDdl(Ddl):
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> Iterator[str]:
         """Store each value in both types, since CAST knows only few, and note those that agree."""
-        name, types = quote(connection, column.name), (column.type, kind)
+        name = quote(connection, column.name)
+        types = (column.type, kind)
         mark = f"UNHEX(SHA2({name}, 256))"
-        is_printed = any(is_text(self._types.arrow_type(each)) for each in types)
+        is_printed = any(is_text(self._types.arrow_type(type_name)) for type_name in types)
         same = "CAST(CONCAT({}) AS BINARY)" if is_printed else "{}"
         columns = f"mark BINARY(32) PRIMARY KEY, given {column.type}, converted {kind}"
         values = f"{mark}, {name}, {name} FROM {table.quoted(connection)} WHERE {name} IS NOT NULL"

@@ -37,17 +37,17 @@ class MySqlErrors(Errors):
 def explain_collision(context: sql.ExceptionContext) -> None:
     """Replace the message of a failed cast with one that says what happened."""
     cause = context.original_exception
-    if cause.args and (found := _REPEATED_HOUR.search(str(cause.args[-1]))):
+    if cause.args and (match := _REPEATED_HOUR.search(str(cause.args[-1]))):
         reason = (
             "of the server's time zone, so a TIMESTAMP column would store another instant. Set the"
             " session to UTC by adding init_command=SET+time_zone='%2B00:00' to the URL"
         )
-        cause.args = (cause.args[0], f"The {found[1]} {reason}")
-    found = _COLLISION.search(str(cause.args[-1])) if cause.args else None
-    if found:
+        cause.args = (cause.args[0], f"The {match[1]} {reason}")
+    match = _COLLISION.search(str(cause.args[-1])) if cause.args else None
+    if match:
         reason = (
             "Either the key's collation ignores case, accents or trailing spaces (use"
             " utf8mb4_0900_bin on MySQL, utf8mb4_nopad_bin on MariaDB), or the two rows share a"
             " value that another index allows only once"
         )
-        cause.args = (cause.args[0], f"The {found[1]}. {reason}")
+        cause.args = (cause.args[0], f"The {match[1]}. {reason}")

@@ -106,9 +106,11 @@ def _begin_load(connection: Any, table: str, schema: pyarrow.Schema) -> bool:
 
 
 def _load_sql(table: str, schema: pyarrow.Schema) -> str:
-    targets, assignments = [], []
+    targets = []
+    assignments = []
     for number, field in enumerate(schema):
-        name, variable = _quoted(field.name), f"@windowed_{number}"
+        name = _quoted(field.name)
+        variable = f"@windowed_{number}"
         if _is_bytes(field.type):
             assignments.append(f"{name} = UNHEX({variable})")
         elif _may_be_bits(field.type):
@@ -191,7 +193,8 @@ def _literal(column: pyarrow.Array, escapes: Iterable[tuple[bytes, bytes]]) -> p
     if _may_be_bits(column.type):
         return _texts(column).fill_null(b"NULL")
     # Other numbers are quoted. Without quotes, the decimal 1E-20 would be read as a double.
-    texts, opening = _texts(column), b"X'" if _is_bytes(column.type) else b"'"
+    texts = _texts(column)
+    opening = b"X'" if _is_bytes(column.type) else b"'"
     if _needs_escapes(column.type):
         texts = _escaped(texts, escapes)
     return _joined([_scalar(opening), texts, _scalar(b"'")], b"").fill_null(b"NULL")

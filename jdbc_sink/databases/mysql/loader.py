@@ -47,7 +47,8 @@ class MySqlLoader(Loader):
 
     def append(self, connection: Connection, rows: pyarrow.Table, table: str) -> None:
         """Load the rows through the driver's own connection."""
-        schema, batches = rows.schema, batches_of(rows)
+        schema = rows.schema
+        batches = batches_of(rows)
         failure = connection.dialect.loaded_dbapi.Error
         try:
             mysql_load.load_rows(connection.connection.driver_connection, table, schema, batches)

@@ -35,7 +35,8 @@ class MySqlStatements(Statements):
             merge = merge.with_stored_ids("LEFT JOIN")
         # No name can contain NUL, so it marks the new row until VALUES() takes its place. Unlike
         # an alias, VALUES() has the stored column's type and collation.
-        old, new = merge.table, "\0"
+        old = merge.table
+        new = "\0"
         condition = merge.condition(old, new)
         values = {merge.key[0]: _same_key_sql(merge.key, old, new)}
         for column, value in merge.updates(old, new).items():
@@ -107,7 +108,7 @@ def _same_key_sql(key: Sequence[str], old: str, new: str) -> str:
         return f"QUOTE(LEFT(CONCAT_WS(', ', {parts}), {_SHOWN_KEY}))"
 
     same = " AND ".join(
-        f"CAST({old}.{each} AS BINARY) <=> CAST({new}.{each} AS BINARY)" for each in key
+        f"CAST({old}.{column} AS BINARY) <=> CAST({new}.{column} AS BINARY)" for column in key
     )
     # An expression cannot SIGNAL. In strict mode, a failed cast is an error that quotes its text.
     text = f"CONCAT('key ', {shown(new)}, ' collides with the stored key ', {shown(old)})"

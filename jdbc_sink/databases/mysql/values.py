@@ -29,7 +29,8 @@ from windowlog.special_kinds import Special
 # (value, reason), or None if all values are good.
 Finding = tuple[str, str] | None
 # 0001-01-01 and 10000-01-01 as days since 1970.
-_FIRST_DAY, _END_DAY = -719_162, 2_932_897
+_FIRST_DAY = -719_162
+_END_DAY = 2_932_897
 _TEXT_BYTES = {"TINYTEXT": 2**8 - 1, "TEXT": 2**16 - 1, "MEDIUMTEXT": 2**24 - 1}
 
 
@@ -56,11 +57,11 @@ def form_of(kind: str, collation: str | None, *, cuts: bool, is_mariadb: bool) -
 def bad_value(column: pyarrow.ChunkedArray) -> Finding:
     """Find a value that the server or JSON cannot represent."""
     for array, _ in leaves(column):
-        found = broken_text(array) or _bad_float(array) or _bad_time(array)
-        if found:
-            return found
-    for each in maps(column):
-        key = repeated_key(each) if is_name(each.type.value_type.field(0).type) else None
+        finding = broken_text(array) or _bad_float(array) or _bad_time(array)
+        if finding:
+            return finding
+    for entries in maps(column):
+        key = repeated_key(entries) if is_name(entries.type.value_type.field(0).type) else None
         if key is not None:
             return key, "a map with this key twice would lose one of its values"
     return None
@@ -111,11 +112,11 @@ def _changed_value(kind: str, column: pyarrow.ChunkedArray) -> Finding:
     for leaf, nested in leaves(column):
         if not nested and leaf.null_count < len(leaf):
             array = leaf.cast(pyarrow.large_string()) if is_text(leaf.type) else leaf
-            found = _first_finding(
+            finding = _first_finding(
                 array, changed(array, kind), f"a column of type {kind} {outcome}"
             )
-            if found:
-                return found
+            if finding:
+                return finding
     return None
 
 
@@ -146,7 +147,9 @@ def _not_member(texts: pyarrow.Array, kind: str) -> pyarrow.Array:
     good = members = [*enum_members(kind)]
     if family(kind) == "SET":
         given = compute.unique(texts.drop_null()).to_pylist()
-        good = [",".join(each for each in members if each in text.split(",")) for text in given]
+        good = [
+            ",".join(member for member in members if member in text.split(",")) for text in given
+        ]
     return compute.invert(compute.is_in(texts, pyarrow.array([*good, None], texts.type)))
 
 
@@ -175,7 +178,8 @@ class MySqlValues(Values):
     def form(self, column: Column | None) -> Form:
         """Go by the type, the collation and the server's way with fractions of a second."""
         kind, collation = (column.type, column.collation) if column else ("", None)
-        cuts, is_mariadb = self._sessions.cuts_seconds, self._types.nests_as_json
+        cuts = self._sessions.cuts_seconds
+        is_mariadb = self._types.nests_as_json
         return form_of(kind, collation, cuts=cuts, is_mariadb=is_mariadb)
 
     def value_check(self, kind: str, column: Column) -> ValueCheck | None:

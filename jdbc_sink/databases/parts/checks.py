@@ -89,8 +89,8 @@ class Checks:
         self, connection: Connection, table: TableName, columns: Sequence[str]
     ) -> list[str]:
         """Return those key columns whose collation may treat different strings as equal."""
-        found = self._catalog.columns(connection, table)
-        return [column for column in columns if "COLLATE" in found[fold(column)].type]
+        stored = self._catalog.columns(connection, table)
+        return [column for column in columns if "COLLATE" in stored[fold(column)].type]
 
     def name_findings(self, connection: Connection, table: TableName) -> list[str]:
         """Return why a new table cannot have this name, if CREATE TABLE would not say so."""

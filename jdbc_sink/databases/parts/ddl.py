@@ -41,7 +41,7 @@ class Ddl:
         self._types = types
 
     def create_schema(self, connection: Connection, table: TableName) -> None:
-        """Create the table's schema if it is missing. Call `schema_findings` first."""
+        """Create the table's schema if it is missing. Call `Checks.schema_findings` first."""
         if table.schema is not None and not self._catalog.has_schema(connection, table):
             execute(connection, f"CREATE SCHEMA IF NOT EXISTS {quote(connection, table.schema)}")
             tell(f"Creating schema {table.schema}.", logger)
@@ -90,10 +90,12 @@ class Ddl:
         self, connection: Connection, table: TableName, names: Mapping[str, str]
     ) -> list[str]:
         """Rename all these columns at once. Two may swap their names."""
-        steps = [(old, f"windowed_renamed_{at}") for at, old in enumerate(names)]
-        steps += [(passing, names[old]) for old, passing in steps]
+        steps = [(old, f"windowed_renamed_{index}") for index, old in enumerate(names)]
+        steps += [(temporary, names[old]) for old, temporary in steps]
         alter = f"ALTER TABLE {table.quoted(connection)} RENAME COLUMN"
-        return [f"{alter} {quote(connection, a)} TO {quote(connection, b)}" for a, b in steps]
+        return [
+            f"{alter} {quote(connection, old)} TO {quote(connection, new)}" for old, new in steps
+        ]
 
     def relaxing_statements(
         self, connection: Connection, table: TableName, column: Column
@@ -105,7 +107,7 @@ class Ddl:
     def unkeying_statements(
         self, connection: Connection, table: TableName, key: Sequence[str]
     ) -> list[str]:
-        """Drop one of the `unique_keys`."""
+        """Drop one of the `Catalog.unique_keys`."""
         return []
 
     def keying_statements(

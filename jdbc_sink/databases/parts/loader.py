@@ -53,7 +53,7 @@ class Loader:
         """Return the rows of each statement, in order. `most` is the sink's rows_per_statement."""
         # A server limits its own memory, and would have to receive the parts a second time.
         return (
-            [rows.slice(at, most) for at in range(0, len(rows), most)]
+            [rows.slice(start, most) for start in range(0, len(rows), most)]
             if self._sessions.in_file
             else [rows]
         )

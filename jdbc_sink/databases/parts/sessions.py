@@ -48,7 +48,7 @@ class Sessions:
         """Return whether this is a connection of the native driver that `engine` accepts."""
         return False
 
-    def refuse_open_transaction(self, own: Any, sink: str) -> None:
+    def refuse_open_transaction(self, user_connection: Any, sink: str) -> None:
         """Raise TransactionOpen if the user's own connection is inside a transaction."""
 
     def is_missing(self, engine: Engine) -> bool:

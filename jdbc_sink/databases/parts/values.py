@@ -31,7 +31,10 @@ class Values:
         self._sessions = sessions
 
     def exact_type(self, column: Column, values: pyarrow.ChunkedArray | None) -> str:
-        """Return the type that a column of `own_type` needs to keep these values, or any sums."""
+        """Return the type that a column needs to keep these values, or for None any sums.
+
+        The column's present type has come from `Types.own_type`.
+        """
         return column.type
 
     def form(self, column: Column | None) -> Form:

@@ -148,11 +148,11 @@ class PostgreSqlChecks(Checks):
 
     def row_security(self, connection: Connection, table: TableName) -> RowSecurity:
         """Read the policies for SELECT and DELETE, of the table or of those behind a view."""
-        found = {
-            RowSecurity(each)
-            for each in ask_about_table(connection, _ROW_SECURITY, table).scalars()
+        levels = {
+            RowSecurity(level)
+            for level in ask_about_table(connection, _ROW_SECURITY, table).scalars()
         }
-        return next((each for each in reversed(RowSecurity) if each in found), RowSecurity.NONE)
+        return next((level for level in reversed(RowSecurity) if level in levels), RowSecurity.NONE)
 
     def may_keep_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for policies, and for rules and triggers on DELETE, also in partitions."""

@@ -24,7 +24,9 @@ from windowlog.rows.special import DAY_US, infinity, signs_of, units, without_in
 # About what a socket buffers, so the server stores one piece while the next is encoded.
 _ROWS_PER_PIECE = 8192
 _JSONB_VERSION = b"\x01"
-_DATE_OID, _TIMESTAMP_OID, _TIMESTAMPTZ_OID = 1082, 1114, 1184
+_DATE_OID = 1082
+_TIMESTAMP_OID = 1114
+_TIMESTAMPTZ_OID = 1184
 # Columns that have no type yet are bit strings.
 _VARBIT_OID = 1562
 _YEAR_2000_US = 946_684_800 * 10**6
@@ -120,7 +122,8 @@ def _as_csv(batch: pyarrow.RecordBatch) -> bytes:
 
 
 def _for_csv(array: pyarrow.Array) -> pyarrow.Array:
-    kind, text = array.type, pyarrow.string()
+    kind = array.type
+    text = pyarrow.string()
     if arrow.is_timestamp(kind) and kind.tz is not None:
         # Printing a zone is much slower.
         local = array.view(pyarrow.timestamp(kind.unit)).cast(text)
@@ -196,7 +199,8 @@ def _arrays(lists: pyarrow.Array) -> pyarrow.Array:
     items = lists.flatten()
     if arrow.is_dictionary(items.type):
         items = items.dictionary_decode()
-    kind, oid = items.type, None
+    kind = items.type
+    oid = None
     if arrow.is_null(kind):
         oid = _VARBIT_OID
     elif arrow.is_timestamp(kind) and kind.tz is not None:

@@ -57,10 +57,10 @@ class PostgreSqlDdl(Ddl):
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> Iterator[str]:
         """Try each value there and back. Before PostgreSQL 16, only a function survives a cast."""
-        there = self.converted_sql("$1", column.type, kind)
-        back = self.converted_sql(there, kind, column.type)
+        converted = self.converted_sql("$1", column.type, kind)
+        restored = self.converted_sql(converted, kind, column.type)
         # A document stays the same if its spaces change.
-        same = f"{there} IS NOT NULL" if kind == "JSONB" else f"concat({back}) = concat($1)"
+        same = f"{converted} IS NOT NULL" if kind == "JSONB" else f"concat({restored}) = concat($1)"
         body = f"BEGIN RETURN {same}; EXCEPTION WHEN data_exception THEN RETURN false; END"
         function = f"{_CONVERTS}({column.type})"
         create = f"CREATE FUNCTION {function} RETURNS boolean STRICT LANGUAGE plpgsql"

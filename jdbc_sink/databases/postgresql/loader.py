@@ -63,11 +63,11 @@ class PostgreSqlLoader(Loader):
         self, connection: Connection, table: TableName, kinds: Mapping[str, str]
     ) -> bool:
         """Return whether binary COPY into the table has the same effect as INSERT."""
-        found = {row.name: row for row in ask_about_table(connection, COLUMNS_QUERY, table)}
+        stored = {row.name: row for row in ask_about_table(connection, COLUMNS_QUERY, table)}
         return not ask_about_table(connection, _NEEDS_INSERT, table).scalar() and all(
-            name in found
-            and not found[name].has_domain_items
-            and has_same_format(kind, found[name].type)
+            name in stored
+            and not stored[name].has_domain_items
+            and has_same_format(kind, stored[name].type)
             for name, kind in kinds.items()
         )
 
@@ -77,17 +77,21 @@ class PostgreSqlLoader(Loader):
 
     def can_parse(self, connection: Connection, table: TableName, schema: pyarrow.Schema) -> bool:
         """Return whether COPY of CSV into the table has the same effect as INSERT with casts."""
-        found = {each.name: each.type for each in self._catalog.columns(connection, table).values()}
+        stored = {
+            column.name: column.type for column in self._catalog.columns(connection, table).values()
+        }
         kinds, _ = self._types.column_types(schema)
         return (
-            all(name in found for name in kinds)
+            all(name in stored for name in kinds)
             and all(map(postgresql_copy.has_text, schema.types))
             and all(
-                has_same_format(kind, found[name]) or is_parsed_from(kind, found[name])
+                has_same_format(kind, stored[name]) or is_parsed_from(kind, stored[name])
                 for name, kind in kinds.items()
             )
             # An array's text is no JSON, and that of an empty one would pass for an object.
-            and all(kind.endswith("[]") == found[n].endswith("[]") for n, kind in kinds.items())
+            and all(
+                kind.endswith("[]") == stored[name].endswith("[]") for name, kind in kinds.items()
+            )
             and not ask_about_table(connection, _NEEDS_INSERT, table).scalar()
         )
 
@@ -111,7 +115,8 @@ def _copy_rows(
 ) -> int:
     if not rows.num_rows:
         return 0
-    driver, base = driver_of(connection), connection.dialect.loaded_dbapi.Error
+    driver = driver_of(connection)
+    base = connection.dialect.loaded_dbapi.Error
     try:
         return load(driver, table, rows.schema, batches_of(rows))
     except base as error:
@@ -124,7 +129,8 @@ def _as_records(rows: pyarrow.Table) -> str | None:
     """Return the rows as JSON objects of strings, or None if they are too many or not plain."""
     if len(rows) * rows.num_columns > _RECORD_VALUES_MAX or bytes_of(rows) > piece_bytes():
         return None
-    names, columns = rows.column_names, []
+    names = rows.column_names
+    columns = []
     for column in rows.columns:
         texts = _as_texts(column.combine_chunks())
         if texts is None:

@@ -40,11 +40,13 @@ class PostgreSqlStatements(Statements):
         if not merge.serials:
             return super().merge_statements(merge)
         shared = replace(merge, rows=f"TABLE {_GIVEN}")
-        known, new = shared.with_stored_ids(), shared.of_new_keys()
+        known = shared.with_stored_ids()
+        new = shared.of_new_keys()
         known = replace(known, rows=f"OVERRIDING SYSTEM VALUE {known.rows}")
         # Reading the updates' result makes them run first, so new rows can take over their values.
         new = replace(new, rows=f"{new.rows} AND (SELECT count(*) FROM windowed_updated) >= 0")
-        (update,), (insert,) = super().merge_statements(known), super().merge_statements(new)
+        (update,) = super().merge_statements(known)
+        (insert,) = super().merge_statements(new)
         return [
             f"WITH {_GIVEN} AS ({merge.rows}), windowed_updated AS ({update} RETURNING 1) {insert}"
         ]

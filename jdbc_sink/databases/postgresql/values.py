@@ -78,8 +78,8 @@ class Limit:
 
     def __call__(self, column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
         """Return (value, reason) for such a value."""
-        found = (each for array, _ in leaves(column) for each in self._checks(array))
-        return next(((value, reason) for value, reason in found if value is not None), None)
+        results = (result for array, _ in leaves(column) for result in self._checks(array))
+        return next(((value, reason) for value, reason in results if value is not None), None)
 
     def _checks(self, array: pyarrow.Array) -> Iterator[tuple[str | None, str]]:
         name, numbers = split_type(self.kind)
@@ -96,14 +96,14 @@ class Limit:
 
 
 def _show_first(array: pyarrow.Array, mask: pyarrow.Array) -> str | None:
-    found = array.filter(mask)
-    if not len(found):
+    matching = array.filter(mask)
+    if not len(matching):
         return None
     if arrow.is_duration(array.type):
-        return f"{found[0].value} {array.type.unit}"
+        return f"{matching[0].value} {array.type.unit}"
     if arrow.is_temporal(array.type):
-        return str(found[0].cast(pyarrow.string()))
-    return shown_value(found[0].as_py())
+        return str(matching[0].cast(pyarrow.string()))
+    return shown_value(matching[0].as_py())
 
 
 def _first_finer(array: pyarrow.Array, digits: int) -> str | None:
@@ -138,7 +138,8 @@ def _checks(column: pyarrow.ChunkedArray) -> Iterator[tuple[str | None, str]]:
     for entries in maps(column) if in_json else ():
         if is_name(entries.type.value_type.field(0).type):
             key = repeated_key(entries)
-            yield key and f"the key {key} twice in one map", "jsonb would keep only one of them"
+            shown = f"the key {key} twice in one map" if key else key
+            yield shown, "jsonb would keep only one of them"
 
 
 def _first_nul(texts: pyarrow.Array) -> str | None:

@@ -67,4 +67,4 @@ def around_views(
     if not views:
         return statements
     drop = f"DROP VIEW {', '.join(view.name for view in views)}"
-    return [drop, *statements, *(each for view in views for each in view.statements)]
+    return [drop, *statements, *(statement for view in views for statement in view.statements)]

@@ -41,5 +41,5 @@ class SqliteChecks(Checks):
         name = quote(connection, column.name)
         first = f"SELECT {name} FROM {table.quoted(connection)} LIMIT {ROWS_COUNTED_MAX}"
         query = f"SELECT * FROM ({first}) WHERE {name} NOT GLOB '{TIME_FORMS[kind]}' LIMIT 1"
-        found = execute(connection, query).scalar()
-        return None if found is None else str(found)
+        value = execute(connection, query).scalar()
+        return None if value is None else str(value)

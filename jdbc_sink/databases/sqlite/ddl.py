@@ -29,14 +29,15 @@ class SqliteDdl(RebuildingDdl):
         In the second way, a column with a default or NOT NULL stays as it is, and SQLite refuses to
         drop one that is indexed.
         """
-        target, name = table.quoted(connection), quote(connection, column.name)
+        target = table.quoted(connection)
+        name = quote(connection, column.name)
         value = self.converted_sql(name, column.type, kind)
         if self._catalog.origin(connection, table) is not Origin.OTHER and (
             statements := self._rebuild_with_type(connection, table, column, kind, value)
         ):
             return statements
-        found = read_pragma(connection, table, "table_xinfo")
-        if any(row.name == column.name and (row.notnull or row.dflt_value) for row in found):
+        stored = read_pragma(connection, table, "table_xinfo")
+        if any(row.name == column.name and (row.notnull or row.dflt_value) for row in stored):
             return []
         return [
             f"ALTER TABLE {target} ADD COLUMN {RELATION} {kind}",
@@ -60,9 +61,11 @@ class SqliteDdl(RebuildingDdl):
     def converted_sql(self, value: str, old: str, kind: str) -> str:
         """Complete times and print decimals. The column's affinity converts all else."""
         if old == "DATE" and kind in TIME_FORMS:
-            value, old = f"{value} || ' 00:00:00.000000'", "DATETIME"
+            value = f"{value} || ' 00:00:00.000000'"
+            old = "DATETIME"
         if old in TIME_FORMS and kind in TIME_FORMS:
-            return f"substr({value}, 1, 26)" + " || '+00:00'" * (kind != "DATETIME")
+            local_time = f"substr({value}, 1, 26)"
+            return local_time if kind == "DATETIME" else f"{local_time} || '+00:00'"
         is_printed = kind.startswith(AS_TEXT) or (old.startswith(AS_NUMBER) and kind == "TEXT")
         return printed_sql(value, old if kind == "TEXT" else kind) if is_printed else value
 

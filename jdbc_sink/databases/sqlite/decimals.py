@@ -41,15 +41,16 @@ def _decimal_text(value: object, places: int | None) -> object:
     return padded if number.is_nan() or Decimal(padded) == number else format(number, "f")
 
 
-def _compare_decimals(one: str, other: str) -> int:
-    left, right = Decimal(one), Decimal(other)
+def _compare_decimals(left_text: str, right_text: str) -> int:
+    left = Decimal(left_text)
+    right = Decimal(right_text)
     return (left > right) - (left < right)
 
 
-def _decimal_plus(one: str | float, other: str | float) -> str | None:
+def _decimal_plus(left: str | float, right: str | float) -> str | None:
     """Return the sum, or None on overflow."""
     try:
-        return format(_EXACT.add(Decimal(str(one)), Decimal(str(other))), "f")
+        return format(_EXACT.add(Decimal(str(left)), Decimal(str(right))), "f")
     except (InvalidOperation, Rounded):
         return None
 

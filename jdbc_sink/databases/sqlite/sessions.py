@@ -52,10 +52,10 @@ class SqliteSessions(Sessions):
         driver: Any = connection.connection.driver_connection
         # The caller does the waiting, so that it can be interrupted.
         driver.execute("PRAGMA busy_timeout = 0")
-        found = flaw_of(driver, frozenset(fold(schema or "main") for schema in schemas))
+        flaw = flaw_of(driver, frozenset(fold(schema or "main") for schema in schemas))
         install_functions(driver)
         connection.rollback()
-        return found
+        return flaw
 
 
 def flaw_of(driver: Any, schemas: frozenset[str]) -> tuple[str, str] | None:
@@ -66,15 +66,15 @@ def flaw_of(driver: Any, schemas: frozenset[str]) -> tuple[str, str] | None:
     if _pragma(driver, "query_only"):
         return "its setting query_only prevents writing", "Set PRAGMA query_only=OFF."
     files = {fold(row[1]): row[2] for row in driver.execute("PRAGMA database_list")}
-    there = sorted(schema for schema in schemas if schema in files)
-    for schema in there:
+    attached = sorted(schema for schema in schemas if schema in files)
+    for schema in attached:
         flaw = _flaw_of_file(driver, schema, files[schema])
         if flaw is not None:
             return flaw
-    _try_to_write(driver, there)
-    journals = {_pragma(driver, f'"{schema}".journal_mode') for schema in there}
-    if len(there) > 1 and ("wal" in journals or not files["main"]):
-        reason = f"a crash may commit one of its files {' and '.join(there)} without the others"
+    _try_to_write(driver, attached)
+    journals = {_pragma(driver, f'"{schema}".journal_mode') for schema in attached}
+    if len(attached) > 1 and ("wal" in journals or not files["main"]):
+        reason = f"a crash may commit one of its files {' and '.join(attached)} without the others"
         return reason, "Put tables and ledger into one file, or use journal_mode=delete in each."
     return None
 

@@ -18,10 +18,10 @@ class SqliteStatements(Statements):
             matches = f"SELECT 1 FROM ({deletion.rows}) gone WHERE {deletion.condition}"
             return f"DELETE FROM {deletion.table} AS target WHERE EXISTS ({matches})"
         # A column's collation may be looser than that of its key's index.
-        found = ", ".join(f"target.{name} COLLATE BINARY" for name in deletion.key)
+        exact_key = ", ".join(f"target.{name} COLLATE BINARY" for name in deletion.key)
         return (
             f"DELETE FROM {deletion.table} WHERE ({', '.join(deletion.key)}) IN"
-            f" (SELECT {found} FROM ({deletion.rows}) gone"
+            f" (SELECT {exact_key} FROM ({deletion.rows}) gone"
             f" CROSS JOIN {deletion.table} AS target WHERE {deletion.condition})"
         )
 
@@ -33,13 +33,14 @@ class SqliteStatements(Statements):
             total = f"sum({column})"
         else:
             return f"sum({column})"
-        there = f"count({column}) > 0"
-        return f"CASE WHEN {there} THEN coalesce({total}, {overflow_sql(there)}) END"
+        has_values = f"count({column}) > 0"
+        return f"CASE WHEN {has_values} THEN coalesce({total}, {overflow_sql(has_values)}) END"
 
     def add_sql(self, old: str, new: str, kind: str) -> str:
         """Build an addition that fails on overflow and on inf + -inf."""
         failure = overflow_sql(f"{old} IS NOT NULL")
-        total, exact = f"{old} + {new}", f"{DECIMAL_PLUS}({old}, {new})"
+        total = f"{old} + {new}"
+        exact = f"{DECIMAL_PLUS}({old}, {new})"
         if DECIMAL_TYPE.fullmatch(kind):
             return f"coalesce({exact}, {failure})"
         if kind != "REAL":

@@ -45,16 +45,18 @@ class SqliteValues(Values):
     def bad_value(self, column: pyarrow.ChunkedArray) -> tuple[str, str] | None:
         """Find a value that SQLite or JSON would change or cannot represent."""
         for array, nested in leaves(column):
-            found = (
+            finding = (
                 _find_bad_float(array, nested=nested)
                 or _find_bad_integer(array, nested=nested)
                 or _find_bad_time(array)
             )
-            found = found or broken_text(array)
-            if found:
-                return found
-        for each in maps(column):
-            value = repeated_key(each) if is_name(each.type.value_type.field(0).type) else None
+            finding = finding or broken_text(array)
+            if finding:
+                return finding
+        for entries in maps(column):
+            value = (
+                repeated_key(entries) if is_name(entries.type.value_type.field(0).type) else None
+            )
             if value is not None:
                 return value, "a map with this key twice would lose one of its values"
         return None
@@ -64,9 +66,9 @@ def _are_short(values: pyarrow.ChunkedArray) -> bool:
     """Return whether SQLite's numbers keep all digits of these decimals or their texts."""
     if not (arrow.is_decimal(values.type) or is_text(values.type)):
         return True
-    for some in batches_of(pyarrow.table([values], [""])):
-        is_long = compute.greater(compute.binary_length(some[0].cast("string")), FLOAT_DIGITS)
-        if not all(map(_is_short, sqlite_values(some[0].filter(is_long)))):
+    for batch in batches_of(pyarrow.table([values], [""])):
+        is_long = compute.greater(compute.binary_length(batch[0].cast("string")), FLOAT_DIGITS)
+        if not all(map(_is_short, sqlite_values(batch[0].filter(is_long)))):
             return False
     return True
 

@@ -53,7 +53,8 @@ class Checks:
 
     def check_greatest(self, cursor: Value) -> None:
         """Raise OrderUnsuitable if the greatest cursor shows that later rows would be below it."""
-        name, text = self._columns.order[0], str(cursor)
+        name = self._columns.order[0]
+        text = str(cursor)
         if _NOT_FINITE.fullmatch(text):
             reason = f"the greatest {name} is {text}, so no later row could follow it"
             raise self._errors.unsuitable(reason, "Correct that row, or leave it out with query=.")

@@ -52,10 +52,10 @@ class Clock:
 
     def now(self, connection: sql.Connection, kind: pyarrow.DataType) -> datetime:
         """Return the database's clock: in UTC for an INSTANT, else in the session's zone."""
-        found: datetime = connection.execute(sql.select(sql.func.current_timestamp())).scalar_one()
+        moment: datetime = connection.execute(sql.select(sql.func.current_timestamp())).scalar_one()
         if not kind.tz:
-            return found.replace(tzinfo=None)
-        return found.astimezone(UTC) if found.tzinfo else datetime.now(UTC)
+            return moment.replace(tzinfo=None)
+        return moment.astimezone(UTC) if moment.tzinfo else datetime.now(UTC)
 
     def set_back(self) -> timedelta:
         """Return by how much the session's zone sets its clocks back in the next 61 minutes."""

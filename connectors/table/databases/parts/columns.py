@@ -38,7 +38,7 @@ class Columns:
 
     Attributes:
         has_null_keys: A column of the primary key can be NULL.
-        may_round: `fetch` may round the values of a column whose type changes during a run.
+        may_round: `Fetcher.fetch` may round the values of a column whose type changes during a run.
         setters: The SQL by which the database sets the cursor, or "" if the catalog shows none.
         reuses_ids: A new row can get the cursor of a deleted last row.
     """
@@ -147,10 +147,10 @@ class Columns:
         if self._table is not None:
             self.primary_key = self._catalog.primary_key(connection, self._table)
         key = self.primary_key if self._settings.key is None else self._settings.key
-        more = self._describe_missing(connection, listed, [self._settings.cursor, *key])
-        columns = self._index_by_name([*listed, *more])
-        self._unlisted = [each.name for each in more if self._settings.columns]
-        names = [self.resolve_name(each, columns) for each in (self._settings.cursor, *key)]
+        unlisted = self._describe_missing(connection, listed, [self._settings.cursor, *key])
+        columns = self._index_by_name([*listed, *unlisted])
+        self._unlisted = [column.name for column in unlisted if self._settings.columns]
+        names = [self.resolve_name(name, columns) for name in (self._settings.cursor, *key)]
         self._order = list(dict.fromkeys(names))
         self.check_order(connection, [columns[name] for name in self._order])
         self.setters = self.find_setters(connection, self._order[0])
@@ -159,46 +159,54 @@ class Columns:
 
     def look_up_all(self, connection: sql.Connection) -> tuple[list[ResultColumn], list[str]]:
         """Return the columns for a full load, and the primary key if they include it."""
-        listed, key = self.describe(connection, self._settings.columns), []
+        listed = self.describe(connection, self._settings.columns)
+        key = []
         if self._table is not None:
             key = self._catalog.identifying_key(connection, self._table)
         if not self._settings.columns:
             listed += self._describe_missing(connection, listed, key)
         names = {name.lower(): name for name in self._index_by_name(listed)}
-        self._statements.relation = self._statements.build_relation([each.name for each in listed])
+        self._statements.relation = self._statements.build_relation(
+            [column.name for column in listed]
+        )
         if not all(name.lower() in names for name in key):
             return listed, []
-        return listed, [n if n in self._statements.relation.c else names[n.lower()] for n in key]
+        return listed, [
+            name if name in self._statements.relation.c else names[name.lower()] for name in key
+        ]
 
     def _describe_missing(
-        self, connection: sql.Connection, found: Sequence[ResultColumn], needed: Sequence[str]
+        self, connection: sql.Connection, described: Sequence[ResultColumn], needed: Sequence[str]
     ) -> list[ResultColumn]:
         """Describe the needed columns that are not among the given ones."""
-        present = {column.name.lower() for column in found}
+        present = {column.name.lower() for column in described}
         missing = list(dict.fromkeys(name for name in needed if name.lower() not in present))
         describe = self.describe if self._settings.columns else self.describe_invisible
         return describe(connection, missing) if missing else []
 
-    def _index_by_name(self, found: Sequence[ResultColumn]) -> dict[str, ResultColumn]:
-        columns = {column.name: column for column in found}
-        if len(columns) < len(found):
+    def _index_by_name(self, described: Sequence[ResultColumn]) -> dict[str, ResultColumn]:
+        columns = {column.name: column for column in described}
+        if len(columns) < len(described):
             raise self._errors.unsuitable("two columns have the same name", "Rename one with AS.")
         return columns
 
     def resolve_name(self, name: str, columns: dict[str, ResultColumn]) -> str:
         """Return a name as the table spells it, or raise OrderUnsuitable if it is missing."""
-        alike = [each for each in columns if each.lower() == name.lower()]
+        alike = [candidate for candidate in columns if candidate.lower() == name.lower()]
         if name not in columns and len(alike) != 1:
             remedy = f"Its columns are {', '.join(columns)}."
             near = get_close_matches(name, columns, 1) if name == self._settings.cursor else []
-            fixes = (Fix(f"follow the column {each}", {"cursor": each}) for each in near)
+            fixes = (
+                Fix(f"follow the column {candidate}", {"cursor": candidate}) for candidate in near
+            )
             raise self._errors.unsuitable(f"it has no column {name}", remedy).fixed_by(*fixes)
         return name if name in columns else alike[0]
 
     def check_order(self, connection: sql.Connection, order: Sequence[ResultColumn]) -> None:
         """Raise OrderUnsuitable if rows could be lost in this order."""
         for column in order:
-            if reason := column.unordered or ("is nested" * arrow.is_nested(column.type)):
+            if column.unordered or arrow.is_nested(column.type):
+                reason = column.unordered or "is nested"
                 remedy = "Choose another column, or cast it with query=."
                 raise self._errors.unsuitable(f"column {column.name} {reason}", remedy)
         cursor = order[0]
@@ -209,28 +217,28 @@ class Columns:
             raise self._errors.unsuitable(reason, "Pass key= with the columns that identify a row.")
 
     def with_guesses(self, rows: pyarrow.Table) -> pyarrow.Table:
-        """Return the rows of a `window` with the types of `schema`."""
+        """Return the rows of a `Rows.window` with the types of `schema`."""
         return with_types(rows, self.schema)
 
     def follow_changes(self, connection: sql.Connection) -> bool:
         """Take on new columns and return whether there are any. Refuse a type that has changed."""
         listed = self.describe(connection, self._settings.columns)
-        more = self._describe_missing(connection, listed, self._order) if listed else []
-        found = self._index_by_name([*listed, *more])
-        for column in found.values():
-            was = self._known.get(column.name, column).type
-            if was != column.type and self.may_round:
-                reason = f"the type of {column.name} has changed from {was} to {column.type}"
+        unlisted = self._describe_missing(connection, listed, self._order) if listed else []
+        current = self._index_by_name([*listed, *unlisted])
+        for column in current.values():
+            known_type = self._known.get(column.name, column).type
+            if known_type != column.type and self.may_round:
+                reason = f"the type of {column.name} has changed from {known_type} to {column.type}"
                 remedy = "Start the run again, and it will use the new type."
                 raise self._session.link.unreadable(f"read {self._settings.source}", reason, remedy)
-        for name in found.keys() & self._known.keys():
+        for name in current.keys() & self._known.keys():
             # A longer varchar has the same type in Arrow.
-            if found[name].type == self._known[name].type:
-                self._known[name] = replace(self._known[name], declared=found[name].declared)
-        if found.keys() <= self._known.keys():
+            if current[name].type == self._known[name].type:
+                self._known[name] = replace(self._known[name], declared=current[name].declared)
+        if current.keys() <= self._known.keys():
             return False
         # In the table's order, which the next run will use too.
-        self._known = found | self._known
+        self._known = current | self._known
         self._statements.relation = self._statements.build_relation(list(self._known))
         return True
 
@@ -281,7 +289,7 @@ def schema_of(columns: Sequence[ResultColumn]) -> pyarrow.Schema:
 def with_types(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
     """Give fetched rows the types that were guessed from them."""
     schema = mixed_like(schema, rows.schema.types)
-    return rows if rows.schema == schema else map_slices(lambda some: some.cast(schema), rows)
+    return rows if rows.schema == schema else map_slices(lambda piece: piece.cast(schema), rows)
 
 
 def _field(column: ResultColumn) -> pyarrow.Field:

@@ -49,9 +49,9 @@ class Fetcher:
         with self.open_result(connection, select) as result:
             rows: list[Any] = []
             size_bytes = 0
-            for some in result.partitions(ROWS_AT_ONCE):
-                rows += some
-                size_bytes += sum(map(operator.length_hint, chain.from_iterable(some)))
+            for partition in result.partitions(ROWS_AT_ONCE):
+                rows += partition
+                size_bytes += sum(map(operator.length_hint, chain.from_iterable(partition)))
                 if size_bytes + 8 * len(rows) * len(columns) >= PIECE_BYTES:
                     add(self._to_table(rows, columns))
                     rows = []
@@ -98,7 +98,10 @@ class Fetcher:
             return None
 
         texts = list(map(text, values))
-        fitting = [each if own is None else None for each, own in zip(values, texts, strict=True)]
+        fitting = [
+            value if unfit_text is None else None
+            for value, unfit_text in zip(values, texts, strict=True)
+        ]
         try:
             return mixed(self.to_array(column, fitting), pyarrow.array(texts, pyarrow.binary()))
         except _UNFIT:

@@ -82,7 +82,7 @@ class Rows:
         return limits
 
     def _conditions(self, limits: Sequence[Limit]) -> list[Expression]:
-        found: list[Expression] = []
+        conditions: list[Expression] = []
         for limit in limits:
             pairs = list(zip(self._columns.order, limit.values, strict=False))
             left = [self._statements.column(name) for name, _ in pairs]
@@ -91,10 +91,10 @@ class Rows:
                 for name, value in pairs
             ]
             if limit.operator == "=":
-                found += map(operator.eq, left, right)
+                conditions += map(operator.eq, left, right)
             else:
-                found.append(self._statements.comparison(limit.operator, left, right))
-        return found
+                conditions.append(self._statements.comparison(limit.operator, left, right))
+        return conditions
 
     def fetch_sorted(
         self,
@@ -199,7 +199,8 @@ class Rows:
     def fetch_window(self, start: Sequence[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
         """Like `window`, but without looking for changes of the columns afterwards."""
         kept = Spill()
-        max_rows, max_bytes = self._settings.max_rows, self._settings.max_bytes
+        max_rows = self._settings.max_rows
+        max_bytes = self._settings.max_bytes
         rows_left = min(_FIRST_ROWS, max_rows)
         while rows_left and (bytes_left := max_bytes - kept.size_bytes) > max_bytes // 8:
             # Without the margins, slightly wider rows would have to be fetched twice.
@@ -207,16 +208,16 @@ class Rows:
             bytes_max = min(2 * _STATEMENT_BYTES, bytes_left)
             count = min(rows_left, max(1, fitting))
             limits = self.narrow_limits([*start, *ends], count, bytes_max)
-            if not (found := self.fetch_sorted(limits, count, bytes_max)):
+            if not (fetched := self.fetch_sorted(limits, count, bytes_max)):
                 break
-            self._row_bytes = max(1, -(-found.nbytes // len(found)))
-            rows = next(slices(found, bytes_left))
+            self._row_bytes = max(1, -(-fetched.nbytes // len(fetched)))
+            rows = next(slices(fetched, bytes_left))
             if rows.nbytes > bytes_left and kept.row_count:
                 break
             last = self.position_of(rows)
             self._check_cut(last, start)
             kept.add(rows)
-            if len(found) < count and found.nbytes <= bytes_max:
+            if len(fetched) < count and fetched.nbytes <= bytes_max:
                 break
             start = [Limit(">", last)]
             rows_left = max_rows - kept.row_count
@@ -256,13 +257,13 @@ class Rows:
             self._session.begin(connection)
             table: Any = self._statements.relation
             for start in range(0, len(rows), _DELETED_AT_ONCE):
-                some = rows.slice(start, _DELETED_AT_ONCE)
+                piece = rows.slice(start, _DELETED_AT_ONCE)
                 values = [
                     [
                         self._statements.parameter(column, value)
-                        for value in self._position_values(some, name)
+                        for value in self._position_values(piece, name)
                     ]
-                    for column, name in zip(columns, some.column_names, strict=True)
+                    for column, name in zip(columns, piece.column_names, strict=True)
                 ]
                 left = [self._statements.column(column.name) for column in columns]
                 same = (sql.and_(*map(operator.eq, left, row)) for row in zip(*values, strict=True))

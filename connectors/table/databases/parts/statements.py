@@ -47,17 +47,18 @@ class Statements:
         self, sign: str, left: Sequence[Expression], right: Sequence[Expression]
     ) -> Expression:
         """Compare two rows of values in a way that can use an index on the first."""
-        found: Expression = _OPERATORS[sign](left[-1], right[-1])
-        strict, loose = _OPERATORS[sign[0]], _OPERATORS[f"{sign[0]}="]
+        condition: Expression = _OPERATORS[sign](left[-1], right[-1])
+        strict = _OPERATORS[sign[0]]
+        loose = _OPERATORS[f"{sign[0]}="]
         for column, value in reversed(list(zip(left[:-1], right[:-1], strict=True))):
-            found = sql.and_(loose(column, value), sql.or_(strict(column, value), found))
-        return found
+            condition = sql.and_(loose(column, value), sql.or_(strict(column, value), condition))
+        return condition
 
     def build_relation(self, names: Sequence[str]) -> sql.FromClause:
         """Return the table or the query, with these columns."""
         columns: list[Any] = [sql.column(sql.quoted_name(name, self.quotes)) for name in names]
         if self._settings.table is not None:
-            parts = [sql.quoted_name(each, self.quotes) for each in self._settings.table.split(".")]
+            parts = [sql.quoted_name(part, self.quotes) for part in self._settings.table.split(".")]
             return sql.table(parts[-1], *columns, schema=parts[0] if parts[1:] else None)
         # A colon would begin a parameter, and a final comment would swallow the parenthesis.
         text = str(self._settings.query).strip().rstrip(";").replace(":", r"\:") + "\n"
@@ -73,7 +74,10 @@ class Statements:
         """Return the SELECT by which these columns are fetched."""
         # Unique labels keep ORDER BY on the table's columns, not on their casts.
         return sql.select(
-            *(self.read_expression(c).label(f"value_{at}") for at, c in enumerate(columns))
+            *(
+                self.read_expression(column).label(f"value_{index}")
+                for index, column in enumerate(columns)
+            )
         )
 
     def column(self, name: str) -> Expression:
@@ -98,5 +102,5 @@ def parse_value(kind: pyarrow.DataType, value: Value) -> Any:
         (arrow.is_integer, int),
         (arrow.is_floating, float),
     ]
-    parse = next((each for applies, each in parsers if applies(kind)), str)
+    parse = next((parser for applies, parser in parsers if applies(kind)), str)
     return parse(value) if isinstance(value, str) else value

@@ -27,7 +27,7 @@ class Column:
     Attributes:
         optional: An INSERT may omit it.
         generated: An INSERT must omit it.
-        collation: The collation of a text, if the database's `lookup_sql` needs it.
+        collation: The collation of a text, if a search in the column's index needs it.
         serial: An INSERT that omits it takes a number from a sequence, even if it only updates.
         refuses_null: An INSERT of NULL fails. Only a check uses it.
     """
@@ -54,7 +54,7 @@ class Origin(Enum):
     @classmethod
     def of(cls, comment: object) -> Origin:
         """Return the origin that a table's comment names."""
-        return next((each for each in cls if each.value == comment), cls.OTHER)
+        return next((origin for origin in cls if origin.value == comment), cls.OTHER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +79,7 @@ class Catalog:
 
     Attributes:
         has_search_path: A table that is named without a schema may be in one of several.
-        notes_origin: `create_statements` stores the table's origin, and `origin` reads it.
+        notes_origin: The sink stores a new table's origin, and `origin` reads it.
     """
 
     has_search_path = False
@@ -90,12 +90,20 @@ class Catalog:
 
     def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
         """Return the default schema, and the users' tables and views in all schemas."""
-        catalog = sql.inspect(connection)
-        default = catalog.default_schema_name or ""
-        schemas = [each for each in catalog.get_schema_names() if each.lower() not in _SYSTEM]
-        found = [Listed(s, name) for s in schemas for name in catalog.get_table_names(s)]
-        found += [Listed(s, name, "view") for s in schemas for name in catalog.get_view_names(s)]
-        return default, found
+        inspector = sql.inspect(connection)
+        default = inspector.default_schema_name or ""
+        schemas = [
+            schema for schema in inspector.get_schema_names() if schema.lower() not in _SYSTEM
+        ]
+        listed = [
+            Listed(schema, name) for schema in schemas for name in inspector.get_table_names(schema)
+        ]
+        listed += [
+            Listed(schema, name, "view")
+            for schema in schemas
+            for name in inspector.get_view_names(schema)
+        ]
+        return default, listed
 
     def default_schema(self, connection: Connection) -> str:
         """Return the schema of tables that are named without one."""
@@ -185,12 +193,15 @@ class Catalog:
         inspector = sql.inspect(connection)
         primary = inspector.get_pk_constraint(table.name, table.schema)
         unique = inspector.get_unique_constraints(table.name, table.schema)
-        return [primary["constrained_columns"], *(each["column_names"] for each in unique)]
+        return [
+            primary["constrained_columns"],
+            *(constraint["column_names"] for constraint in unique),
+        ]
 
     def primary_key(self, connection: Connection, table: TableName) -> list[str]:
         """Return the columns of the table's primary key, or none."""
-        found = sql.inspect(connection).get_pk_constraint(table.name, table.schema)
-        return found["constrained_columns"]
+        constraint = sql.inspect(connection).get_pk_constraint(table.name, table.schema)
+        return constraint["constrained_columns"]
 
     def key_takes_null(self, connection: Connection, table: TableName, key: Sequence[str]) -> bool:
         """Return whether the unique index of this key treats NULL as equal to NULL."""

@@ -41,7 +41,9 @@ def fold(name: str) -> str:
 def mentions(statement: str, table: TableName) -> bool:
     """Return whether a view's SQL may name the table."""
     spellings = {table.name.replace(mark, mark * 2) for mark in '"`'}
-    return any(re.search(rf"(?i)(?<!\w){re.escape(each)}(?!\w)", statement) for each in spellings)
+    return any(
+        re.search(rf"(?i)(?<!\w){re.escape(spelling)}(?!\w)", statement) for spelling in spellings
+    )
 
 
 def quote(connection: Connection, name: str) -> str:

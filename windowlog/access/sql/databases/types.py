@@ -88,7 +88,7 @@ class Types:
     def own_type(self, kind: str, declared: Declared | None, present: str = "") -> str:
         """Return the type for values of type `kind` in a table that has an `Origin`.
 
-        The column must take them without a conversion, through `cast_sql`. `declared` is their type
+        The column must take them without a conversion, by a cast in SQL. `declared` is their type
         in the source, and `present` that of a column which is being widened.
         """
         return kind
@@ -102,8 +102,8 @@ class Types:
 
         The null type means that only NULL is converted.
         """
-        found = (each for each, name in self.type_names.items() if name == kind)
-        return next(found, pyarrow.null())
+        matches = (arrow_type for arrow_type, name in self.type_names.items() if name == kind)
+        return next(matches, pyarrow.null())
 
     def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
         """Return the types that these columns get as the primary key of a new table."""

@@ -33,11 +33,11 @@ def list_for_table(connection: Connection, what: str, table: TableName) -> list[
     """Return what one of the lists above has for a table of the current database."""
     known = _cache_of(connection)
     if what not in known:
-        found = defaultdict(list)
+        rows_by_table = defaultdict(list)
         row: Any
         for row in execute(connection, f"SELECT {what} WHERE database_name = current_database()"):
-            found[fold(row[0]), fold(row[1])].append(row)
-        known[what] = found
+            rows_by_table[fold(row[0]), fold(row[1])].append(row)
+        known[what] = rows_by_table
     place = fold(table.schema or current_schema(connection)), fold(table.name)
     return list(known[what].get(place, ()))
 

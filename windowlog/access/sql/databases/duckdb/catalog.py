@@ -36,10 +36,10 @@ _ALL_TABLES = sql.text(
 )
 
 
-def _same_name_sql(one: str, other: str) -> str:
+def _same_name_sql(left: str, right: str) -> str:
     """Return SQL that compares names as `fold` does. lower() would also equate É and é."""
     letters = f"'{ascii_uppercase}', '{ascii_lowercase}'"
-    return f"translate({one}, {letters}) = translate({other}, {letters})"
+    return f"translate({left}, {letters}) = translate({right}, {letters})"
 
 
 _IN_SCHEMA = " WHERE database_name = current_database() AND " + _same_name_sql(
@@ -87,8 +87,8 @@ class DuckDbCatalog(Catalog):
 
     def origin(self, connection: Connection, table: TableName) -> Origin:
         """Read the table's comment."""
-        found = list_for_table(connection, TABLES, table)
-        return Origin.of(found[0].comment if found else None)
+        rows = list_for_table(connection, TABLES, table)
+        return Origin.of(rows[0].comment if rows else None)
 
     def table_statements(self, connection: Connection, table: TableName) -> list[str]:
         """Return the DDL of the table, its indexes and its comments."""
@@ -125,9 +125,12 @@ class DuckDbCatalog(Catalog):
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns with DuckDB's own type names."""
         # DESCRIBE is faster, but does not show which columns are generated.
-        if any("GENERATED" not in each for each in stored_statements(connection, table, TABLES)):
+        if any("GENERATED" not in ddl for ddl in stored_statements(connection, table, TABLES)):
             described = execute(connection, f"DESCRIBE {table.quoted(connection)}").all()
-            rows = [(e.column_name, e.column_type, e.null == "YES", e.default) for e in described]
+            rows = [
+                (row.column_name, row.column_type, row.null == "YES", row.default)
+                for row in described
+            ]
         else:
             rows = [*map(tuple, connection.execute(_COLUMNS, table_parameters(table)))]
         return {
@@ -145,7 +148,11 @@ class DuckDbCatalog(Catalog):
     def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Return primary keys, unique constraints and unique indexes on plain columns."""
         constraints = list_for_table(connection, CONSTRAINTS, table)
-        keys = [each.names for each in constraints if each.kind in ("PRIMARY KEY", "UNIQUE")]
+        keys = [
+            constraint.names
+            for constraint in constraints
+            if constraint.kind in ("PRIMARY KEY", "UNIQUE")
+        ]
         # DuckDB reports an index only as text. ON CONFLICT would mistake an index on lower(word)
         # for one on word, so only plain column names count.
         for index in list_for_table(connection, INDEXES, table):
@@ -156,7 +163,9 @@ class DuckDbCatalog(Catalog):
     def primary_key(self, connection: Connection, table: TableName) -> list[str]:
         """Look among the constraints."""
         constraints = list_for_table(connection, CONSTRAINTS, table)
-        return next((each.names for each in constraints if each.kind == "PRIMARY KEY"), [])
+        return next(
+            (constraint.names for constraint in constraints if constraint.kind == "PRIMARY KEY"), []
+        )
 
     def list_tables(self, connection: sql.Connection) -> tuple[str, list[Listed]]:
         """Leave out attached databases."""
@@ -182,7 +191,7 @@ class DuckDbCatalog(Catalog):
 
 def stored_statements(connection: Connection, table: TableName, *lists: str) -> list[str]:
     """Return the DDL that these lists of the catalog have for a table."""
-    return [row.sql for each in lists for row in list_for_table(connection, each, table)]
+    return [row.sql for listing in lists for row in list_for_table(connection, listing, table)]
 
 
 def _is_writable(connection: Connection, table: TableName, column: str) -> bool:

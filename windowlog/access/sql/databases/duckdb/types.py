@@ -107,12 +107,12 @@ _READ_AS_TEXT = re.compile(
 
 def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
     """Give a text, or a list of texts, the type that it has in its source."""
-    brackets = "[]" * kind.endswith("[]")
+    brackets = "[]" if kind.endswith("[]") else ""
     if declared is None or kind != f"VARCHAR{brackets}" or not declared.type.endswith(brackets):
         return kind
     name = re.sub(r"\(\d\)|(?<=^interval) [a-z ]+", "", declared.type.removesuffix(brackets))
-    found = COUNTERPARTS.get(declared.database, {}).get(name)
-    return kind if found is None else found + brackets
+    counterpart = COUNTERPARTS.get(declared.database, {}).get(name)
+    return kind if counterpart is None else counterpart + brackets
 
 
 def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
@@ -184,11 +184,15 @@ def fits(source: str, target: str) -> bool:
         )
     if source in _FLOATS and target in _FLOATS:
         return _FLOATS.index(source) <= _FLOATS.index(target)
-    ours, theirs = DECIMAL_TYPE.fullmatch(source), DECIMAL_TYPE.fullmatch(target)
-    if ours is None or theirs is None:
+    source_decimal = DECIMAL_TYPE.fullmatch(source)
+    target_decimal = DECIMAL_TYPE.fullmatch(target)
+    if source_decimal is None or target_decimal is None:
         return False
-    whole = int(ours[1]) - int(ours[2]), int(theirs[1]) - int(theirs[2])
-    return whole[0] <= whole[1] and int(ours[2]) <= int(theirs[2])
+    whole = (
+        int(source_decimal[1]) - int(source_decimal[2]),
+        int(target_decimal[1]) - int(target_decimal[2]),
+    )
+    return whole[0] <= whole[1] and int(source_decimal[2]) <= int(target_decimal[2])
 
 
 def sum_type(summand: str) -> str | None:
@@ -225,8 +229,8 @@ def _ask_type_name(scratch: Any, kind: pyarrow.DataType) -> str:
         return PLACEHOLDER
     if lacks_type(kind):
         inner = {
-            name: scratch.sqltype(_ask_type_name(scratch, each))
-            for name, each in inner_types(kind).items()
+            name: scratch.sqltype(_ask_type_name(scratch, inner_type))
+            for name, inner_type in inner_types(kind).items()
         }
         if arrow.is_struct(kind):
             return str(scratch.struct_type(inner))

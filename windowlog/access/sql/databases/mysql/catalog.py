@@ -65,8 +65,8 @@ class MySqlCatalog(Catalog):
 
     def origin(self, connection: Connection, table: TableName) -> Origin:
         """Read the table's comment."""
-        found = read_information_schema(connection, table, "table_comment")
-        return Origin.of(found[0][0] if found else None)
+        rows = read_information_schema(connection, table, "table_comment")
+        return Origin.of(rows[0][0] if rows else None)
 
     def referrers(self, connection: Connection, table: TableName) -> list[TableName]:
         """Look at all foreign keys that this user may see."""
@@ -94,11 +94,11 @@ class MySqlCatalog(Catalog):
 
     def is_table(self, connection: Connection, table: TableName) -> bool:
         """Return whether a table of this name exists."""
-        found = read_information_schema(connection, table, "table_type")
-        if not found:
+        rows = read_information_schema(connection, table, "table_type")
+        if not rows:
             # The catalog hides a table on which the user has no rights. This raises that error.
             _query_unless_missing(connection, f"SELECT 1 FROM {table.quoted(connection)} LIMIT 0")
-        return any(kind != "VIEW" for (kind,) in found)
+        return any(kind != "VIEW" for (kind,) in rows)
 
     def is_view(self, connection: Connection, table: TableName) -> bool:
         """Return whether a view of this name exists."""
@@ -108,7 +108,7 @@ class MySqlCatalog(Catalog):
 
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns of an existing table by lower-case name."""
-        found = {}
+        columns = {}
         query = (
             "SELECT 1 FROM information_schema.triggers"
             " WHERE event_object_schema = %s AND event_object_table = %s"
@@ -121,7 +121,7 @@ class MySqlCatalog(Catalog):
             generated = bool(re.search("(VIRTUAL|STORED) GENERATED", extra))
             filled = generated or default is not None or "auto_increment" in extra
             kind = normalize_type(declared, nullable=nullable == "YES")
-            found[fold(name)] = Column(
+            columns[fold(name)] = Column(
                 name,
                 kind,
                 filled or nullable == "YES",
@@ -130,12 +130,12 @@ class MySqlCatalog(Catalog):
                 "auto_increment" in extra,
                 refuses_null=nullable != "YES" and not may_fill,
             )
-        return found
+        return columns
 
     def numbered_column(self, connection: Connection, table: TableName) -> str | None:
         """Return the AUTO_INCREMENT column."""
         columns = _show(connection, "COLUMNS", table)
-        return next((each.Field for each in columns if "auto_increment" in each.Extra), None)
+        return next((column.Field for column in columns if "auto_increment" in column.Extra), None)
 
     def unique_keys(self, connection: Connection, table: TableName) -> list[list[str]]:
         """Return all unique indexes. An expression is a column without a name."""
@@ -146,9 +146,9 @@ class MySqlCatalog(Catalog):
         """Return the keys of the one table that a view reads, under the view's names."""
         for (text,) in read_information_schema(connection, table, "view_definition", "views"):
             bases = [
-                each
-                for each in _tables_named_in(text)
-                if read_information_schema(connection, each, "1")
+                named
+                for named in _tables_named_in(text)
+                if read_information_schema(connection, named, "1")
             ]
             names = dict(_SELECTED.findall(text or ""))
             keys = self.unique_keys(connection, bases[0]) if len(bases) == 1 else []
@@ -157,8 +157,8 @@ class MySqlCatalog(Catalog):
 
     def definition(self, connection: Connection, table: TableName) -> str:
         """Return the CREATE TABLE statement, without the counter that each insert moves."""
-        found = _query_unless_missing(connection, f"SHOW CREATE TABLE {table.quoted(connection)}")
-        return re.sub(r" AUTO_INCREMENT=\d+", "", found[0][1]) if found else ""
+        rows = _query_unless_missing(connection, f"SHOW CREATE TABLE {table.quoted(connection)}")
+        return re.sub(r" AUTO_INCREMENT=\d+", "", rows[0][1]) if rows else ""
 
     def checks_json(self, connection: Connection, table: TableName, column: Column) -> bool:
         """Look for the check that MariaDB makes of the type JSON."""
@@ -211,11 +211,11 @@ def error_number(error: Exception) -> int | None:
 
 def tables_behind(connection: Connection, table: TableName) -> list[TableName]:
     """Return the table, and those that it reads if it is a view whose definition can be seen."""
-    found = [table]
-    for each in found:
-        for (text,) in read_information_schema(connection, each, "view_definition", "views"):
-            found += [name for name in _tables_named_in(text) if name not in found]
-    return found
+    tables = [table]
+    for view in tables:
+        for (text,) in read_information_schema(connection, view, "view_definition", "views"):
+            tables += [name for name in _tables_named_in(text) if name not in tables]
+    return tables
 
 
 def _tables_named_in(definition: str | None) -> list[TableName]:

@@ -29,8 +29,12 @@ _READ_TYPES = {
     13: pyarrow.int32(),
 }
 _UNSIGNED_TYPES = {3: pyarrow.int64(), 8: pyarrow.decimal128(20, 0)}
-_DECIMALS, _TIME, _BIT, _JSON = (0, 246), 11, 16, 245
-_UNSIGNED, _ENUM_OR_SET = 32, 256 | 2048
+_DECIMALS = (0, 246)
+_TIME = 11
+_BIT = 16
+_JSON = 245
+_UNSIGNED = 32
+_ENUM_OR_SET = 256 | 2048
 _BINARY_CHARSET = 63
 
 
@@ -48,7 +52,8 @@ def result_type_name(field: Any) -> str:
 
 def result_column(field: Any) -> ResultColumn:
     """Describe a field of a result, with the Arrow type in which it is read."""
-    code, is_unsigned = field.type_code, bool(field.flags & _UNSIGNED)
+    code = field.type_code
+    is_unsigned = bool(field.flags & _UNSIGNED)
     if code in _DECIMALS:
         kind = decimal_or_text(_precision(field), field.scale)
         return ResultColumn(field.name, kind, "decimal" if kind == TEXT else "")

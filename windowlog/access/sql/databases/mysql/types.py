@@ -52,7 +52,7 @@ _NAMES = {kind: name for name, kind in _SIMPLE.items()} | {pyarrow.float16(): "F
 # The server itself refuses the numbers that are too large for these.
 _ODD_INTEGERS = {"MEDIUMINT": pyarrow.int32(), "YEAR": pyarrow.int16(), "BIT": pyarrow.uint64()}
 _TEXTS = ("CHAR", "VARCHAR", "TINYTEXT", "TEXT", "MEDIUMTEXT", TEXT, "JSON")
-# The columns that take each of our types. The server or `value_check` refuses what does not fit.
+# The columns that take each of our types. The server or the sink refuses what does not fit.
 _TAKEN_BY = {
     TEXT: (*_TEXTS, "ENUM", "SET", "UUID", "INET4", "INET6"),
     BYTES: ("BINARY", "VARBINARY", "TINYBLOB", "BLOB", "MEDIUMBLOB"),
@@ -115,7 +115,8 @@ def declared_type(kind: pyarrow.DataType) -> str:
 
 def source_type(declared: Declared, *, is_mariadb: bool) -> str:
     """Return the column type for the text of a source's type."""
-    name, is_same = declared.type, declared.database == "mysql"
+    name = declared.type
+    is_same = declared.database == "mysql"
     if declared.database == "sqlite":
         return TEXT  # It enforces none of its types.
     if name in JSON_TYPES:
@@ -128,8 +129,8 @@ def source_type(declared: Declared, *, is_mariadb: bool) -> str:
         return name.upper() if is_same else "TIME(6)"
     if name in ("hugeint", "uhugeint"):
         return "DECIMAL(39,0)"
-    if found := re.fullmatch(r"(?:numeric|decimal)\(([0-9]+),([0-9]+)\)", name):
-        digits, places = map(int, found.groups())
+    if match := re.fullmatch(r"(?:numeric|decimal)\(([0-9]+),([0-9]+)\)", name):
+        digits, places = map(int, match.groups())
         if places <= min(digits, _DECIMAL_PLACES) and digits <= _DECIMAL_DIGITS:
             return f"DECIMAL({digits},{places})"
     return TEXT
@@ -155,7 +156,8 @@ def fits(source: str, target: str) -> bool:
         keeps_sign = "UNSIGNED" in source or "UNSIGNED" not in target
         return bool(keeps_sign and INTEGERS[source].bit_width < INTEGERS[target].bit_width)
     if family(source) == family(target) == "DECIMAL":
-        (digits, places), (their_digits, their_places) = sizes(source), sizes(target)
+        (digits, places) = sizes(source)
+        (their_digits, their_places) = sizes(target)
         return places <= their_places and digits - places <= their_digits - their_places
     return family(target) in _TAKEN_BY.get(source, ())
 
@@ -190,7 +192,7 @@ def sent_type(source: pyarrow.DataType, kind: str, *, rounds: bool) -> pyarrow.D
 def enum_members(kind: str) -> tuple[str, ...]:
     """Return the members of an ENUM or SET type, without their quotes."""
     quoted = re.findall("'((?:[^']|'')*)'", kind)
-    return tuple(each.replace("''", "'").replace("\\\\", "\\") for each in quoted)
+    return tuple(member.replace("''", "'").replace("\\\\", "\\") for member in quoted)
 
 
 class MySqlTypes(Types):
@@ -219,13 +221,15 @@ class MySqlTypes(Types):
 
     def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
         """Share the longest possible key among its texts and bytes."""
-        long = sum(kind in (TEXT, BYTES) for kind in kinds.values())
-        each = (KEY_BYTES - _NUMBER_BYTES * (len(kinds) - long)) // max(1, long)
-        bounded = {TEXT: f"VARCHAR({each // 4})", BYTES: f"VARBINARY({each})"}
+        long_columns = sum(kind in (TEXT, BYTES) for kind in kinds.values())
+        share_bytes = (KEY_BYTES - _NUMBER_BYTES * (len(kinds) - long_columns)) // max(
+            1, long_columns
+        )
+        bounded = {TEXT: f"VARCHAR({share_bytes // 4})", BYTES: f"VARBINARY({share_bytes})"}
         return {name: bounded.get(kind, kind) for name, kind in kinds.items()}
 
     def exact_text(self, length: int | None) -> TypeEngine[str]:
-        """Avoid TEXT, which ends at 64 KB. The collation comes from `table_options`."""
+        """Avoid TEXT, which ends at 64 KB. The collation comes from the table's options."""
         from sqlalchemy.dialects.mysql import LONGTEXT
 
         return LONGTEXT() if length is None else sql.String(length)

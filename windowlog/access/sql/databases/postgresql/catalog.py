@@ -271,25 +271,27 @@ def ask_about_table(
 
 def indexes_of_key(connection: Connection, table: TableName, key: Sequence[str]) -> list[Any]:
     """Return the indexes that ON CONFLICT would use for this key."""
-    found = ask_about_table(connection, _KEYS, table)
-    return [row for row in found if set(map(fold, row.names)) == set(map(fold, key))]
+    indexes = ask_about_table(connection, _KEYS, table)
+    return [row for row in indexes if set(map(fold, row.names)) == set(map(fold, key))]
 
 
-def _modifier(cursor: Any, at: int) -> int:
+def _modifier(cursor: Any, index: int) -> int:
     """Return the number that holds a type's length or precision, or -1 if there is none."""
     if hasattr(cursor, "pgresult"):
-        return int(cursor.pgresult.fmod(at))
-    column = cursor.description[at]
+        return int(cursor.pgresult.fmod(index))
+    column = cursor.description[index]
     if column.type_code == _NUMERIC and (column.precision or 0xFFFF) != 0xFFFF:
         return int(column.precision << 16 | column.scale) + 4
     is_sized = column.type_code in _SIZED and (column.internal_size or 0) > 0
     return column.internal_size + 4 if is_sized else -1
 
 
-def _precision_and_scale(cursor: Any, at: int) -> tuple[int | None, int | None]:
+def _precision_and_scale(cursor: Any, index: int) -> tuple[int | None, int | None]:
     """Decode the modifier of a numeric column. For an array, psycopg2 reports it as the size."""
-    column = cursor.description[at]
+    column = cursor.description[index]
     if column.type_code == _NUMERIC:
         return column.precision, column.scale
-    modifier = cursor.pgresult.fmod(at) - 4 if hasattr(cursor, "pgresult") else column.internal_size
+    modifier = (
+        cursor.pgresult.fmod(index) - 4 if hasattr(cursor, "pgresult") else column.internal_size
+    )
     return modifier >> 16, modifier & 0xFFFF

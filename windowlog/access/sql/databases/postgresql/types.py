@@ -119,9 +119,9 @@ _COUNTERPARTS = {
 
 def split_type(kind: str) -> tuple[str, list[int]]:
     """Return the name of a type or of its items, and the numbers in its parentheses."""
-    found = _MODIFIERS.search(kind)
+    modifiers = _MODIFIERS.search(kind)
     name = _MODIFIERS.sub("", kind).removesuffix("[]").removesuffix(" DAY TO SECOND")
-    return name, [*map(int, found[1].split(","))] if found else []
+    return name, [*map(int, modifiers[1].split(","))] if modifiers else []
 
 
 def _is_array(kind: str) -> bool:
@@ -153,7 +153,9 @@ def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
     if declared.database == PRINTED:
         # The column gets the type that it would have if all its values had fitted Arrow's.
         plain = split_type(name)[0] if split_type(name)[0] in _ARROW_TYPES else "TEXT"
-        return name if _KEPT.fullmatch(name) else plain + "[]" * _is_array(name)
+        if _KEPT.fullmatch(name):
+            return name
+        return f"{plain}[]" if _is_array(name) else plain
     if declared.database != "postgresql":
         name = _COUNTERPARTS.get(declared.database, {}).get(declared.type.partition("(")[0], "")
     return name if _KEPT.fullmatch(name) and _is_array(name) == _is_array(kind) else kind
@@ -161,7 +163,8 @@ def own_type(kind: str, declared: Declared | None, present: str = "") -> str:
 
 def column_types(schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
     """Return the type of each column, and findings for those that cannot be stored."""
-    kinds, findings = {}, []
+    kinds = {}
+    findings = []
     for field in schema:
         opaque = opaque_type(field.type)
         kinds[field.name] = "" if opaque else _type_name(field.type)
@@ -210,14 +213,15 @@ def _scalar_type_name(kind: pyarrow.DataType) -> str:
 
 
 def fits(source: str, target: str) -> bool:
-    """Return whether `target` stores all values of `source` that pass `Limit` and the server."""
+    """Return whether `target` stores all values of `source` that pass the checks of values."""
     if _is_array(source) and target in _JSONS:
         return source.startswith(PLACEHOLDER) or split_type(source)[0] in _JSON_ITEMS
     if _is_array(source) != _is_array(target):
         return source == PLACEHOLDER
     if source.startswith(PLACEHOLDER):
         return True
-    (old, digits), (new, room) = split_type(source), split_type(target)
+    (old, digits) = split_type(source)
+    (new, room) = split_type(target)
     if old == "TEXT":
         return new in TEXT_TYPES or _takes_text(target)
     if new != "NUMERIC":

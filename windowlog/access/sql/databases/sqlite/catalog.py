@@ -46,8 +46,8 @@ class SqliteCatalog(Catalog):
 
     def origin(self, connection: Connection, table: TableName) -> Origin:
         """Read the comment that SQLite has kept in the CREATE TABLE statement."""
-        found = (_COMMENT.match(row.sql or "") for row in _stored_statements(connection, table))
-        return Origin.of(next((each[1] for each in found if each), None))
+        matches = (_COMMENT.match(row.sql or "") for row in _stored_statements(connection, table))
+        return Origin.of(next((match[1] for match in matches if match), None))
 
     def table_statements(self, connection: Connection, table: TableName) -> list[str]:
         """Return the DDL of the table, its indexes and its triggers. It names no attached file."""

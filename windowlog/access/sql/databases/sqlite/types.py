@@ -109,9 +109,10 @@ class SqliteTypes(Types):
         """Decide by affinity. The sink's own type names accept only their own kind of value."""
         if source in (target, ""):
             return True
-        ours, theirs = DECIMAL_TYPE.fullmatch(source), DECIMAL_TYPE.fullmatch(target)
-        if theirs is not None:
-            same_form = ours is not None and ours[2] == theirs[2]
+        source_decimal = DECIMAL_TYPE.fullmatch(source)
+        target_decimal = DECIMAL_TYPE.fullmatch(target)
+        if target_decimal is not None:
+            same_form = source_decimal is not None and source_decimal[2] == target_decimal[2]
             return same_form and _decimal_digits(source) <= _decimal_digits(target)
         if target in _SINK_TYPES:
             return False
@@ -150,7 +151,7 @@ def affinity(declared: str) -> str:
     """Return the affinity of a declared type."""
     if not declared:
         return "BLOB"
-    return next((found for word, found in _AFFINITIES if word in declared), "NUMERIC")
+    return next((name for word, name in _AFFINITIES if word in declared), "NUMERIC")
 
 
 def _type_name(kind: pyarrow.DataType) -> str:
