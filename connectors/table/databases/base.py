@@ -21,7 +21,7 @@ from windowlog.access.sql.databases.description import Description
 from windowlog.errors import BadArgument
 from windowlog.words import Fix
 
-_NOT_WAITING = Fix("do not wait, if only one connection writes", {"lag_s": 0})
+_NOT_WAITING = Fix("read without waiting, if only one connection writes", {"lag_s": 0})
 
 
 class Source(Description):
