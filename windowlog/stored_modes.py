@@ -21,6 +21,7 @@ _MODE = re.compile(rf"(?:^|[:,] | (?=overwrite$))({_NAMES})\b(?: by (.*))?")
 # A folder's partition columns come before its mode, and may have the name of one.
 _PARTITIONS = re.compile(r"^\w+ (?:files|windows) by .*?(?=, overwrite(?: by |$)|$)")
 _END_OF_KEY = re.compile(r": |, (?=the greatest |the last by |valid from |delete if |sum )")
+_ORDER = re.compile(r", the greatest ([^,]+)")
 _SUM = re.compile(r"[:,] sum ([^,]+)")
 
 
@@ -45,7 +46,8 @@ def stored_mode(identity: SinkIdentity, table: str | None) -> WriteMode:
     if name == "overwrite":
         return WriteMode(name, by=columns)
     sums = tuple((column, "sum") for column in _SUM.findall(details))
-    return WriteMode(name, key=columns, combine=sums)
+    order = _ORDER.search(details)
+    return WriteMode(name, key=columns, order_by=order[1] if order else None, combine=sums)
 
 
 def _text_of_table(modes: str, table: str | None) -> str:

@@ -312,3 +312,12 @@ def test_another_working_directory_does_not_copy_again(copy, monkeypatch):
     assert "--log" in copy(". sqlite:///../shop.db --table main.ORDERS", 1)
     assert not any("--name" in command for command in copy.commands)
     assert rows(url="sqlite:///../shop.db") == FIRST
+
+
+@pytest.mark.parametrize("flags", ["--key id", "--key id,item", "--key id --order-by item"])
+def test_a_forgotten_key_is_offered_first(copy, flags):
+    copy(f"{ORDERS} {flags}")
+    put("landing/later.csv", "id,item\n1,pen\n3,cap\n")
+    assert "[WD5]" in copy(ORDERS, 1)
+    assert flags in copy.paste()
+    assert rows() == [*FIRST, (3, "cap")]

@@ -29,6 +29,7 @@ from windowlog.contracts import STATE, Checkpoint
 from windowlog.contracts.asking import first_free_window, propose_clearing
 from windowlog.errors import Choice, KitError
 from windowlog.sink_place import SinkPlace
+from windowlog.stored_modes import stored_mode
 
 if TYPE_CHECKING:
     from windowed.components import Parts
@@ -275,8 +276,9 @@ class TargetChanged(Refused):
 
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
-        """Name the old and the new configuration."""
+        """Name the old and the new configuration, and the key of an upsert that is gone."""
         changes = []
+        lost_upsert = {}
         for sink in problem.sinks:
             if sink.held is None:
                 continue
@@ -286,7 +288,10 @@ class TargetChanged(Refused):
                 f"sink {sink.name} {verb} to {stored.target} ({stored.mode}),"
                 f" but is now configured to write to {sink.identity.target} ({sink.identity.mode})"
             )
-        return {"changes": "; ".join(changes)}
+            mode = stored_mode(stored, None)
+            if mode.name == "upsert" and stored.target == sink.identity.target:
+                lost_upsert = {"key": ",".join(mode.key), "order_by": mode.order_by or ""}
+        return {"changes": "; ".join(changes), **lost_upsert}
 
     @staticmethod
     def remedies(problem: Problem) -> Iterator[Choice]:

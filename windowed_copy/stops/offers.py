@@ -150,6 +150,9 @@ def _offers_for_refused_run(line: CommandLine, error: Refused) -> Iterator[Offer
     log_may_serve_other_target = isinstance(error, TargetChanged) or (
         isinstance(error, LedgerLost) and bool(line.log)
     )
+    if isinstance(error, TargetChanged) and "key" in error.values and not line.mode_options:
+        with_key = line.with_flags(key=(error.values["key"],), order_by=error.values["order_by"])
+        yield "go on merging rows by their key", with_key
     if has_rows_to_lose(error):
         # Only the log can tell a second source from the same one, whose rows would repeat.
         if isinstance(error, InputChanged) and (second_copy := _offer_second_copy(line, error)):
