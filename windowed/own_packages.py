@@ -68,7 +68,7 @@ def describe_name_clash(error: BaseException) -> str | None:
 def _import_windowlog() -> None:
     """Import the package that all of `windowed` needs, which precedes any command."""
     # While `python -m` imports the module to run, only `orig_argv` has that module's name.
-    is_module = sys.argv[:1] == ["-m"] and "windowed" in sys.orig_argv
+    is_module = sys.argv[:1] == ["-m"] and bool({"windowed", "-mwindowed"} & {*sys.orig_argv})
     is_script = [os.path.basename(word) for word in sys.argv[:1]] == ["windowed"]
     if is_module or is_script:
         with importing_own_packages():

@@ -279,9 +279,8 @@ def _list_flag_notices(line: CommandLine) -> list[str]:
     request = parse_request(line)
     notices = []
     if line.cursor and not line.key and "mode" not in line.target_options:
-        notices.append(
-            "Rows are appended. If updates raise the cursor, each adds a row; see --key."
-        )
+        hint = "; see --key" if "--key" in request.target_connector.flags else ""
+        notices.append(f"Rows are appended. If updates raise the cursor, each adds a row{hint}.")
     takes_template = isinstance(request.target_connector, WritesManyTables)
     if reads_several_topics(request) and takes_template and not request.target.has_template:
         notices.append(

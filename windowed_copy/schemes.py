@@ -23,13 +23,13 @@ from windowlog.declarations import (
     TargetDeclaration,
     UsageError,
 )
+from windowlog.declarations.command_line import FLAG_DEFAULTS, flag_of
 from windowlog.declarations.places import DATABASE_SCHEMES, FILE_SCHEMES
 from windowlog.discovery import entry_point_names, load_entry_point
 from windowlog.errors import BadArgument
 
 _Connector = TypeVar("_Connector", bound=Declaration)
 _SCHEME = re.compile(r"[A-Za-z][\w+.-]*(?=:)")
-_DATABASES_GROUP = "windowed.databases"
 
 
 @dataclass(frozen=True)
@@ -126,6 +126,8 @@ def _load_by_scheme(side: Side[_Connector], scheme: str) -> _Connector | None:
         problem = "does not define all abstract methods"
     elif _has_text_for_tuple(registered):
         problem = "has a text as its schemes or flags, which must be tuples"
+    elif unknown_flags := set(registered.flags) - set(map(flag_of, FLAG_DEFAULTS)):
+        problem = f"declares the unknown flag {min(unknown_flags)}"
     elif scheme not in registered.schemes:
         problem = f"does not have {scheme} among its schemes"
     else:
@@ -152,7 +154,9 @@ def _refuse_scheme_of_other_side(side: Side[_Connector], scheme: str) -> None:
 
 def _check_dialect_exists(side: Side[_Connector], scheme: str, url: str) -> None:
     """Refuse a URL for which SQLAlchemy has no dialect either, and name the known schemes."""
-    registered_databases = entry_point_names(_DATABASES_GROUP)
+    from windowlog.access.sql.databases.description import ENTRY_POINT_GROUP
+
+    registered_databases = entry_point_names(ENTRY_POINT_GROUP)
     if scheme.partition("+")[0] in registered_databases or not _lacks_dialect(url):
         return
     known_schemes = {

@@ -9,8 +9,12 @@ import pkgutil
 import zipimport
 from collections.abc import Sequence
 from contextlib import suppress
+from typing import TYPE_CHECKING
 
 from windowlog.errors import PluginUnusable
+
+if TYPE_CHECKING:
+    from importlib.metadata import EntryPoint
 
 
 def module_names(path: Sequence[str]) -> list[str]:
@@ -25,9 +29,20 @@ def module_names(path: Sequence[str]) -> list[str]:
 
 def entry_point_names(group: str) -> list[str]:
     """Return the sorted names that installed packages have registered, without importing any."""
-    from importlib.metadata import entry_points
+    return sorted({entry.name for entry in _read_entry_points(group)})
 
-    return sorted(entry_points(group=group).names)
+
+def _read_entry_points(group: str) -> list[EntryPoint]:
+    """Read each package by itself, because `entry_points()` fails if any has damaged metadata."""
+    from importlib.metadata import distributions
+
+    by_package: dict[str, list[EntryPoint]] = {}
+    for package in distributions():
+        with suppress(TypeError, ValueError, KeyError):
+            if entries := list(package.entry_points.select(group=group)):
+                # Of two installations of a package, Python imports the first.
+                by_package.setdefault(package.name, entries)
+    return [entry for entries in by_package.values() for entry in entries]
 
 
 def load_entry_point(group: str, name: str) -> object | None:
@@ -36,13 +51,11 @@ def load_entry_point(group: str, name: str) -> object | None:
     Raises:
         PluginUnusable: The import fails, or two packages have registered different things.
     """
-    from importlib.metadata import entry_points
-
-    registered = list(entry_points(group=group, name=name))
+    registered = [entry for entry in _read_entry_points(group) if entry.name == name]
     if not registered:
         return None
     packages = sorted({entry.dist.name if entry.dist else entry.module for entry in registered})
-    if len({entry.value for entry in registered}) > 1:
+    if len({(entry.module, entry.attr) for entry in registered}) > 1:
         raise PluginUnusable(
             name=name,
             package=" and ".join(packages),

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from windowlog.arguments import known_arguments
+from windowlog.errors import BadArgument
 from windowlog.templates import is_template
 
 
@@ -26,6 +27,16 @@ class Call:
     function: str
     arguments: tuple[Any, ...] = ()
     options: dict[str, Any] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        names = str(self.function).split(".")
+        if len(names) < 2 or not all(name.isidentifier() for name in names):
+            allowed = 'Name its module and itself with dots, as in Call("acme.io.Reader")'
+            raise BadArgument(argument="function", value=self.function, allowed=allowed)
+        arguments: object = self.arguments
+        if not isinstance(arguments, tuple | list):
+            allowed = "Pass a tuple to Call. With one value, it needs a comma: (place,)"
+            raise BadArgument(argument="arguments", value=type(arguments).__name__, allowed=allowed)
 
 
 @known_arguments

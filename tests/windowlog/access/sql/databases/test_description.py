@@ -1,6 +1,5 @@
 """Another package adds a database to JdbcSink and TableInput through an entry point."""
 
-import importlib.metadata
 import re
 import sys
 import textwrap
@@ -112,11 +111,9 @@ def test_a_package_for_another_dialect_is_listed_but_not_imported(install):
     ],
 )
 def test_a_built_in_database_needs_no_metadata(monkeypatch, url, expected):
-    entry_points = importlib.metadata.entry_points
+    def refuse_the_group(group):
+        assert group != "windowed.databases"
+        return []
 
-    def refuse_the_group(**selection):
-        assert selection.get("group") != "windowed.databases"
-        return entry_points(**selection)
-
-    monkeypatch.setattr(importlib.metadata, "entry_points", refuse_the_group)
+    monkeypatch.setattr("windowlog.discovery._read_entry_points", refuse_the_group)
     assert sink_class(url) == source_class(url) == expected
