@@ -8,8 +8,8 @@ from uuid import uuid4
 
 from windowed.recovery.anew import bound_inputs
 from windowed_copy.combinations import check_flags, check_input_flags
-from windowed_copy.job_file import JobFile
-from windowed_copy.naming import JOB_FILE, LOG_FOLDER, CopyNames
+from windowed_copy.job_file import JOB_FILE, JobFile
+from windowed_copy.naming import LOG_FOLDER, CopyNames
 from windowed_copy.request import parse_request, resolve_tables, writes_own_source
 from windowlog.declarations import (
     Call,
@@ -43,6 +43,7 @@ def build_job(line: CommandLine) -> JobFile:
 
     source_connector = request.source_connector
     input_call = source_connector.build_input(request)
+    _check_is_call(input_call, source_connector, "build_input")
     sinks = _build_sinks(request, input_call, names.input)
     if isinstance(source_connector, DetectsFormat):
         earlier = (
@@ -60,10 +61,22 @@ def build_job(line: CommandLine) -> JobFile:
     )
 
 
+def _check_is_call(result: object, declaration: object, method: str) -> None:
+    if not isinstance(result, Call):
+        raise UsageError(
+            f"{type(declaration).__name__}.{method} must return a Call, but has returned"
+            f" {type(result).__name__}. Correct or upgrade its package."
+        )
+
+
 def _build_sinks(request: CopyRequest, input_call: Call, input_name: str) -> dict[str, Call]:
     """Return the target's sink by its name, and another if the input sets bad records aside."""
     frames = request.source_connector.describe_frames(input_call)
+    if "--order-by" not in request.target_connector.flags:
+        # The cursor would otherwise become the sink's `order_by`.
+        request = replace(request, line=request.line.without("cursor"))
     sink_call = request.target_connector.build_sink(request, frames)
+    _check_is_call(sink_call, request.target_connector, "build_sink")
     sinks = {"target": sink_call}
     if input_call.options.get("on_bad_record") == "set_aside":
         sinks[f"{input_name}_rejects"] = _build_rejects_sink(request, sink_call, frames, input_name)

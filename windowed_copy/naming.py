@@ -7,22 +7,21 @@ copy every row again.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 from pathlib import Path
 
-from windowed_copy.job_file import read_saved_target
+from windowed_copy.job_file import COPIES_FOLDER, JOB_FILE, list_saved_jobs, read_saved_target
 from windowed_copy.paths import is_same_place
 from windowed_copy.request import is_mirror
+from windowlog.access.local_paths import HOME
 from windowlog.declarations import CopyRequest, LocalPath, NamesTopics
 from windowlog.declarations.names import make_identifier, strip_schema
 from windowlog.templates import filled
 
-JOB_FILE = "job.py"
 LOG_FOLDER = "log"
 
-# FileInput ignores this name, so the working directory can be the source.
-_COPIES_FOLDER = Path(".windowed")
 _FOLDER_NAME_BYTES = 200
 
 
@@ -56,11 +55,29 @@ class CopyNames:
 
     def folder_for(self, target_place: str) -> Path:
         """Return the folder of the log and the saved job, for one spelling of the target."""
+        usual_folder = self._name_folder_by_words(target_place)
+        path = self._connector.find_local_path(target_place)
+        if path is None:
+            return usual_folder
+        digest = hashlib.sha256(os.fsencode(os.path.relpath(os.path.realpath(path.expanded))))
+        spare_folder = Path(f"{usual_folder}-{digest.hexdigest()[:8]}")
+        # Targets such as x/y and x-y have the same words. An existing one may have been moved here.
+        is_new_target = not os.path.lexists(path.expanded)
+        if spare_folder.exists() or (is_new_target and self._serves_existing_target(usual_folder)):
+            return spare_folder
+        return usual_folder
+
+    def _serves_existing_target(self, folder: Path) -> bool:
+        place = read_saved_target(folder / JOB_FILE)
+        path = self._connector.find_local_path(place) if place else None
+        return path is not None and os.path.lexists(path.expanded)
+
+    def _name_folder_by_words(self, target_place: str) -> Path:
         place_words = self._connector.split_place(target_place)
         words = [*place_words, *self._table_labels, self._request.line.name]
         name = re.sub(r"[^\w.-]+", "_", "-".join(word for word in words if word))
         short_name = name.encode()[-_FOLDER_NAME_BYTES:].decode(errors="ignore")
-        return _COPIES_FOLDER / (short_name or self._title)
+        return COPIES_FOLDER / (short_name or self._title)
 
     def find_first_spelling(self) -> str:
         """Return the target's place as it was spelled when the copy began, which names its folder.
@@ -72,6 +89,11 @@ class CopyNames:
         if path is None:
             return typed_place
         saved_places = _read_saved_targets()
+        # Before 0.5.0, delta:~/t went to ./~/t if a copy into delta:t existed. It stays there.
+        literal_place = path.prefix + os.path.abspath(path.spelled) + path.suffix
+        is_literal = saved_places.get(self.folder_for(literal_place)) == literal_place
+        if path.spelled.startswith(HOME) and is_literal:
+            return literal_place
         usable_spellings = []
         for spelling in self._list_spellings(path, list(saved_places.values())):
             # The copies into shop.db and ../shop.db would have folders of the same name.
@@ -120,7 +142,7 @@ def _label_tables(request: CopyRequest) -> list[str]:
 def _read_saved_targets() -> dict[Path, str]:
     """Return the target's place for the folder of each copy that has a saved job."""
     places = {}
-    for job_path in sorted(_COPIES_FOLDER.glob(f"*/{JOB_FILE}")):
+    for job_path in list_saved_jobs():
         if place := read_saved_target(job_path):
             places[job_path.parent] = place
     return places

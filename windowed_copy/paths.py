@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
 
+from windowed_copy.job_file import list_saved_jobs
 from windowlog.access.hdfs.paths import is_hdfs
 from windowlog.access.local_paths import HOME, expand_path, is_file_url
 from windowlog.declarations import CommandLine, Declaration, UsageError
+from windowlog.declarations.places import decode_database_path
 from windowlog.errors import BadArgument
 from windowlog.redaction import is_connection_string
 
@@ -18,6 +21,7 @@ _DIALECT_BY_SUFFIX = {
 }
 _SPREADSHEET_SUFFIXES = (".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 _STANDARD_STREAMS = ("-", "/dev/stdin", "/dev/stdout")
+_URL_WITHOUT_COLON = re.compile(r"[A-Za-z][\w+]*//[^/]*(@|:\d+(/|$))")
 
 
 def detect_database_url(text: str) -> str | None:
@@ -48,7 +52,20 @@ def _read_dialect_from_header(path: str) -> str | None:
 def _build_database_url(dialect: str, text: str) -> str:
     """Put a path into a URL. A `~` stays, because the spelling names the folder of the log."""
     path = expand_path(text) if is_file_url(text) else text
-    return f"{dialect}:///{path}"
+    unescaped_url = f"{dialect}:///{path}"
+    if decode_database_path(path) == path:
+        return unescaped_url
+    # Before 0.5.0, a%20b.sqlite led to the file "a b.sqlite". Such a copy keeps its file.
+    if not os.path.exists(expand_path(path)) and _is_in_saved_job(unescaped_url):
+        return unescaped_url
+    escaped_path = path.replace("%", "%25").replace("?", "%3F")
+    if decode_database_path(escaped_path) != path:
+        raise UsageError(f"SQLAlchemy 2.0 cannot open {path}. Rename it, or upgrade SQLAlchemy.")
+    return f"{dialect}:///{escaped_path}"
+
+
+def _is_in_saved_job(url: str) -> bool:
+    return any(f'"{url}"' in job.read_text(encoding="utf-8") for job in list_saved_jobs())
 
 
 def _lower_suffix(path: str) -> str:
@@ -64,6 +81,9 @@ def check_file_location(line: CommandLine, side: str) -> None:
     path = expand_path(text, once_literal=(HOME,))
     if os.path.isdir(path):
         return
+    if _URL_WITHOUT_COLON.match(text) and not os.path.isdir(text.partition("/")[0]):
+        with_colon = line.with_flags(**{side: text.replace("//", "://", 1)})
+        raise UsageError(f"The {side} looks like a URL without its colon.", ("add it", with_colon))
     if text in _STANDARD_STREAMS:
         raise _build_stream_error(line, side)
     if _lower_suffix(path) in _SPREADSHEET_SUFFIXES:

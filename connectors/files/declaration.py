@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import glob
 import os
 import re
 from collections.abc import Mapping
@@ -89,7 +90,7 @@ def _split_folder_and_pattern(place: str) -> tuple[str, str | None]:
 
     The folder keeps its spelling, because FileInput expands it. The `./` leaves out subfolders.
     """
-    path = expand_path(place, once_literal=(HOME,))
+    path = expand_path(place, once_literal=(HOME,), is_in_use=_exists_or_matches)
     wildcard = None if os.path.exists(path) else _WILDCARD.search(place)
     names_files = wildcard or os.path.isfile(path) or DATA_FILE_SUFFIX.search(path)
     if os.path.isdir(path) or not names_files:
@@ -102,6 +103,11 @@ def _split_folder_and_pattern(place: str) -> tuple[str, str | None]:
     if not wildcard:
         pattern = _WILDCARD.sub(r"[\g<0>]", pattern)
     return folder or ".", f"./{pattern}"
+
+
+def _exists_or_matches(path: str) -> bool:
+    without_braces = re.sub(r"\{[^/]*\}", "*", path)
+    return os.path.lexists(path) or any(glob.iglob(without_braces, recursive=True))
 
 
 def _choose_format(

@@ -94,7 +94,9 @@ def _for_warehouse(warehouse: str, known: Mapping[str, object]) -> dict[str, str
         return {"warehouse": os.path.abspath(expand_path(warehouse))}
     if is_file_url(warehouse):
         # pyiceberg decodes no escapes. The catalog keeps the location of each existing table.
-        return {"warehouse": f"file://{expand_path(warehouse)}"}
+        path = expand_path(warehouse)
+        # pyiceberg would cut a URL off at these characters.
+        return {"warehouse": path if "#" in path or "?" in path else f"file://{path}"}
     if not is_object_url(warehouse):
         return {}
     if any(map(_OWN_LOGIN.match, known)):

@@ -100,6 +100,29 @@ class MissingComma(PlainSource):
     schemes = "comma"
 
 
+class MisspeltFlag(PlainSource):
+    schemes = ("misspelt",)
+    flags = ("--tabel",)
+
+
+class Careless(PlainSource):
+    schemes = ("careless",)
+
+    def build_input(self, request):
+        place = request.source.place
+        if place.endswith("colon"):
+            return Call("acme:Input")
+        return Call("acme.Input", place) if place.endswith("comma") else None
+
+
+class KeyedTarget(PlainTarget):
+    schemes = ("keyed",)
+    flags = ("--key",)
+
+    def build_sink(self, request, frames):
+        return Call(f"{__name__}.make_sink", (request.target.place,), request.line.mode_options)
+
+
 ENTRY_POINTS = f"""
 [windowed.sources]
 plain = {__name__}:PlainSource
@@ -111,7 +134,10 @@ function = {__name__}:make_input
 abstract = windowlog.declarations:SourceDeclaration
 misnamed = {__name__}:PlainSource
 comma = {__name__}:MissingComma
+misspelt = {__name__}:MisspeltFlag
+careless = {__name__}:Careless
 [windowed.targets]
+keyed = {__name__}:KeyedTarget
 plain = {__name__}:PlainTarget
 onlyout = {__name__}:PlainTarget
 able = {__name__}:AbleTarget
@@ -172,7 +198,7 @@ def test_an_undeclared_flag_is_refused_with_a_remedy(copy, line, flag, use):
 @pytest.mark.parametrize("side", [SOURCES, TARGETS], ids=lambda side: side.name)
 def test_built_in_schemes_lead_to_their_declarations_without_metadata(side, monkeypatch):
     declarations = built_in(side)
-    monkeypatch.delattr("importlib.metadata.entry_points")
+    monkeypatch.delattr("importlib.metadata.distributions")
     for declaration in declarations:
         for scheme in declaration.schemes:
             connector, _ = find_connector(CommandLine(f"{scheme}:///x", f"{scheme}:///x"), side)
@@ -187,6 +213,10 @@ def test_built_in_schemes_lead_to_their_declarations_without_metadata(side, monk
         ("abstract://x out", "abstract methods"),
         ("misnamed://x out", "among its schemes"),
         ("comma://x out", "must be tuples"),
+        ("misspelt://x out", "unknown flag --tabel"),
+        ("careless://colon out", "with dots"),
+        ("careless://comma out", "Pass a tuple"),
+        ("careless://none out", "Careless.build_input must return a Call"),
         ("onlyout:x out", "can only be the target"),
         ("landing onlyin:x", "can only be the source"),
         ("landing plian://x", "onlyout, plain, postgres"),
@@ -243,3 +273,27 @@ def test_only_the_connectors_of_a_copy_are_imported(line, needed):
     connectors = {"connectors", "file_sink", "jdbc_sink", "lake_sink"}
     clients = {"sqlalchemy", "kafka", "deltalake", "pyiceberg", "obstore", "pyspark"}
     assert set(output.splitlines()[-1].split()) & (connectors | clients) == needed
+
+
+def test_a_cursor_orders_rows_only_in_a_target_that_declares_it(copy):
+    job = copy("able://x keyed://y --key id --cursor item --print")
+    assert 'key=["id"]' in job
+    assert "order_by" not in job
+
+
+def test_a_url_without_its_colon_does_not_become_a_folder(copy):
+    assert "hunter2" not in copy("landing plain//me:hunter2@host/x", 1)
+    copy("landing plain//host:1/x", 1)
+    assert "plain://host:1/x" in copy.paste()
+    assert not Path("plain").exists()
+
+
+def test_other_packages_metadata_does_not_disturb_a_connector(copy):
+    same_again = f"[windowed.sources]\nplain = {__name__} : PlainSource [extra]"
+    for name, text in (("damaged", "[console_scripts]\nbroken"), ("twin", same_again)):
+        put(f"more/{name}-1.dist-info/METADATA", f"Name: {name}\nVersion: 1\n")
+        put(f"more/{name}-1.dist-info/entry_points.txt", text)
+    sys.path.append(os.path.abspath("more"))
+    assert "make_input" in copy("plain://x out --print")
+    put("more/twin-1.dist-info/entry_points.txt", "[windowed.sources]\nplain = twin:Source")
+    assert "acme and twin" in copy("plain://x out --print", 1)

@@ -1,8 +1,12 @@
 """`~` and `file:` URLs mean the same wherever `copy` looks at a local path."""
 
 import os
+import shlex
+import sqlite3
+from contextlib import closing
 from pathlib import Path
 
+import duckdb
 import pytest
 
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, SHOP, put, rows
@@ -92,3 +96,45 @@ def test_the_log_may_be_spelled_in_each_way(copy, home):
     copy(f"{ORDERS} --log '~/log'")
     for log in (f"{home.as_uri()}/log", "'my home/log'"):
         assert "nothing new" in copy(f"{ORDERS} --log {log}")
+
+
+def stored_rows(path):
+    client = sqlite3 if path.endswith(".sqlite") else duckdb
+    with closing(client.connect(path)) as connection:
+        return connection.execute("SELECT * FROM t ORDER BY 1").fetchall()
+
+
+@pytest.mark.parametrize("name", ["a%20b.sqlite", "a%20b.duckdb", "10%deals.sqlite", "w?x.sqlite"])
+def test_the_name_of_a_database_file_is_not_decoded(copy, name):
+    put("a b.sqlite", "")
+    copy(f"landing {shlex.quote(name)} --table t")
+    assert "nothing new" in copy(f"landing {Path(name).absolute().as_uri()} --table t")
+    copy(f"{shlex.quote(name)} back.sqlite --table t --replace")
+    assert stored_rows(name) == stored_rows("back.sqlite") == FIRST
+    assert Path("a b.sqlite").read_bytes() == b""
+
+
+def test_a_copy_whose_file_name_was_decoded_goes_on(copy):
+    copy("landing sqlite:///a%20b.sqlite --table t")  # what 0.4.0 made of the next line
+    for target in ("a%20b.sqlite", "'a b.sqlite'"):
+        assert "nothing new" in copy(f"landing {target} --table t")
+
+
+def test_a_copy_that_went_into_a_folder_named_tilde_goes_on(copy, home):
+    copy(f"landing delta:{Path.cwd()}/~/t")  # what 0.4.0 made of the next line, beside delta:t
+    assert "nothing new" in copy("landing delta:~/t")
+    assert os.listdir(home) == []
+
+
+@pytest.mark.parametrize("glob", ["t=*%3A00/*.csv", "**/a%20*.{csv,txt}"])
+def test_a_glob_keeps_the_escapes_that_its_files_have(copy, glob):
+    put("in/t=10%3A00/a%20b.csv", "id,item\n1,pen\n2,ink\n")
+    copy(f"'file://{Path.cwd()}/in/{glob}' {LITE} --table orders --columns id,item")
+    assert rows() == FIRST
+
+
+@pytest.mark.parametrize("targets", [["~/out", "out"], ["x/y", "x-y", "x y"]])
+def test_targets_with_the_same_words_are_separate_copies(copy, targets):
+    for target in targets * 2:
+        copy(f"landing '{target}'")
+        assert rows(f"'{os.path.expanduser(target)}/*/*.parquet'", SHOP) == FIRST

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from urllib.parse import unquote
 
 from windowlog.access.urls import refuse_url, url_error
+from windowlog.errors import tell
 
 __all__ = ["expand_path", "expand_table_path"]
 
@@ -18,6 +19,8 @@ FILE_URL = "file:"
 _FILE_URL = re.compile(r"(?is)file:(?://localhost|//|(?!//))/+(?P<path>.*)")
 _URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
 _UP_TO_LAST_ESCAPE = re.compile(r"(?s).*%[0-9A-Fa-f]{2}[^/]*")
+# One command reads a path several times, and should warn of it once.
+_told_paths: set[str] = set()
 
 
 def expand_path(
@@ -46,9 +49,14 @@ def expand_path(
 
 def _decode_escapes(path: str, is_in_use: Callable[[str], bool]) -> str:
     escaped_part = _UP_TO_LAST_ESCAPE.match(path)
-    if escaped_part is None or is_in_use(path):
+    if escaped_part is None:
         return path
     decoded = unquote(path, errors="surrogateescape")
+    if is_in_use(path):
+        if is_in_use(decoded) and path not in _told_paths:
+            _told_paths.add(path)
+            tell(f"Warning: using {path}, which exists. For {decoded}, write that path plainly.")
+        return path
     # A program may have put file:// before an existing folder such as Spark's `time=10%3A00`.
     if os.path.lexists(escaped_part[0]) and not is_in_use(decoded):
         return path

@@ -62,14 +62,21 @@ def parse_database_file(url: str) -> LocalPath | None:
     once_literal = (HOME,) if match["dialect"] == "sqlite" else ()
     return LocalPath(
         spelled=match["path"],
-        expanded=expand_path(match["path"], once_literal=once_literal),
+        expanded=expand_path(decode_database_path(match["path"]), once_literal=once_literal),
         prefix=match["prefix"],
         suffix=match["settings"],
     )
 
 
+def decode_database_path(spelled: str) -> str:
+    """Return the file that SQLAlchemy opens for a URL's path. It decodes escapes since 2.1."""
+    from sqlalchemy import make_url
+
+    return make_url(f"sqlite:///{spelled}").database or ""
+
+
 def name_rejects_folder(path: str) -> str | None:
     """Return `out_rejects` for `out`, or None if the path does not end in a name."""
-    if path == HOME or not _PATH_WITH_NAME.fullmatch(path):
+    if not _PATH_WITH_NAME.fullmatch(path):
         return None
     return f"{path}_rejects"

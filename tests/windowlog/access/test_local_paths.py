@@ -10,6 +10,7 @@ import pyarrow
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
+from pyiceberg.catalog import load_catalog
 
 from connectors import FileInput, TableInput
 from file_sink import FileSink, FileState
@@ -156,6 +157,18 @@ def test_a_new_folder_with_an_escape_does_not_divert_a_job(home):
     (home / "a b/log").mkdir(parents=True)
     (home / "a%20b").mkdir()
     assert expand_path(f"file://{home}/a%20b/log") == f"{home}/a b/log"
+
+
+def test_a_url_that_fits_two_folders_says_which_it_takes(home, capsys):
+    write_lines(home / "a b")
+    read_files(f"file://{home}/a%20b", home / "a%20b")
+    assert capsys.readouterr().err.count(f"For {home}/a b, write that path") == 1
+
+
+def test_pyiceberg_reads_a_warehouse_with_a_number_sign(home):
+    write_iceberg(warehouse=(home / "a#b").as_uri())
+    with load_catalog("default", uri="sqlite:///catalog.db") as catalog:
+        assert len(catalog.load_table("shop.t").scan().to_arrow()) == 1
 
 
 def test_an_export_that_was_collected_is_found_by_its_ledger(home):
