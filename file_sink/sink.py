@@ -49,7 +49,7 @@ from windowlog.errors import (
     SinkUsedAlone,
 )
 from windowlog.findings import Findings
-from windowlog.location import Location, locate_path
+from windowlog.location import ResolvedLocation, locate_path
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.targets import Target
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
@@ -320,7 +320,7 @@ class FileSink(
         """Return the types of the published files, and whether they may change."""
         return self._opened().target_columns()
 
-    def locate_target(self) -> Location:
+    def locate_target(self) -> ResolvedLocation:
         """Return the folder or file."""
         return locate_path(self._places().path)
 

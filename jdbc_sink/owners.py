@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from jdbc_sink.writing.table import TargetTable
     from windowlog.access.sql.databases.names import TableName
     from windowlog.contracts import SinkContext
-    from windowlog.location import Location
+    from windowlog.location import ResolvedLocation
     from windowlog.window import Window
     from windowlog.wiring import Held
 
@@ -77,7 +77,7 @@ class Owners:
     # ------------------------------------------------------------------------
     # Facts
 
-    def locate(self) -> Location:
+    def locate(self) -> ResolvedLocation:
         """Return the database. Call it outside transactions, since a server may refuse to say."""
         engine = self._connections.engine
         if self._known is None and not is_known_by_url(engine):

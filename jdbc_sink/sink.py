@@ -78,7 +78,7 @@ from windowlog.errors import (
     warn,
 )
 from windowlog.findings import Findings
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.mirrors.sweeps import check_other_rows
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guard import Verdict
@@ -467,7 +467,7 @@ class JdbcSink(
 
         return self._connections.run(describe, reads=True)
 
-    def locate_target(self) -> Location:
+    def locate_target(self) -> ResolvedLocation:
         """Return the database, as its server identifies it."""
         return self._opened().owners.locate()
 

@@ -12,7 +12,7 @@ import pyarrow
 
 from lake_sink.table import Change, Table
 from windowlog.errors import tell
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.ownership.claims import Claim, Writer
 from windowlog.ownership.groups import count_by_group, count_in_groups
 from windowlog.ownership.rulings import (
@@ -40,7 +40,7 @@ class Owners:
     """
 
     def __init__(
-        self, name: str, where: str, location: Location, mode: WriteMode, answer: str | None
+        self, name: str, where: str, location: ResolvedLocation, mode: WriteMode, answer: str | None
     ) -> None:
         self._name = name
         self.where = where

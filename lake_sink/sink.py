@@ -43,7 +43,7 @@ from windowlog.errors import (
     warn,
 )
 from windowlog.findings import Findings
-from windowlog.location import Location, locate_path
+from windowlog.location import ResolvedLocation, locate_path
 from windowlog.mirrors.sweeps import Sweeps, check_other_rows
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guesses import Preview
@@ -193,7 +193,7 @@ class LakeSink(
         run = self._opened()
         return run.either_way(run.target_columns)
 
-    def locate_target(self) -> Location:
+    def locate_target(self) -> ResolvedLocation:
         """Return the table's folder, or else its name."""
         return locate_path(next(iter(written_folders(self)), self._where))
 

@@ -13,7 +13,7 @@ from windowlog.contracts import ReadsTables, ReadsTopics, with_ability
 from windowlog.contracts.asking import columns_of_target
 from windowlog.contracts.sink import modes_of
 from windowlog.errors import BadArgument, warn
-from windowlog.location import NO_DATABASE, Location
+from windowlog.location import NO_DATABASE, ResolvedLocation
 from windowlog.stored_modes import modes_by_table
 from windowlog.templates import plain_name
 from windowlog.wiring import TargetColumns
@@ -233,7 +233,7 @@ class Sources:
         self._parts = parts
 
     @cached_property
-    def _by_frame(self) -> dict[str, Location]:
+    def _by_frame(self) -> dict[str, ResolvedLocation]:
         inputs = self._parts.inputs if self._parts.is_copy else {}
         return {
             frame or name: location
@@ -241,7 +241,7 @@ class Sources:
             for frame, location in source.locate_tables().items()
         }
 
-    def find(self, sink: str, table: str | None) -> Location:
+    def find(self, sink: str, table: str | None) -> ResolvedLocation:
         """Implement `SinkContext.find_source` for this sink."""
         locations = self._by_frame
         if (frame := _frame_named(table or sink, list(locations))) is not None:

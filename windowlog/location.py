@@ -15,7 +15,7 @@ _DATE = re.compile(r"20\d\d([-_.]?)[01]\d\1[0-3]\d")
 
 
 @dataclass(frozen=True, slots=True)
-class Location:
+class ResolvedLocation:
     """A database, a table in it, or a folder. Ledgers and logs store it.
 
     Attributes:
@@ -42,7 +42,7 @@ class Location:
         name = ".".join(filter(None, [self.schema, self.table]))
         return f"{name} in {self.address}" if name else self.address
 
-    def is_same_database(self, other: Location) -> bool:
+    def is_same_database(self, other: ResolvedLocation) -> bool:
         """Compare the servers' answers, and only failing that the addresses."""
         if self.instance and self.instance == other.instance:
             return True
@@ -52,7 +52,7 @@ class Location:
         is_linked = self.address == other.address or self.is_standby or other.is_standby
         return self.lineage == other.lineage and is_linked
 
-    def continues(self, earlier: Location) -> bool:
+    def continues(self, earlier: ResolvedLocation) -> bool:
         """Tell whether a job that has read `earlier` still has the same source."""
         if (
             self.table
@@ -67,26 +67,28 @@ class Location:
         else:
             # Before 0.5.0 nobody asked the server, so another host name proves nothing.
             is_moved = (
-                has_same_name and bool(self.instance) and earlier == Location(earlier.address)
+                has_same_name
+                and bool(self.instance)
+                and earlier == ResolvedLocation(earlier.address)
             )
         return self.is_same_schema(replace(earlier, address=self.address) if is_moved else earlier)
 
-    def is_same_schema(self, other: Location) -> bool:
+    def is_same_schema(self, other: ResolvedLocation) -> bool:
         """Tell whether both are in one database and, as far as that is known, in one schema."""
         may_be_equal = self.schema == other.schema or not (self.schema and other.schema)
         return may_be_equal and self.is_same_database(other)
 
-    def is_same_table(self, other: Location) -> bool:
+    def is_same_table(self, other: ResolvedLocation) -> bool:
         """Tell whether both are certainly one table."""
         has_same_name = (self.schema, self.table) == (other.schema, other.table)
         return bool(self.table) and has_same_name and self.is_same_database(other)
 
-    def may_query(self, table: Location) -> bool:
+    def may_query(self, table: ResolvedLocation) -> bool:
         """Tell whether this is a query that has the name of that table in it."""
         names = {f"{table.schema}.{table.table}", *[table.table] * (self.schema == table.schema)}
         return bool(names & self.query_words) and self.is_same_database(table)
 
-    def stands_for(self, earlier: Location) -> bool:
+    def stands_for(self, earlier: ResolvedLocation) -> bool:
         """Tell whether this is the earlier target, or has taken its place."""
         return self.address == earlier.address or self.is_same_schema(earlier) or earlier._is_gone()
 
@@ -103,15 +105,15 @@ class Location:
         return {"address": self.address, **known}
 
     @classmethod
-    def from_json(cls, body: Any) -> Location:
+    def from_json(cls, body: Any) -> ResolvedLocation:
         """Read the stored form."""
         return cls(**body)
 
 
-def locate_path(path: str) -> Location:
+def locate_path(path: str) -> ResolvedLocation:
     """Return the location of an absolute path or a URL."""
-    return Location(os.path.realpath(path) if os.path.isabs(path) else redacted(path))
+    return ResolvedLocation(os.path.realpath(path) if os.path.isabs(path) else redacted(path))
 
 
 # The source of rows from files, topics or a transform. Tomorrow's file is the same source.
-NO_DATABASE = Location("")
+NO_DATABASE = ResolvedLocation("")

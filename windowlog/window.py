@@ -9,7 +9,7 @@ from typing import Any
 
 from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.values import Json, Part, Plan, Skip
 from windowlog.wiring import Held, InputIdentity, SinkIdentity
 
@@ -28,7 +28,7 @@ class Draft:
     inputs: Mapping[str, InputIdentity]
     sinks: Mapping[str, SinkIdentity]
     run_id: str
-    locations: Mapping[str, Location] = field(default_factory=dict)
+    locations: Mapping[str, ResolvedLocation] = field(default_factory=dict)
 
 
 @known_arguments
@@ -55,7 +55,9 @@ class Window:
     previous: str
     digest: str
     skips: tuple[Skip, ...] = field(default=())
-    locations: Mapping[str, Location] = field(default_factory=dict, compare=False, repr=False)
+    locations: Mapping[str, ResolvedLocation] = field(
+        default_factory=dict, compare=False, repr=False
+    )
 
     @property
     def positions(self) -> dict[str, Json]:
@@ -109,7 +111,9 @@ def from_json(body: Any, *, digest: str) -> Window:
         log_id=body["log"],
         previous=body["previous"],
         digest=digest,
-        locations={n: Location.from_json(place) for n, place in body.get("locations", {}).items()},
+        locations={
+            n: ResolvedLocation.from_json(place) for n, place in body.get("locations", {}).items()
+        },
     )
 
 

@@ -49,7 +49,7 @@ from windowlog.contracts import (
 )
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
 from windowlog.rows.unfit import own_field
 from windowlog.spark.versions import spark_schema
@@ -232,7 +232,7 @@ class TableInput(
         how = "in full" if self.is_full else f"by {self._settings.cursor}"
         return InputIdentity("table", f"{self._source.link.name}, {what} {how}")
 
-    def locate_tables(self) -> Mapping[str, Location]:
+    def locate_tables(self) -> Mapping[str, ResolvedLocation]:
         """Return each frame's table, or the database with the words of the query."""
         from windowlog.access.sql.locating import find_words
 

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from windowlog.location import NO_DATABASE, Location
+from windowlog.location import NO_DATABASE, ResolvedLocation
 
-PRIMARY = Location(
+PRIMARY = ResolvedLocation(
     "postgresql://one/shop", instance="monday", lineage="7", schema="public", table="sales"
 )
 ELSEWHERE = replace(PRIMARY, address="postgresql://two/shop")
@@ -26,12 +26,12 @@ SERVERS = {
 @pytest.mark.parametrize("case", SERVERS)
 def test_a_server_is_known_by_its_answers(case):
     now, expected = SERVERS[case]
-    assert now.continues(Location.from_json(PRIMARY.to_json())) == expected
+    assert now.continues(ResolvedLocation.from_json(PRIMARY.to_json())) == expected
 
 
 def test_a_server_that_was_never_asked_is_known_by_the_name_of_its_database():
-    assert ELSEWHERE.continues(Location("postgresql://one/shop"))
-    assert not ELSEWHERE.continues(Location("postgresql://two/crm"))
+    assert ELSEWHERE.continues(ResolvedLocation("postgresql://one/shop"))
+    assert not ELSEWHERE.continues(ResolvedLocation("postgresql://two/crm"))
 
 
 @pytest.mark.parametrize(
@@ -47,5 +47,5 @@ def test_a_server_that_was_never_asked_is_known_by_the_name_of_its_database():
 def test_a_file_is_known_by_its_path(tmp_path, earlier, now, is_still_there, expected):
     if is_still_there:
         (tmp_path / earlier).touch()
-    before, after = (Location(f"sqlite:///{tmp_path}/{name}") for name in (earlier, now))
+    before, after = (ResolvedLocation(f"sqlite:///{tmp_path}/{name}") for name in (earlier, now))
     assert after.continues(before) == expected

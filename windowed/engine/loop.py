@@ -77,7 +77,7 @@ from windowlog.errors import (
     tell,
     warn,
 )
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.values import Bounds, Json, Lag, Plan
 from windowlog.window import Draft, Window
 
@@ -138,7 +138,7 @@ class Loop:
     _committed: int = 0
     _since_purge: int = 0
     _has_ledgers: bool = False
-    _locations: Mapping[str, Location] = field(default_factory=dict)
+    _locations: Mapping[str, ResolvedLocation] = field(default_factory=dict)
     _owners_seen_s: float = 0.0
     _unfinished_redo: Redo | None = None
     # What the newest plans were made from. None during the replays, which come first.

@@ -22,7 +22,7 @@ from windowlog.contracts.asking import feeds_mirror
 from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import tell, warn
 from windowlog.findings import Findings
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.ownership import guard
 from windowlog.ownership.claims import progress_of
 from windowlog.ownership.guard import Loss, Owner, Request
@@ -54,7 +54,7 @@ def _sink_of(parts: Parts, target: Target) -> KnowsOwners:
     return with_ability(parts.sinks, KnowsOwners)[target.sink]
 
 
-def locate_sinks(parts: Parts) -> dict[str, Location]:
+def locate_sinks(parts: Parts) -> dict[str, ResolvedLocation]:
     """Return where the targets of the open sinks are, as far as they know."""
     sinks = with_ability(parts.sinks, KnowsOwners)
     return {name: location for name, sink in sinks.items() if (location := sink.locate_target())}
@@ -119,7 +119,7 @@ def _with_logged_source(target: Target, facts: Facts) -> Target:
         return target
     for identity in facts.recorded_inputs().values():
         if identity.kind == "table":
-            source = Location(resolve_local_path(identity).place.partition(", ")[0])
+            source = ResolvedLocation(resolve_local_path(identity).place.partition(", ")[0])
             return replace(target, claim=replace(target.claim, source=source))
     return target
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from windowlog.arguments import known_arguments
 from windowlog.contracts.abilities import Ability
 from windowlog.contracts.base import Batches, Frame, ProposedChange, required
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.rows.news import FrameNews
 from windowlog.values import Json, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -290,7 +290,7 @@ class ReadsTables(Ability):
     """An input of database tables, which the kit then keeps the same job from deleting."""
 
     @required
-    def locate_tables(self) -> Mapping[str, Location]:
+    def locate_tables(self) -> Mapping[str, ResolvedLocation]:
         """Ask the database which table each frame has. Called without `open`.
 
         The key "" stands for the sole frame, or for all that are not known in advance.

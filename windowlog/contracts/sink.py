@@ -20,7 +20,7 @@ from windowlog.contracts.input import Input
 from windowlog.contracts.released import ReleasedSink
 from windowlog.contracts.storage import Storage
 from windowlog.findings import Findings
-from windowlog.location import NO_DATABASE, Location
+from windowlog.location import NO_DATABASE, ResolvedLocation
 from windowlog.ownership.protection import Protection
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
@@ -219,7 +219,7 @@ class SinkContext:
     redo: int = 0
     log_storage: Storage | None = field(default=None, compare=False, repr=False)
     protection: Protection | None = field(default=None, compare=False, repr=False)
-    find_source: Callable[[str | None], Location] = field(
+    find_source: Callable[[str | None], ResolvedLocation] = field(
         default=lambda _: NO_DATABASE, compare=False, repr=False
     )
     starts_over: bool = field(default=False, compare=False, repr=False)

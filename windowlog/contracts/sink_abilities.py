@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from windowlog.contracts.abilities import Ability
 from windowlog.contracts.base import ProposedChange, required
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guesses import Preview
 from windowlog.ownership.targets import Target
@@ -193,7 +193,7 @@ class KnowsOwners(Ability):
     """
 
     @required
-    def locate_target(self) -> Location | None:
+    def locate_target(self) -> ResolvedLocation | None:
         """Return the database, folder or lake table. Changes nothing."""
 
     @required

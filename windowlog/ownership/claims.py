@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any
 
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.stored_modes import stored_mode
 from windowlog.values import Json
 from windowlog.wiring import Held
@@ -48,8 +48,8 @@ class Claim:
         accepted: The `progress` of each deletion of this job's rows that has been dealt with.
     """
 
-    source: Location | None = None
-    site: Location | None = None
+    source: ResolvedLocation | None = None
+    site: ResolvedLocation | None = None
     replaces: str = ""
     counts: Mapping[str, int] = field(default_factory=dict)
     is_counted: bool = False
@@ -76,8 +76,8 @@ class Claim:
         """Read the stored form."""
         return replace(
             cls(**body),
-            source=Location.from_json(body["source"]) if "source" in body else None,
-            site=Location.from_json(body["site"]) if "site" in body else None,
+            source=ResolvedLocation.from_json(body["source"]) if "source" in body else None,
+            site=ResolvedLocation.from_json(body["site"]) if "site" in body else None,
             deleted={job: Deletion(**what) for job, what in body.get("deleted", {}).items()},
             accepted=tuple(body.get("accepted", ())),
         )

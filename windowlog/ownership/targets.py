@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
-from windowlog.location import NO_DATABASE, Location
+from windowlog.location import NO_DATABASE, ResolvedLocation
 from windowlog.ownership.claims import (
     Claim,
     Deletion,
@@ -43,16 +43,16 @@ class Target:
     frame: str | None = None
     name: str
     label: str
-    location: Location
+    location: ResolvedLocation
     mode: WriteMode
     protection: Protection | None
     is_by_template: bool = False
     other_rows: str | None = None
     claim: Claim | None
     others: Sequence[Writer] = ()
-    find_source: Callable[[], Location]
+    find_source: Callable[[], ResolvedLocation]
     count_rows: Callable[[], int | None]
-    find_views: Callable[[], Sequence[Location]] = tuple
+    find_views: Callable[[], Sequence[ResolvedLocation]] = tuple
 
     @property
     def is_matched(self) -> bool:
@@ -114,7 +114,7 @@ class Target:
             ours = replace(ours, schema=theirs.schema, table=self.frame.lower())
         return ours.is_same_table(theirs) and ours.login == theirs.login
 
-    def earlier_source(self) -> Location | None:
+    def earlier_source(self) -> ResolvedLocation | None:
         """Return where this sink's rows came from, if that is not its source any more."""
         source = self.claim.source if self.claim and self.has_own_rows else None
         return None if source is None or self.find_source().continues(source) else source

@@ -45,7 +45,7 @@ from windowlog.contracts import (
 )
 from windowlog.errors import BadArgument, OtherRowsKept, pipeline_command, warn
 from windowlog.findings import Findings
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 from windowlog.rows.changes import key_of
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -183,7 +183,7 @@ class ChangeInput(
         """Identify the input by its database, so that tables can be added."""
         return InputIdentity("changes", self._server.name)
 
-    def locate_tables(self) -> Mapping[str, Location]:
+    def locate_tables(self) -> Mapping[str, ResolvedLocation]:
         """Return the named tables, and the database for those that a pattern finds."""
         database = self._server.locate()
         named = {

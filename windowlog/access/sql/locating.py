@@ -13,7 +13,7 @@ import sqlalchemy as sql
 
 from windowlog.access.sql.servers import describe_engine
 from windowlog.access.urls import redacted
-from windowlog.location import Location
+from windowlog.location import ResolvedLocation
 
 _CLUSTER = sql.text(
     "SELECT system_identifier || '/' || current_database() FROM pg_control_system()"
@@ -55,10 +55,10 @@ _SERVER = sql.text(
 class KnownDatabase:
     """A database with its default schema, and the schemas of tables that are found elsewhere."""
 
-    location: Location
+    location: ResolvedLocation
     schemas: Mapping[str, str] = field(default_factory=dict)
 
-    def locate_table(self, name: str) -> Location:
+    def locate_table(self, name: str) -> ResolvedLocation:
         """Return the table that this name finds."""
         schema, _, table = name.lower().rpartition(".")
         schema = schema or self.schemas.get(table, self.location.schema)
@@ -75,19 +75,21 @@ def is_known_by_url(engine: sql.Engine) -> bool:
 def locate_by_url(engine: sql.Engine) -> KnownDatabase:
     """Return what is known without a connection."""
     if engine.dialect.name not in ("duckdb", "sqlite"):
-        return KnownDatabase(Location(describe_engine(engine)))
+        return KnownDatabase(ResolvedLocation(describe_engine(engine)))
     return _locate_file(engine, engine.url.database or ":memory:")
 
 
 def _locate_file(engine: sql.Engine, name: str) -> KnownDatabase:
     if name == ":memory:":
         # Each engine has its own.
-        location = Location(name, lineage=str(id(engine)), schema="main")
+        location = ResolvedLocation(name, lineage=str(id(engine)), schema="main")
         return KnownDatabase(location)
     path = name.removeprefix("file:")
     if ":" not in path.partition("/")[0]:  # Otherwise it names a service.
         path = os.path.realpath(os.path.expanduser(path))
-    return KnownDatabase(Location(f"{engine.dialect.name}:///{redacted(path)}", schema="main"))
+    return KnownDatabase(
+        ResolvedLocation(f"{engine.dialect.name}:///{redacted(path)}", schema="main")
+    )
 
 
 def locate_by_asking(connection: sql.Connection) -> KnownDatabase:
@@ -96,7 +98,7 @@ def locate_by_asking(connection: sql.Connection) -> KnownDatabase:
     engine = connection.engine
     if dialect.name == "duckdb":
         return _locate_file(engine, connection.scalar(_DUCKDB_FILE) or ":memory:")
-    location = Location(
+    location = ResolvedLocation(
         describe_engine(engine),
         login=hashlib.sha256((engine.url.username or "").encode()).hexdigest()[:8],
         schema=(dialect.default_schema_name or "").lower(),
@@ -120,7 +122,7 @@ def find_words(query: str) -> frozenset[str]:
     return frozenset(re.findall(r"[\w$.]+", re.sub(r"\bas\s+\w+", "", unquoted)))
 
 
-def find_views_of(connection: sql.Connection, table: Location) -> list[Location]:
+def find_views_of(connection: sql.Connection, table: ResolvedLocation) -> list[ResolvedLocation]:
     """Return the views and parent tables that may show rows of this table, also through others."""
     query = _VIEWS.get(connection.dialect.name)
     unseen = {
