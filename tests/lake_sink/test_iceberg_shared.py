@@ -145,7 +145,7 @@ def test_an_upsert_keeps_uuids(iceberg):
 
 def test_a_warehouse_may_have_any_characters(tmp_path):
     folder = tmp_path / "a#b?c%20d"
-    lake = IcebergLake(tmp_path, f"file://{folder}")
+    lake = IcebergLake(tmp_path, folder.as_uri())
     for n in (1, 2):
         lake.write(frame(("#?", n)), mode="upsert", key="word", partition_by="word")
     with open_catalog(lake.settings) as catalog:

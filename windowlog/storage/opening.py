@@ -24,6 +24,7 @@ Place: TypeAlias = "str | os.PathLike[str] | URL | Engine | Storage"
 
 # Also matches a URL with too few slashes, so that a typo does not create a folder `webhdfs:`.
 _SCHEME = re.compile(r"([A-Za-z][A-Za-z0-9+._-]+):(?:[A-Za-z0-9+.-]+:)?/")
+_FILE_URL_WITH_LOGIN = re.compile(r"(?i)file:/+[^/]*:[^/]*@")
 # Database URLs that need no slashes, such as jdbc:sqlite:log.db.
 _WITHOUT_SLASHES = ("jdbc:", "sqlite:", "duckdb:")
 
@@ -46,7 +47,7 @@ def open_storage(where: Place) -> Storage:
     if _is_database(where):
         with naming_argument(url="where"):
             return DatabaseStorage(cast("str | URL | Engine", where))
-    if isinstance(where, str) and _SCHEME.match(where.lstrip()) and not is_file_url(where):
+    if isinstance(where, str) and _SCHEME.match(where.lstrip()) and not _is_local_url(where):
         scheme, separator, _ = where.partition("://")
         kind = storage_for(scheme) if separator else None
         if kind is None:
@@ -60,6 +61,11 @@ def open_storage(where: Place) -> Storage:
     refuse_bare_address("where", where, "webhdfs")
     with naming_argument(path="where"):
         return LocalStorage(where)
+
+
+def _is_local_url(where: str) -> bool:
+    """Accept a `file:` URL, unless it has a login that would become the name of a folder."""
+    return is_file_url(where) and not _FILE_URL_WITH_LOGIN.match(where)
 
 
 def _is_database(where: object) -> bool:
