@@ -17,6 +17,7 @@
     ├── StorageUnsuitable             WL13  a folder or file system that cannot keep durable records
     ├── PlanTooLarge                  WL14  a window that lists more than a log record may hold
     ├── StorageFailed (OSError)       WL15  the disk is full or failing (transient)
+    │   └── ExecutorLost              WL29  rows that an executor stored are gone (transient)
     ├── MirrorMismatch                WL16  the two sides of a log do not belong together
     ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
     ├── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
@@ -274,6 +275,13 @@ class StorageFailed(KitError, OSError):
 
     code = "WL15"
     passing = True
+
+
+class ExecutorLost(StorageFailed):
+    """Spark's executors: {reason}. Nothing was damaged or partly written. Find out from Spark's log
+    why they end, and run again."""
+
+    code = "WL29"
 
 
 class MirrorMismatch(KitError):

@@ -26,7 +26,7 @@ from windowed.state import Made, NextState, State, check_next
 from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
 from windowlog.arguments import known_arguments
 from windowlog.contracts import WatchesSource, has_ability
-from windowlog.errors import BadArgument, Fenced, KitError
+from windowlog.errors import BadArgument, ExecutorLost, Fenced, KitError
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
@@ -256,6 +256,9 @@ class Run:
             except Exception as error:
                 self._failures += 1
                 restarts = self._until.retry and self._failures != retry.run_attempts
+                if isinstance(error, ExecutorLost) and not self._until.retry:
+                    # Spark's own jobs outlast the loss of an executor, so every run does.
+                    restarts = self._failures < retry.window_attempts
                 if not restarts or not _is_transient(error):
                     raise
                 self._wait_to_restart(loop, error)

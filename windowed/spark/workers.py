@@ -1,4 +1,4 @@
-"""Explains the errors of Spark's Python workers that lack a package or have another version."""
+"""Explains the errors of Spark's workers: a missing package, another Python, a lost executor."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from windowed.run_errors import WorkersUnfit
+from windowlog.errors import ExecutorLost
+from windowlog.spark.batches import LOST_BLOCK
 
 _VARIABLE = "PYSPARK_PYTHON"
 _SPARK_PACKAGES = ("pyspark", "py4j")
@@ -25,15 +27,16 @@ _TASK_PACKAGES = ("pyarrow", "hdfs", "requests")
 
 @contextmanager
 def explaining_worker_errors() -> Iterator[None]:
-    """Raise WorkersUnfit for Spark's errors about the Python of its workers."""
+    """Raise WorkersUnfit for errors about the workers' Python, and ExecutorLost for lost rows."""
     try:
         yield
     except Exception as error:
-        found = (
-            _worker_problem(str(error))
-            if type(error).__module__.startswith(_SPARK_PACKAGES)
-            else None
-        )
+        if not type(error).__module__.startswith(_SPARK_PACKAGES):
+            raise
+        text = str(error)
+        if LOST_BLOCK.search(text):
+            raise ExecutorLost(reason="one has ended with rows that only it had") from error
+        found = _worker_problem(text)
         if found is None:
             raise
         reason, also = found

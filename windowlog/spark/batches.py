@@ -23,7 +23,7 @@ from typing import Any, TypeAlias, TypeVar
 import pyarrow
 
 from windowlog.caller import words
-from windowlog.errors import StorageFailed
+from windowlog.errors import ExecutorLost, StorageFailed
 from windowlog.rows.pieces import piece_bytes
 from windowlog.rows.spill import Spill
 from windowlog.spark import leftovers as spark_leftovers
@@ -42,7 +42,8 @@ HEAP_SHARE = 1 / 8
 _DEFAULT_HEAP_BYTES = 2**30
 # Spark gives a task as many.
 _ATTEMPTS = 4
-_LOST = re.compile(r"Checkpoint block \S+ not found")
+# Spark computes other lost data again by itself, but not that of `localCheckpoint`.
+LOST_BLOCK = re.compile(r"Checkpoint block \S+ not found")
 _LENGTH = struct.Struct("!i")
 
 
@@ -94,11 +95,9 @@ def consume_batches(
         except _BlockLost:
             # A nondeterministic shuffle could give that one partition rows of the others.
             logger.warning("Spark has lost a partition, so all are computed again.")
-    raise StorageFailed(
-        where="Spark's executors",
+    raise ExecutorLost(
         reason=f"they lost a {words().window}'s rows {_ATTEMPTS} times before the driver had read"
         " them",
-        remedy="Find out from Spark's log why they end, and run again.",
     )
 
 
@@ -122,7 +121,7 @@ def _batches(frame: Any, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatc
         else:
             yield from _streamed(frame)
     except Exception as error:
-        if _LOST.search(text := str(error)):
+        if LOST_BLOCK.search(text := str(error)):
             raise _BlockLost from error
         if "IOException: No space left on device" not in text:
             raise
