@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import pyarrow
 
-from connectors.local_copy import copy_table
+from connectors.local_copy import copy_table, local_cores
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import fits_heap
 from windowlog.spark.frames import as_frame
-from windowlog.spark.versions import spark_schema, to_dataframe
+from windowlog.spark.versions import count_slots, spark_schema, to_dataframe
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -29,6 +30,9 @@ CHUNK_BYTES = 2**23
 ONE_TASK_BYTES = 2**18
 # From here on, a local Spark reads Parquet in under half the time that it needs for Arrow.
 COPY_BYTES_MIN = 2**21
+_LOCAL_RELATION_BYTES = "spark.sql.execution.arrow.localRelationThreshold"
+# Without it, one pipeline's thread could restore the value that another has only just set.
+_setting_lock = threading.Lock()
 
 
 class Range(Protocol):
@@ -53,8 +57,31 @@ def as_dataframe(
             return copy
     rows = in_chunks(table)
     fits = table.nbytes <= CHUNK_BYTES or fits_heap(spark, table.nbytes)
+    is_for_cluster = fits and table.nbytes > ONE_TASK_BYTES and not local_cores(spark)
+    if is_for_cluster and (slots := count_slots(spark)):
+        return _spread_over_slots(spark, rows, schema, slots)
     frame: DataFrame = (to_dataframe if fits else as_frame)(spark, rows, schema)
     return frame.coalesce(1) if table.nbytes <= ONE_TASK_BYTES else frame
+
+
+def _spread_over_slots(
+    spark: SparkSession, rows: pyarrow.Table, schema: StructType | None, slots: int
+) -> DataFrame:
+    """Return a frame whose transform the executors compute, with a task for each slot.
+
+    By default, up to 48 MB become a local relation. Spark's optimizer computes the projections and
+    filters of such a relation itself, in one thread of the driver.
+    """
+    batches = rows.to_batches(max_chunksize=-(-len(rows) // slots))
+    with _setting_lock:
+        users_value = str(spark.conf.get(_LOCAL_RELATION_BYTES))
+        spark.conf.set(_LOCAL_RELATION_BYTES, "0")
+        try:
+            frame: DataFrame = to_dataframe(spark, pyarrow.Table.from_batches(batches), schema)
+        finally:
+            spark.conf.set(_LOCAL_RELATION_BYTES, users_value)
+    # Each batch of 10,000 rows would otherwise be a task, and so a file of a FileSink.
+    return frame.coalesce(max(slots, len(batches)))
 
 
 def in_chunks(table: pyarrow.Table) -> pyarrow.Table:

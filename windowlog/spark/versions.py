@@ -233,6 +233,14 @@ def _wrapped(spark: Any, dataset: Any) -> Any:
     return _pyspark("sql").DataFrame(dataset, spark)
 
 
+def count_slots(spark: Any) -> int:
+    """Return how many tasks the session can run at once, or 0 if it does not say."""
+    # Spark Connect has no context, and some platforms restrict calls to the JVM.
+    with suppress(Exception):
+        return int(spark.sparkContext.defaultParallelism)
+    return 0
+
+
 def stored_on_executors(frame: Any) -> Any:
     """Return the frame's rows in the executors' storage, where they can go to disk."""
     if is_spark_3():
