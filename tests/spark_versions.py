@@ -26,6 +26,7 @@ _CORE = {
     ],
     "connectors/files/reading/test_local_copy.py": [],
     "connectors/files/reading/test_readers.py": [],
+    "connectors/files/reading/test_row_groups.py": ["test_tasks_share_a_file_and_keep_its_order"],
     "connectors/test_table_copies.py": [],
     "connectors/files/reading/test_record_count.py": [],
     "windowlog/rows/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],

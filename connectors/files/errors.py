@@ -168,6 +168,10 @@ class FileIncomplete(KitWarning):
     """A compressed, Parquet, ORC or Avro file ends too early. It is read once it is complete."""
 
 
+class FolderNotShared(KitWarning):
+    """Spark's executors cannot read a local folder, so the driver reads all of its windows."""
+
+
 class FolderValueChanged(KitWarning):
     """The inferred type of a partition column changes a folder's value, as 02134 to 2134."""
 

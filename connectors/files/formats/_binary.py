@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from functools import partial
+from functools import cache, partial
 from typing import ClassVar
 
 import pyarrow.compute
@@ -35,11 +35,22 @@ _PANDAS_ROW_NUMBERS = pyarrow.field("__index_level_0__", pyarrow.int64())
 
 
 class StoredTable(ABC):
-    """An open file. `schema` has its columns, with the types that its writer meant."""
+    """An open file.
+
+    Attributes:
+        schema: Its columns, with the types that its writer meant.
+        row_count: The number of rows that `batches` yields, if the file says so.
+        groups: The numbers of the row groups or stripes that `batches` reads.
+    """
 
     schema: pyarrow.Schema
     row_count: int | None = None
+    groups: Sequence[int] = ()
     julian = Julian()
+
+    def count_rows_by_group(self) -> list[int]:
+        """Return the number of rows in each row group, or [] if the file cannot be divided."""
+        return []
 
     @abstractmethod
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
@@ -74,9 +85,14 @@ def retyped(
 
 
 class BinaryFormat(TypedFormat):
-    """A format whose files name their columns and types. It defines `magic` and `open`."""
+    """A format whose files name their columns and types. It defines `magic` and `open`.
+
+    Attributes:
+        groups: The row groups that `records` reads, from `divide`. None stands for the whole file.
+    """
 
     read_whole = True
+    groups: range | None = None
     option_parsers: ClassVar[Mapping[str, OptionParser]] = OPTION_PARSERS
 
     @abstractmethod
@@ -98,14 +114,39 @@ class BinaryFormat(TypedFormat):
             return None
 
     def records(self, read: Read, start: int, end: int) -> Iterator[Decoded]:
-        """Yield all records of the file."""
+        """Yield the records of `groups`, numbered as in the whole file."""
         if start:
             raise NotThisFormat(f"it can only be read whole, not from byte {start}")
-        return self._decoded(read, end, lambda: 0)
+        return self._decoded(read, end, cache(partial(self._count_earlier_rows, read, end)))
+
+    def divide(self, read: Read, end: int, count: int) -> list[range]:
+        """Divide a file's row groups into at most `count` runs, by reading only its footer.
+
+        Return [] if one task must read the file. That task also reports any damage.
+        """
+        try:
+            row_counts = self._count_rows_by_group(read, end)
+        except FileFault:
+            return []
+        total = len(row_counts)
+        count = min(count, total)
+        return [range(total * at // count, total * (at + 1) // count) for at in range(count)]
+
+    def _count_rows_by_group(self, read: Read, end: int) -> list[int]:
+        with self.replace(groups=None, flatten=False)._opened(read, end) as table:
+            row_counts = table.count_rows_by_group()
+            is_intact = len(row_counts) == len(table.groups) and sum(row_counts) == table.row_count
+        return row_counts if is_intact else []
+
+    def _count_earlier_rows(self, read: Read, end: int) -> int:
+        if self.groups is None:
+            return 0
+        return sum(self._count_rows_by_group(read, end)[: self.groups.start])
 
     def _decoded(self, read: Read, end: int, earlier: Callable[[], int]) -> Iterator[Decoded]:
         """`earlier` counts the records before these, and is called only if a number is needed."""
-        context = partial(self._texts, read, end)
+        # Another task's rows may be the ones that show the order of day and month.
+        context = partial(self.replace(groups=None)._texts, read, end)
         notation = Notation.from_options(self.options)
         caster = Caster(
             Converter(notation, context, point_is_usual=True, guesses=self.guesses),
@@ -180,6 +221,10 @@ class BinaryFormat(TypedFormat):
         file = SeekableFile(read, end)
         try:
             table = self.open(file)
+            if self.groups is not None:
+                row_counts = table.count_rows_by_group()
+                table.row_count = sum(row_counts[number] for number in self.groups)
+                table.groups = self.groups
             yield _Flattened(table, FlatNames(self.whole)) if self.flatten else table
         except (FileFault, ImportError, MemoryError):
             raise

@@ -25,6 +25,8 @@ _YEAR_9999_S = 253_402_214_400
 _STATISTICS = (2, 7)
 _VALUE_COUNT = (1,)
 _LENGTHS = ((4, 3), (8, 1))
+# From the file's tail to the number of rows in each stripe.
+_STRIPE_ROWS = (2, 3, 5)
 
 
 class Orc(BinaryFormat):
@@ -46,6 +48,7 @@ class _Table(StoredTable):
         self._file = pyarrow.orc.ORCFile(file)
         self.schema = retyped(self._file.schema, _meant)
         self.row_count = self._file.nrows
+        self.groups = range(self._file.nstripes)
         tail = self._file.reader.serialized_file_tail()
         if self._file.writer == "ORC_JAVA" and _JAVA_GREGORIAN not in tail:
             self.julian = Julian(dates=GREGORIAN_DAY)
@@ -53,10 +56,13 @@ class _Table(StoredTable):
         fitting = max(1, DECODED_BYTES * self._file.nrows // sum(sizes))
         self._step_rows = min(fitting, step_rows(self._file.nrows, max(sizes)))
 
+    def count_rows_by_group(self) -> list[int]:
+        return list(_fields(self._file.reader.serialized_file_tail(), _STRIPE_ROWS))
+
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
         for name in names:
             map_leaves(self._file.schema.field(name), _refuse_wrapping)
-        for number in range(self._file.nstripes):
+        for number in self.groups:
             try:
                 yield from limited(self._steps(number, names), BATCH_ROWS)
             except pyarrow.ArrowInvalid as error:

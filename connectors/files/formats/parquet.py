@@ -67,15 +67,20 @@ class _Table(StoredTable):
 
         self.schema = retyped(self._file.schema_arrow, meant)
         self.row_count = self._file.metadata.num_rows
+        self.groups = range(self._file.num_row_groups)
         notes = (self._file.metadata.metadata or {}).items()
         self.julian = Julian.of_spark(
             {key.decode("latin-1"): text.decode("latin-1") for key, text in notes},
             has_int96=any(leaf.physical_type == "INT96" for leaf in self._file.schema),
         )
 
+    def count_rows_by_group(self) -> list[int]:
+        metadata = self._file.metadata
+        return [metadata.row_group(number).num_rows for number in range(metadata.num_row_groups)]
+
     def batches(self, names: list[str]) -> Iterator[pyarrow.RecordBatch]:
         leaves = self._leaves(set(names))
-        for number in range(self._file.num_row_groups):
+        for number in self.groups:
             group = self._file.metadata.row_group(number)
             fitting = STORED_BYTES * group.num_rows // max(1, group.total_byte_size)
             rows = min(BATCH_ROWS, max(1, fitting))

@@ -7,14 +7,16 @@ the same files under the same paths, or else the package `hdfs` or `obstore`.
 from __future__ import annotations
 
 import json
+import os
 import pickle
 import secrets
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+import pyarrow
 from pyspark.accumulators import Accumulator, AccumulatorParam
 
 from connectors.files.filesystems.compression import Decompressed
@@ -24,11 +26,16 @@ from connectors.files.formats import Format
 from connectors.files.formats._rows import Rows
 from connectors.files.reading.left_out import Lines, summarised
 from windowlog.spark.sessions import is_connect
-from windowlog.spark.shipping import pickled
-from windowlog.spark.versions import data_source_classes, load_source, spark_schema
+from windowlog.spark.shipping import pickled, shipped
+from windowlog.spark.versions import (
+    count_slots,
+    data_source_classes,
+    load_source,
+    map_in_arrow,
+    spark_schema,
+)
 
 if TYPE_CHECKING:
-    import pyarrow
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
@@ -43,8 +50,17 @@ _spark = data_source_classes()
 _OPTION = "tasks"
 # With this option, each task yields only its Counts, as JSON.
 _ONLY_COUNTS = "counts"
+# One task is not enough to try a folder, because an executor may be on the driver's machine.
+_PROBES_MAX = 16
 # Spark shows a source's name, so the name holds a number in place of the login.
 _login_numbers: dict[str, int] = {}
+
+
+class Task(NamedTuple):
+    """What one task reads. With `groups`, it reads only those row groups of its one file."""
+
+    ranges: Sequence[TaskRange]
+    groups: tuple[int, int] | None = None
 
 
 class _Merge(AccumulatorParam[dict[str, Counts]]):
@@ -161,11 +177,13 @@ class RangeReader(_spark.DataSourceReader):  # type: ignore[misc, name-defined]
 
     def read(self, partition: Any) -> Iterator[Any]:
         """Yield the rows in an executor, and report their number."""
-        ticket, ranges = partition.value
+        ticket, (ranges, groups) = partition.value
         file_format, rows = self._format.open(), 0
         left_out: list[Any] = []
         if self._format.is_typed:
-            file_format = replace(cast("Rows", file_format), left_out=left_out)
+            typed = cast("Rows", file_format)
+            inner = typed.inner.replace(groups=range(*groups)) if groups else typed.inner
+            file_format = replace(typed, inner=inner, left_out=left_out)
         for batch in decode_ranges(file_format, self._opener, ranges):
             rows += len(batch)
             if not self._only_counts:
@@ -215,7 +233,7 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
 def load(
     spark: SparkSession,
     source: type[RangeSource],
-    tasks: Sequence[Sequence[TaskRange]],
+    tasks: Sequence[Task],
     counter: RowCounter,
 ) -> DataFrame:
     """Return a lazy frame of the rows of all tasks, with the format's columns."""
@@ -228,3 +246,17 @@ def load(
 
     counter.remote_frame = loaded(_ONLY_COUNTS) if is_connect(spark) else None
     return source.file_format.open().unpack(loaded())
+
+
+def can_executors_read(spark: SparkSession, path: str) -> bool:
+    """Run a few tasks, and tell whether all of them may read this file of the driver."""
+
+    def try_path(numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
+        """Answer in an executor."""
+        for _ in numbers:
+            yield pyarrow.record_batch({"can_read": [os.access(path, os.R_OK)]})
+
+    count = min(count_slots(spark) or 2, _PROBES_MAX)
+    tasks = spark.range(0, count, numPartitions=count)
+    answers = map_in_arrow(tasks, shipped(try_path), "can_read boolean")
+    return int(answers.where("can_read").count()) == count

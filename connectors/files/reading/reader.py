@@ -14,11 +14,13 @@ from typing import TYPE_CHECKING, NamedTuple
 import pyarrow
 
 from connectors.decoding.text.notation import Guesses
+from connectors.files.errors import FolderNotShared
 from connectors.files.filesystems.base import OpenFile
 from connectors.files.filesystems.file_readers import local_file, tail_digest
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.object_readers import CHANGED
 from connectors.files.formats import Format
+from connectors.files.formats._binary import BinaryFormat
 from connectors.files.formats._columns import FOLLOW
 from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
 from connectors.files.formats._typed import EMPTY_TEXT, FileFault, LeftOut, TypedFormat
@@ -32,14 +34,14 @@ from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, rec
 from connectors.files.settings import Settings, check_metadata
 from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable, local_cores
 from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
-from windowlog.errors import SourceChanged
+from windowlog.errors import SourceChanged, warn
 from windowlog.spark.sessions import can_persist
 from windowlog.spark.versions import spark_schema
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from connectors.files.reading.executors_source import RowCounter, TaskRange
+    from connectors.files.reading.executors_source import RowCounter, Task, TaskRange
     from windowlog.contracts import Frame
 
 logger = logging.getLogger("connectors.files.input")
@@ -134,6 +136,8 @@ class Reader:
         self._cached: DataFrame | None = None
         self._handover = Handover()
         self._too_costly_bytes = math.inf
+        # It is None until executors have been asked.
+        self._is_folder_shared: bool | None = None
         self._driver_records: int | None = 0
         self._driver_left_out: list[Lines] = []
         self._last: tuple[Reporter, Checker] | None = None
@@ -261,6 +265,8 @@ class Reader:
         self, spark: SparkSession | None, request: Request, checker: Checker, window: str | None
     ) -> _Tables | None:
         """Decode the window, or return None if it does not belong in the driver."""
+        if spark is not None and self._is_for_tasks(request.pieces):
+            self._try_folder_in_executors(spark, request, checker)
         if spark is None or not self._is_for_tasks(request.pieces):
             return self._tables(request, checker, window)
         size_bytes = sum(piece.length for piece in request.pieces)
@@ -294,7 +300,30 @@ class Reader:
         is_local = isinstance(self._settings.folder, LocalFileSystem) and local_cores(spark) > 0
         return self.in_run and self._settings.reader == "auto" and is_local
 
+    def _try_folder_in_executors(
+        self, spark: SparkSession, request: Request, checker: Checker
+    ) -> None:
+        """Find out once in a run whether a cluster sees a local folder, and warn if it does not."""
+        from connectors.files.reading.executors_source import can_executors_read
+
+        folder = self._settings.folder
+        is_in_doubt = isinstance(folder, LocalFileSystem) and self._is_folder_shared is None
+        if not is_in_doubt or self._settings.reader != "auto" or local_cores(spark):
+            return
+        with checker.open(request.pieces[0]) as file:
+            is_shared = can_executors_read(spark, file.address)
+        if not is_shared:
+            text = (
+                f"Input {request.name}: the executors cannot read {folder.location}, so the driver"
+                " reads it, which is slower. Mount it under the same path on every machine, or"
+                ' pass reader="driver" to turn this warning off.'
+            )
+            warn(FolderNotShared(text))
+        self._is_folder_shared = is_shared
+
     def _is_for_tasks(self, pieces: Sequence[FileRange]) -> bool:
+        if self._is_folder_shared is False:
+            return False
         if self._settings.reader == "auto" and self._settings.folder.in_tasks:
             return sum(piece.length for piece in pieces) > DRIVER_BYTES_MAX
         # Without ranges there is nothing to start tasks for.
@@ -415,8 +444,7 @@ class Reader:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
         from connectors.files.reading.executors_source import load, source_for
 
-        groups = group_for_tasks(request.pieces, local_cores(spark))
-        tasks = [[self._task_range(piece, checker) for piece in group] for group in groups]
+        tasks = self._plan_tasks(request.pieces, local_cores(spark), checker)
         source = source_for(self._format(request), self._settings.folder.task_login())
         frame = load(spark, source, tasks, self._counter)
         self._lazy = self._reporter(request, checker.window), checker
@@ -433,6 +461,37 @@ class Reader:
         first = bad.take(min(count, self._settings.max_rejects)) if count else []
         self.rejects = self._rejects([row[0] for row in first], count, *self._lazy)
         return frame.where(frame[PROBLEM].isNull()).drop(PROBLEM)
+
+    def _plan_tasks(self, pieces: Sequence[FileRange], cores: int, checker: Checker) -> list[Task]:
+        """Group small ranges and divide large files, keeping the order of their rows."""
+        from connectors.files.reading.executors_source import Task
+
+        tasks = []
+        for group in group_for_tasks(pieces, cores):
+            whole_ranges: list[TaskRange] = []
+            for piece in group:
+                task_range = self._task_range(piece, checker)
+                runs = self._divide_row_groups(piece, cores, checker)
+                if len(runs) < 2:
+                    whole_ranges.append(task_range)
+                    continue
+                tasks.append(Task(whole_ranges))
+                tasks += [Task([task_range], (run.start, run.stop)) for run in runs]
+                whole_ranges = []
+            tasks.append(Task(whole_ranges))
+        return [task for task in tasks if task.ranges]
+
+    def _divide_row_groups(self, piece: FileRange, cores: int, checker: Checker) -> list[range]:
+        """Return the row groups for each task of a large Parquet or ORC file, or else []."""
+        file_format = self._settings.format
+        if not (isinstance(file_format, BinaryFormat) and file_format.read_whole):
+            return []
+        count = piece.length // TASK_BYTES
+        # Each task would have to unpack a compressed file from its start.
+        if count < 2 or piece.compressed_size is not None:
+            return []
+        with checker.open(piece) as file:
+            return file_format.divide(file.read, piece.end, min(count, cores or count))
 
     def _task_range(self, piece: FileRange, checker: Checker) -> TaskRange:
         with checker.open(piece) as file:

@@ -1,0 +1,94 @@
+"""Several tasks read one Parquet or ORC file, and together give what one reader gives."""
+
+import io
+from datetime import date
+
+import pyarrow.orc
+import pyarrow.parquet
+import pytest
+
+from connectors import FileInput
+from connectors.files.formats import orc, parquet
+from connectors.files.reading import reader
+from windowed import Pipeline
+from windowed.testing import ListSink
+
+FORMATS = {"parquet": parquet.FORMAT, "orc": orc.FORMAT}
+GROUP_ROWS = 100
+GROUPS = 7
+IDS = list(range(GROUPS * GROUP_ROWS - 30))
+BAD_IDS = [5, 100, 669]
+
+
+def file_bytes(name):
+    """Only the first row shows that the day comes before the month."""
+    table = pyarrow.table(
+        {
+            "id": ["bad" if number in BAD_IDS else str(number) for number in IDS],
+            "day": ["25/03/2026"] + ["01/02/2026"] * (len(IDS) - 1),
+            "inner": [{"n": number} for number in IDS],
+        }
+    )
+    file = io.BytesIO()
+    if name == "parquet":
+        pyarrow.parquet.write_table(table, file, row_group_size=GROUP_ROWS)
+    else:
+        pyarrow.orc.write_table(table, file, batch_size=GROUP_ROWS, stripe_size=1)
+    return file.getvalue()
+
+
+def reading(data):
+    return lambda length, offset: data[offset : offset + length]
+
+
+@pytest.mark.parametrize("flatten", [False, True])
+@pytest.mark.parametrize("count", range(1, GROUPS + 2))
+@pytest.mark.parametrize("name", FORMATS)
+def test_the_runs_have_each_record_once_under_its_own_number(name, count, flatten):
+    data = file_bytes(name)
+    file_format = FORMATS[name].replace(
+        schema=pyarrow.schema({"id": "int64", "day": "date32"}),
+        evolve="ignore_extra",
+        with_offsets=True,
+        flatten=flatten,
+    )
+    runs = file_format.divide(reading(data), len(data), count)
+    assert len(runs) == min(count, GROUPS)
+    decoded = [
+        part
+        for run in runs
+        for part in file_format.replace(groups=run).records(reading(data), 0, len(data))
+    ]
+    rows = pyarrow.Table.from_batches([part.rows for part in decoded]).to_pydict()
+    offsets = [offset for part in decoded for offset in part.offsets.to_pylist()]
+    assert rows["id"] == offsets == [number for number in IDS if number not in BAD_IDS]
+    assert set(rows["day"][1:]) == {date(2026, 2, 1)}
+    assert [bad.offset for part in decoded for bad in part.bad] == BAD_IDS
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_a_damaged_file_is_left_to_one_task(name):
+    data = file_bytes(name)[:-20]
+    assert FORMATS[name].divide(reading(data), len(data), 4) == []
+
+
+@pytest.mark.spark
+@pytest.mark.slow
+@pytest.mark.parametrize("name", FORMATS)
+def test_tasks_share_a_file_and_keep_its_order(spark, tmp_path, monkeypatch, name):
+    data = file_bytes(name)
+    (tmp_path / "in").mkdir()
+    (tmp_path / f"in/a.{name}").write_bytes(data)
+    monkeypatch.setattr(reader, "TASK_BYTES", len(data) // 3)
+    monkeypatch.setattr(reader, "local_cores", lambda _: 0)
+    sink = ListSink()
+    summary = Pipeline(
+        "shared",
+        inputs={"rows": FileInput(tmp_path / "in", format=name, reader="executors")},
+        transform=lambda rows: rows.selectExpr("`inner`.n", "spark_partition_id() AS task"),
+        sinks={"out": sink},
+        log=tmp_path / "log",
+    ).run(spark, progress=False)
+    assert [row["n"] for row in sink.rows] == IDS
+    assert {row["task"] for row in sink.rows} == {0, 1, 2}
+    assert summary.records == len(IDS)
