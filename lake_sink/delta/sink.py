@@ -25,7 +25,7 @@ from windowlog.access.local_paths import (
     check_local_path,
     expand_table_path,
 )
-from windowlog.access.urls import naming_argument, shown_place
+from windowlog.access.urls import naming_argument, shown_place, url_error
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, Storage, WritesFiles
 from windowlog.errors import BadArgument
@@ -197,6 +197,8 @@ def _location(path: object, storage_options: Mapping[str, object] | None) -> str
         with naming_argument(url="path"):
             return ObjectPlace(text, storage_options).url
     allowed = "Pass a local folder, s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or abfss://…"
+    if not isinstance(text, str) or re.match(r"[A-Za-z][\w+.-]+:/", text):
+        raise url_error("path", path, allowed)
     text = check_local_path("path", text, allowed)
     if storage_options:
         allowed = "A local folder needs no storage_options. Remove them, or pass a URL"

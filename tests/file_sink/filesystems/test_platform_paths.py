@@ -83,6 +83,12 @@ def test_local_names_with_a_colon_still_work(place):
         PLACES[place](path)
 
 
+def test_a_delta_table_refuses_a_url_even_if_such_a_folder_exists():
+    Path("dbfs:/old").mkdir(parents=True)
+    with pytest.raises(BadArgument, match="Only Databricks' own Spark"):
+        DeltaSink("dbfs:/old")
+
+
 def copy(**options):
     Path("in").mkdir(exist_ok=True)
     Path("in/a.txt").write_text("line\n")
