@@ -89,11 +89,11 @@ class CopyNames:
         if path is None:
             return typed_place
         saved_places = _read_saved_targets()
-        # Before 0.5.0, delta:~/t went to ./~/t if a copy into delta:t existed. It stays there.
-        literal_place = path.prefix + os.path.abspath(path.spelled) + path.suffix
-        is_literal = saved_places.get(self.folder_for(literal_place)) == literal_place
-        if path.spelled.startswith(HOME) and is_literal:
-            return literal_place
+        if path.spelled.startswith(HOME):
+            # Before 0.5.0, delta:~/t went to ./~/t if a copy into delta:t existed. It stays there.
+            literal_place = path.prefix + os.path.abspath(path.spelled) + path.suffix
+            if saved_places.get(self.folder_for(literal_place)) == literal_place:
+                return literal_place
         usable_spellings = []
         for spelling in self._list_spellings(path, list(saved_places.values())):
             # The copies into shop.db and ../shop.db would have folders of the same name.
