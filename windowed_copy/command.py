@@ -221,6 +221,11 @@ def _run_command(line: CommandLine, advisor: Advisor) -> None:
     """Print the job, show what a start-over would delete, or save the job and run it."""
     job = build_job(line)
     pipeline = job.load_pipeline()
+    if line.replace and not all(source.is_full for source in pipeline.parts.inputs.values()):
+        tell(
+            "Warning: this source may spread its rows over several windows, and with --replace the"
+            " target keeps only the last window's rows. Leave --replace out to keep them all."
+        )
     if line.print:
         _print_job(job)
         return

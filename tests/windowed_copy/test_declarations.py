@@ -297,3 +297,10 @@ def test_other_packages_metadata_does_not_disturb_a_connector(copy):
     assert "make_input" in copy("plain://x out --print")
     put("more/twin-1.dist-info/entry_points.txt", "[windowed.sources]\nplain = twin:Source")
     assert "acme and twin" in copy("plain://x out --print", 1)
+
+
+@pytest.mark.parametrize(("source", "is_warned"), [("able://x", True), ("landing", False)])
+def test_replacing_from_an_input_that_is_not_full_is_warned_of(copy, source, is_warned):
+    copy(f"{source} {LITE} --table orders --replace")
+    assert ("only the last window's rows" in copy.said) == is_warned
+    assert rows() == FIRST
