@@ -27,7 +27,7 @@ from pyarrow import types
 
 from windowlog.access.threads import ThreadPool
 from windowlog.rows.pieces import slices
-from windowlog.spark.sessions import is_connect
+from windowlog.spark.tasks import local_cores
 from windowlog.spark.versions import frame_of_plan, spark_type, to_nullable
 
 if TYPE_CHECKING:
@@ -71,15 +71,6 @@ _TASK_PER_FILE = {
 }
 _scanners: WeakKeyDictionary[SparkSession, SparkSession] = WeakKeyDictionary()
 _Task = TypeVar("_Task")
-
-
-def local_cores(spark: SparkSession) -> int:
-    """Return how many tasks a local session runs at once, or 0 for any other session."""
-    master = "" if is_connect(spark) else str(spark.conf.get("spark.master", ""))
-    found = re.fullmatch(r"local(?:\[(\d+|\*).*\])?", master)
-    if found is None:
-        return 0
-    return (os.cpu_count() or 1) if found[1] == "*" else int(found[1] or 1)
 
 
 def can_copy(spark: SparkSession) -> bool:

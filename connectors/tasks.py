@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import pyarrow
 
-from connectors.local_copy import copy_table, local_cores
+from connectors.local_copy import copy_table
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import fits_heap
 from windowlog.spark.frames import as_frame
+from windowlog.spark.tasks import local_cores
 from windowlog.spark.versions import count_slots, spark_schema, to_dataframe
 
 if TYPE_CHECKING:

@@ -41,6 +41,7 @@ from windowlog.contracts import (
     Sink,
     SinkContext,
     StartsOver,
+    TakesWideWindows,
     WritesFiles,
 )
 from windowlog.contracts.sink_abilities import KnowsOwners
@@ -55,6 +56,7 @@ from windowlog.ownership.targets import Target
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
+from windowlog.width import DRIVER_WINDOW_BYTES
 from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -122,6 +124,7 @@ class FileSink(
     KnowsOwners,
     WritesFiles,
     PublishesWindowIds,
+    TakesWideWindows,
 ):
     """Writes each window as files into a folder that any reader can read at any time.
 
@@ -319,6 +322,10 @@ class FileSink(
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the types of the published files, and whether they may change."""
         return self._opened().target_columns()
+
+    def widest_window_bytes(self) -> int | None:
+        """Bound the windows of a single file, which the driver writes."""
+        return DRIVER_WINDOW_BYTES if self._settings.single_file else None
 
     def locate_target(self) -> ResolvedLocation:
         """Return the folder or file."""

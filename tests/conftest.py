@@ -5,6 +5,7 @@ from __future__ import annotations
 import gc
 import os
 import random
+import re
 import secrets
 import signal
 import sys
@@ -262,6 +263,12 @@ def windowed_spark(spark: SparkSession) -> SparkSession:
 def outside() -> None:
     """Use this in a test or fixture that starts its own server, downloads or installs something,
     or needs a system program. It keeps the test out of `make test`."""
+
+
+@pytest.fixture
+def as_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Have the kit take a local session for a cluster's, so that it leaves its work to tasks."""
+    monkeypatch.setattr("windowlog.spark.tasks._LOCAL_MASTER", re.compile("no such master"))
 
 
 @pytest.fixture(scope="session")

@@ -54,6 +54,7 @@ class Parts:
     deterministic: bool = True
     is_copy: bool = False
     protection: Protection | None = None
+    wide_windows: bool | None = None
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "inputs", {n: Input.adapt(i) for n, i in self.inputs.items()})

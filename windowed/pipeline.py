@@ -198,6 +198,8 @@ class Pipeline:
             sink commits, so that all sinks and the state agree. Default: True.
         protection: `Protection()` stops the run before it overwrites rows that may not come back,
             as `windowed copy` does. Default: none, so `overwrite()` replaces any named target.
+        wide_windows: Whether a backlog's windows grow with the cluster, for inputs without a limit
+            of your own. Default: True, except for a log that was begun before version 0.5.0.
 
     Raises:
         BadArgument: An argument is invalid, the transform's parameters do not match the inputs,
@@ -236,6 +238,7 @@ class Pipeline:
         retry: RetryPolicy | None = None,
         deterministic: bool = True,
         protection: Protection | None = None,
+        wide_windows: bool | None = None,
     ) -> None:
         validation.check_name(name)
         validation.check_inputs(inputs, is_copy=transform is None)
@@ -245,6 +248,7 @@ class Pipeline:
         validation.check_state(state, checkpoint_every)
         validation.check_deterministic(deterministic)
         validation.check_protection(protection)
+        validation.check_wide_windows(wide_windows)
         self.name = name
         self.inputs = dict(inputs)
         self.sinks = dict(sorted(sinks.items()))
@@ -257,6 +261,7 @@ class Pipeline:
         self.retry = retry or RetryPolicy()
         self.deterministic = deterministic
         self.protection = protection
+        self.wide_windows = wide_windows
         self._in_use = threading.Lock()
         self._locator = locator
         parts, has_state = self.parts, state is not None
@@ -286,6 +291,7 @@ class Pipeline:
             find_locator=lambda: _find_locator(self),
             deterministic=self.deterministic,
             protection=self.protection,
+            wide_windows=self.wide_windows,
         )
 
     @known_arguments

@@ -73,6 +73,13 @@ def check_deterministic(deterministic: Any) -> None:
         raise BadArgument(argument="deterministic", value=deterministic, allowed=allowed)
 
 
+def check_wide_windows(wide_windows: Any) -> None:
+    """Check the argument `wide_windows`."""
+    if wide_windows is not None and not isinstance(wide_windows, bool):
+        allowed = "Pass True or False. To choose a size, pass max_bytes_per_window= to the input"
+        raise BadArgument(argument="wide_windows", value=wide_windows, allowed=allowed)
+
+
 def check_retry(retry: Any) -> None:
     """Require a RetryPolicy or None."""
     if retry is not None and not isinstance(retry, RetryPolicy):

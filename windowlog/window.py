@@ -29,6 +29,7 @@ class Draft:
     sinks: Mapping[str, SinkIdentity]
     run_id: str
     locations: Mapping[str, ResolvedLocation] = field(default_factory=dict)
+    width: str = ""
 
 
 @known_arguments
@@ -43,6 +44,7 @@ class Window:
     transform. `previous` is the digest of the record before it (the first one's: of the header),
     `digest` that of its own stored bytes. `skips` are the permissions recorded beside it.
     `locations` says where the sinks' targets were, as far as that is known.
+    `width` is "wide" if the log's windows may be as wide as a cluster.
     """
 
     id: int
@@ -58,6 +60,7 @@ class Window:
     locations: Mapping[str, ResolvedLocation] = field(
         default_factory=dict, compare=False, repr=False
     )
+    width: str = field(default="", compare=False, repr=False)
 
     @property
     def positions(self) -> dict[str, Json]:
@@ -95,6 +98,8 @@ def to_json(draft: Draft, *, log_id: str, previous: str, planned_at: datetime) -
     }
     if draft.locations:
         body["locations"] = {name: place.to_json() for name, place in draft.locations.items()}
+    if draft.width:
+        body["width"] = draft.width
     return body
 
 
@@ -114,6 +119,7 @@ def from_json(body: Any, *, digest: str) -> Window:
         locations={
             n: ResolvedLocation.from_json(place) for n, place in body.get("locations", {}).items()
         },
+        width=body.get("width", ""),
     )
 
 

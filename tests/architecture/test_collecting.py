@@ -25,6 +25,7 @@ ALLOWED = {
     "jdbc_sink/loads/staging_tables.py": 1,
     "file_sink/writing/uploading.py": 3,  # a row for each file, a header, and no rows
     "lake_sink/tasks.py": 1,
+    "windowlog/spark/tasks.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.
     "file_sink/filesystems/buckets.py": 1,
     "lake_sink/delta/sink.py": 1,

@@ -15,6 +15,7 @@ from windowed.copying import (
     target_columns,
 )
 from windowed.engine.announcing import follows_migrations, keeps_history
+from windowed.engine.width import Width
 from windowed.progress import count_text
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
@@ -32,6 +33,7 @@ from windowlog.contracts.sink import modes_of
 from windowlog.errors import Fenced, warn
 from windowlog.spark.sessions import session_zone
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
+from windowlog.width import keep_usual
 from windowlog.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
 
 if TYPE_CHECKING:
@@ -252,6 +254,7 @@ def open_inputs(
     read_only: bool = False,
     waiting: Callable[[Sequence[str]], None] = lambda _: None,
     recorder: Recorder | None = None,
+    width: Width | None = None,
 ) -> None:
     """Open every input, or `only` one, with its memory and the plans it may not have folded."""
 
@@ -284,5 +287,6 @@ def open_inputs(
                 needs_idle_frames=needs_idle_frames(parts),
                 replays_exactly=len(parts.sinks) > 1 or parts.store is not None or parts.keep > 0,
                 lacks=_lacks(parts, name),
+                widen=keep_usual if width is None else partial(width.widen, name),
             )
         )

@@ -43,6 +43,7 @@ from windowed.engine.keeper import Keeper
 from windowed.engine.keeper import logger as state_logger
 from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
+from windowed.engine.width import Width
 from windowed.monitoring.json_lines import history_listener
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
 from windowed.recovery.anew import may_be_unbound
@@ -134,6 +135,7 @@ class Loop:
     _replay: Iterator[int] = field(default_factory=lambda: iter(()))
     _staging: Staging = field(init=False)
     _recorder: LogRecorder = field(init=False)
+    _width: Width = field(init=False)
     _warnings: deque[KitWarning] = field(default_factory=deque)
     _committed: int = 0
     _since_purge: int = 0
@@ -153,6 +155,7 @@ class Loop:
 
     def __post_init__(self) -> None:
         self.account = Account(self.parts.pipeline)
+        self._width = Width(self.parts, self.spark)
 
     # The steps in their order
 
@@ -174,6 +177,7 @@ class Loop:
         self._recorder.forget()
         elapsed_s = self.clock.monotonic_s() - started_s
         self._log(logging.INFO, "committed window %d in %.2f s", window.id, elapsed_s)
+        self._width.note_commit(window.plans, elapsed_s)
         if self.keeper is not None and self.keeper.is_due:
             self.checkpoint()  # 9
         self.release()  # 10
@@ -243,6 +247,7 @@ class Loop:
             facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
             self._open_inputs()
         self._facts = facts
+        self._width.start(facts)
         self._locations = owners.locate_sinks(self.parts)
         self._owners_seen_s = self.clock.monotonic_s()
         self._held = facts.held_windows()
@@ -262,7 +267,9 @@ class Loop:
 
     def _open_inputs(self) -> None:
         waiting = self.listener.waiting
-        lifecycle.open_inputs(self.parts, self.spark, waiting=waiting, recorder=self._recorder)
+        lifecycle.open_inputs(
+            self.parts, self.spark, waiting=waiting, recorder=self._recorder, width=self._width
+        )
 
     def start_at(self, positions: Mapping[str, Json]) -> None:
         """Plan from these positions on."""
@@ -327,8 +334,10 @@ class Loop:
         if self.parts.log.begun and all(plan.empty for plan in plans.values()):
             self._recorder.forget()
             self._count_duplicates()
+            self._width.note_idle()
             self.release()
             return None
+        self._width.note_plans(plans)
         return plans
 
     def _plan_limited_last(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
@@ -375,6 +384,7 @@ class Loop:
             sinks={name: sink.identity() for name, sink in self.parts.sinks.items()},
             run_id=self.run_id,
             locations=self._locations,
+            width=self._width.mark,
         )
 
     def _create_ledgers(self) -> None:

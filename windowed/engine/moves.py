@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from windowed.engine import lifecycle
+from windowed.engine.width import stored_mark
 from windowlog.contracts import RereadsData, has_ability
 from windowlog.errors import Fenced, tell
 from windowlog.values import Json, Plan
@@ -80,6 +81,7 @@ def record_move(
             sinks={sink.name: sink.identity for sink in facts.sinks},
             run_id=run_id,
             locations=facts.log.window.locations if facts.log.window else {},
+            width=stored_mark(facts),
         )
     )
     if reason is not None:

@@ -252,6 +252,7 @@ def fused(pipeline: Pipeline, fuse: Fuse) -> Pipeline:
         retry=pipeline.retry,
         deterministic=pipeline.deterministic,
         protection=pipeline.protection,
+        wide_windows=pipeline.wide_windows,
     )
 
 

@@ -16,6 +16,7 @@ from windowlog.contracts.base import (
     Schema,
     required,
 )
+from windowlog.contracts.executors import ExecutorNeeds, UsesExecutors
 from windowlog.contracts.input import REJECTS, Input, InputContext, Memory, Recorder
 from windowlog.contracts.input_abilities import (
     ChecksOtherInputs,
@@ -60,6 +61,7 @@ from windowlog.contracts.sink_abilities import (
     RollsUp,
     StagesBatches,
     StartsOver,
+    TakesWideWindows,
     WritesFiles,
 )
 from windowlog.contracts.state import STATE, Checkpoint, Staged, StateContext, StateStore
@@ -69,6 +71,7 @@ from windowlog.rows.news import FrameNews, Migration, SinkNews, TableCopy
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
 from windowlog.values import Bounds, Json, Lag, Plan, RecordCounts, Seek, Skip
+from windowlog.width import WindowLimits
 from windowlog.window import Window
 from windowlog.wiring import (
     Held,
@@ -87,6 +90,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "ChecksOtherInputs",
     "ChecksReplays",
     "DropsDuplicates",
+    "ExecutorNeeds",
     "ExplainsErrors",
     "FeedsMirror",
     "Findings",
@@ -150,10 +154,13 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Storage",
     "StoredRows",
     "TableCopy",
+    "TakesWideWindows",
     "TargetColumns",
     "TargetState",
+    "UsesExecutors",
     "WatchesSource",
     "Window",
+    "WindowLimits",
     "WritesFiles",
     "bypassed_hold",
     "has_ability",

@@ -17,6 +17,7 @@ from windowlog.contracts.released import ReleasedInput
 from windowlog.findings import Findings
 from windowlog.special_kinds import NOT_IN_PYTHON, Special
 from windowlog.values import NOT_COUNTED, Bounds, Json, Lag, Plan, RecordCounts, Seek, Skip
+from windowlog.width import WindowLimits, keep_usual
 from windowlog.wiring import InputIdentity, TargetColumns
 
 if TYPE_CHECKING:
@@ -240,6 +241,9 @@ class InputContext:
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
             neither state nor `keep`. A replay may then give other rows than the first read.
         lacks: The special values, such as infinity, that must not be in the input's frames.
+        widen: `widen(usual, widest)` returns the limits for the next plan, between the input's
+            defaults and the most that it can handle. Call it once in each `plan`, unless the user
+            has set a limit. On a cluster, the answer gives every slot work.
     """
 
     spark: SparkSession | None
@@ -262,3 +266,6 @@ class InputContext:
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
     lacks: Special = field(default=NOT_IN_PYTHON, kw_only=True)
+    widen: Callable[[WindowLimits, WindowLimits], WindowLimits] = field(
+        default=keep_usual, kw_only=True
+    )

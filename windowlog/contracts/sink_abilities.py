@@ -85,6 +85,18 @@ class StagesBatches(Ability):
         """
 
 
+class TakesWideWindows(Ability):
+    """A sink that can take windows as wide as a cluster. Any other keeps them at their size."""
+
+    @required
+    def widest_window_bytes(self) -> int | None:
+        """Return the most input that a widened window may have, or None for any size.
+
+        The reason may be a transaction's timeout, or the driver's disk. An input's usual size is
+        never reduced. It is asked before each plan, so it must be cheap, and the answer may change.
+        """
+
+
 # ----------------------------------------------------------------------------
 # Mirrors
 

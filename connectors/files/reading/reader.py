@@ -32,10 +32,11 @@ from connectors.files.reading.left_out import LeftOutReport, Lines, summarised
 from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
 from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, record_named
 from connectors.files.settings import Settings, check_metadata
-from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable, local_cores
+from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable
 from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
 from windowlog.errors import SourceChanged, warn
 from windowlog.spark.sessions import can_persist
+from windowlog.spark.tasks import local_cores
 from windowlog.spark.versions import spark_schema
 
 if TYPE_CHECKING:

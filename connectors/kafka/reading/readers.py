@@ -33,10 +33,11 @@ from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import BrokerUnavailable, ReadStalled
 from connectors.kafka.reading.failures import explain_read_error
 from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
-from connectors.local_copy import COPY_BYTES_MAX, can_copy, local_cores
+from connectors.local_copy import COPY_BYTES_MAX, can_copy
 from connectors.tasks import split_evenly
 from windowlog.errors import BadArgument, KitError, tell
 from windowlog.spark.sessions import is_connect, without_jvm_logs
+from windowlog.spark.tasks import local_cores
 from windowlog.spark.versions import scala_module
 
 if TYPE_CHECKING:

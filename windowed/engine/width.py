@@ -1,0 +1,150 @@
+"""Decides how wide a window may be, so that a backlog gives every slot of a cluster work.
+
+An input asks only if the user has set no limit. The answer shapes new plans alone, so a replay is
+the same on any cluster. A local session divides a usual window among its cores instead.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from windowlog.contracts import TakesWideWindows, has_ability
+from windowlog.errors import tell
+from windowlog.spark.sessions import session_setting
+from windowlog.spark.tasks import is_cluster
+from windowlog.spark.versions import count_slots
+from windowlog.values import Plan
+from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+    from windowed.components import Parts
+    from windowed.recovery.facts import Facts
+
+logger = logging.getLogger(__name__)
+
+# A slot needs seconds for this much, against which a window's plan and commit are short.
+BYTES_PER_SLOT = 64 * 2**20
+# A window that takes longer than this gains little from more width, and a replay costs more.
+GROWS_BELOW_S = 120.0
+SHRINKS_ABOVE_S = 600.0
+# The values of `Window.width`. A log of an earlier version has neither.
+WIDE = "wide"
+TOLD = "told"
+# With one of these, the slots that a session has now say little about those that it can get.
+_SCALING_SETTINGS = {
+    "spark.dynamicAllocation.enabled": "true",
+    "spark.databricks.clusterUsageTags.clusterScalingType": "autoscaling",
+}
+
+
+class Width:
+    """The width of one run's windows.
+
+    Attributes:
+        mark: What the next window's record says about the width, for later runs.
+    """
+
+    def __init__(self, parts: Parts, spark: SparkSession | None) -> None:
+        self._parts = parts
+        self._spark = spark
+        self.mark = ""
+        # The slots that a backlog has earned, where the session's own number is no guide.
+        self._grown_slots = 1
+        self._planned_slots = 1
+        # By input, the limits of the newest plan, if more slots would have widened them.
+        self._limits: dict[str, WindowLimits] = {}
+
+    def start(self, facts: Facts) -> None:
+        """Take the mark from the log that the run continues."""
+        self.mark = stored_mark(facts)
+        self._limits = {}
+
+    def widen(self, name: str, usual: WindowLimits, widest: WindowLimits) -> WindowLimits:
+        """Return the limits of an input's next plan. This is `InputContext.widen`."""
+        self._limits.pop(name, None)
+        if self._parts.wide_windows is False or not is_cluster(self._spark):
+            return usual
+        size_bytes = min([widest.size_bytes, *self._bounds_for_each_input()])
+        if size_bytes <= usual.size_bytes:
+            return usual
+        widest = WindowLimits(size_bytes, widest.count)
+        self._planned_slots = self._count_slots() if self._is_allowed() else 1
+        limits = _limits_for(self._planned_slots, usual, widest)
+        if limits != widest:
+            self._limits[name] = limits
+        return limits
+
+    def note_plans(self, plans: Mapping[str, Plan]) -> None:
+        """Tell an earlier version's log how to widen it, at its first backlog on a cluster."""
+        if self._is_allowed() or self.mark == TOLD or not self._has_backlog(plans):
+            return
+        self.mark = TOLD
+        tell(
+            f"{self._parts.pipeline}: this backlog would go faster with windows as wide as the"
+            " cluster. An existing log keeps its size, because a wider window can have the same key"
+            " twice. If the transform and sinks allow it, pass Pipeline(..., wide_windows=True).",
+            logger,
+            logging.WARNING,
+        )
+
+    def note_commit(self, plans: Mapping[str, Plan], elapsed_s: float) -> None:
+        """Double the width while a backlog lasts and its windows are quick."""
+        if elapsed_s > SHRINKS_ABOVE_S:
+            self._grown_slots = max(1, self._planned_slots // 2)
+        elif elapsed_s < GROWS_BELOW_S and self._has_backlog(plans):
+            self._grown_slots = 2 * self._planned_slots
+
+    def note_idle(self) -> None:
+        """Begin narrow again, because an idle cluster gives its executors back."""
+        self._grown_slots = 1
+
+    def _is_allowed(self) -> bool:
+        return bool(self._parts.wide_windows) or self.mark == WIDE
+
+    def _count_slots(self) -> int:
+        slots = count_slots(self._spark)
+        may_scale = not slots or any(
+            session_setting(self._spark, name).lower() == value
+            for name, value in _SCALING_SETTINGS.items()
+        )
+        return max(slots, self._grown_slots) if may_scale else slots
+
+    def _bounds_for_each_input(self) -> list[int]:
+        """Return an input's share of each limit in bytes that the rest of the pipeline has."""
+        parts = self._parts
+        bounds = [
+            sink.widest_window_bytes() if has_ability(sink, TakesWideWindows) else 0
+            for sink in parts.sinks.values()
+        ]
+        # Recorded outputs and the changes of a state pass through the driver.
+        if not parts.deterministic or parts.store is not None:
+            bounds.append(DRIVER_WINDOW_BYTES)
+        return [bound // len(parts.inputs) for bound in bounds if bound is not None]
+
+    def _has_backlog(self, plans: Mapping[str, Plan]) -> bool:
+        return any(_is_filled(plans[name], limits) for name, limits in self._limits.items())
+
+
+def stored_mark(facts: Facts) -> str:
+    """Return what the log says about its width. Each window passes it on to the next."""
+    if facts.log.window is not None:
+        return facts.log.window.width
+    # A header with positions replaces a lost log, which may have been an earlier version's.
+    return "" if facts.header.positions else WIDE
+
+
+def _limits_for(slots: int, usual: WindowLimits, widest: WindowLimits) -> WindowLimits:
+    return WindowLimits(
+        size_bytes=max(usual.size_bytes, min(slots * BYTES_PER_SLOT, widest.size_bytes)),
+        count=max(usual.count, min(slots * usual.count, widest.count)),
+    )
+
+
+def _is_filled(plan: Plan, limits: WindowLimits) -> bool:
+    """Tell whether a limit may have ended the plan. Whole files can leave half of it unused."""
+    count = len(plan.parts) if plan.records is None else plan.records
+    return 2 * (plan.bytes or 0) > limits.size_bytes or 2 * count > limits.count
