@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from os import PathLike
 from typing import TYPE_CHECKING, Any, BinaryIO, cast
 
@@ -300,7 +301,7 @@ _PIECE_BYTES = 2**20
 def row_counter(settings: Settings, name: str) -> Callable[[BinaryIO], int] | None:
     """Return a function that counts the rows of file `name`, or None if they cannot be counted."""
     if settings.format in COUNTED:
-        return lambda stream: rows_in(settings.format, stream)
+        return partial(rows_in, settings.format)
     plain = name.endswith(LINES.get(settings.format, "\0"))
     return _lines_in if plain and not other_lines(settings) else None
 

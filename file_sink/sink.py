@@ -28,10 +28,12 @@ from file_sink.runs.own_reads import OwnReads
 from file_sink.runs.single_file import SingleFileRun
 from file_sink.runs.windows import RedoRun, SinkRun, despite_driver
 from file_sink.settings import checked_settings, single_file_settings, tree_of
+from file_sink.writing.uploading import needs_for_uploads
 from windowlog import records
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
 from windowlog.contracts import (
+    ExecutorNeeds,
     KnowsColumns,
     ProposedChange,
     PublishesWindowIds,
@@ -42,6 +44,7 @@ from windowlog.contracts import (
     SinkContext,
     StartsOver,
     TakesWideWindows,
+    UsesExecutors,
     WritesFiles,
 )
 from windowlog.contracts.sink_abilities import KnowsOwners
@@ -56,7 +59,6 @@ from windowlog.ownership.targets import Target
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
-from windowlog.width import DRIVER_WINDOW_BYTES
 from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -125,6 +127,7 @@ class FileSink(
     WritesFiles,
     PublishesWindowIds,
     TakesWideWindows,
+    UsesExecutors,
 ):
     """Writes each window as files into a folder that any reader can read at any time.
 
@@ -324,8 +327,17 @@ class FileSink(
         return self._opened().target_columns()
 
     def widest_window_bytes(self) -> int | None:
-        """Bound the windows of a single file, which the driver writes."""
-        return DRIVER_WINDOW_BYTES if self._settings.single_file else None
+        """Bound the windows of a single file, and those that would have too many files."""
+        return self._opened().widest_window_bytes()
+
+    def executor_needs(self) -> Sequence[ExecutorNeeds]:
+        """Name the bucket or the mounted folder. Spark reaches HDFS by its own settings."""
+        if self._settings.single_file:
+            return ()
+        staging = self._places().staging
+        if isinstance(self._tree, BucketTree):
+            return [needs_for_uploads(self._tree, staging)]
+        return [ExecutorNeeds(writes=[staging])] if isinstance(self._tree, LocalTree) else ()
 
     def locate_target(self) -> ResolvedLocation:
         """Return the folder or file."""

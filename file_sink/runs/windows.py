@@ -342,6 +342,10 @@ class SinkRun:
         with self._conforming.converted(rows, rows.schema, columns.schema):
             pass
 
+    def widest_window_bytes(self) -> int | None:
+        """Return the most input for one window, or None for any size."""
+        return self._staging.widest_window_bytes()
+
     def stage(self, window: Window, frame: Frame) -> None:
         """Write the window's files, replacing anything staged earlier."""
         self._usable()

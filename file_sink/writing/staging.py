@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Protocol
 from uuid import uuid4
@@ -19,15 +19,17 @@ from file_sink.layout import join_path
 from file_sink.manifests import Staged, StagedFile
 from file_sink.settings import COUNTED, can_hold, row_counter
 from file_sink.writing import writers
+from file_sink.writing.measuring import Measurer
 from file_sink.writing.uploading import Upload
 from windowlog import records
 from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitError
 from windowlog.records import STATES
 from windowlog.storage.local import explain_os_error
+from windowlog.width import DRIVER_WINDOW_BYTES
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
+    from pyspark.sql import DataFrame, SparkSession
 
     from file_sink.filesystems.tree import Tree
     from file_sink.settings import Settings
@@ -88,6 +90,8 @@ class StatePlaces:
 
 # The manifest lists every file, at about 150 bytes each, and is read at each start.
 FILES_MAX = 100_000
+# This leaves room for a window that has more partitions than the one before it.
+_WIDE_WINDOW_FILES = FILES_MAX // 10
 # Threads let syncing, which waits for the disk, overlap with hashing, which needs the CPU.
 _READERS = 4
 
@@ -104,6 +108,8 @@ class Staging:
         self._sink = sink
         self._run_id = run_id
         self._is_probed = False
+        self._measurer = Measurer(settings, sink)
+        self._input_bytes_per_file = 0
         # The number in the names of staged folders, by which they are swept. None: the window's.
         self.number: int | None = None
 
@@ -117,11 +123,34 @@ class Staging:
         sizes = [plan.bytes for plan in window.plans.values() if plan.bytes is not None]
         input_bytes = sum(sizes) if sizes else None
         if isinstance(self._tree, BucketTree) and not isinstance(frame, pyarrow.Table):
-            return self._upload(self._tree, frame, window.id, input_bytes, defaults)
-        written = self.write(frame, window.id, input_bytes, defaults)
+            staged = self._upload(self._tree, frame, window.id, input_bytes, defaults)
+        else:
+            staged = self._write_and_settle(frame, window.id, input_bytes, defaults)
+        if input_bytes and staged.files:
+            self._input_bytes_per_file = input_bytes // len(staged.files)
+        return staged
+
+    def widest_window_bytes(self) -> int | None:
+        """Return the most input for one window, or None for any size."""
+        if self._settings.single_file:
+            return DRIVER_WINDOW_BYTES
+        if self._settings.partition_by:
+            # Each task may write a file for each partition, and only a window shows how many.
+            return self._input_bytes_per_file * _WIDE_WINDOW_FILES
+        return None
+
+    def _write_and_settle(
+        self,
+        frame: DataFrame | pyarrow.Table,
+        window_id: int,
+        input_bytes: int | None,
+        defaults: Mapping[str, str],
+    ) -> Staged:
+        spark = None if isinstance(frame, pyarrow.Table) else frame.sparkSession
+        written = self.write(frame, window_id, input_bytes, defaults)
         try:
             keep_empty = self._settings.keeps_empty_file and not written.rows
-            return self.settle(written, window.id, keep_empty=keep_empty)
+            return self.settle(written, window_id, keep_empty=keep_empty, spark=spark)
         except BaseException:
             self.drop(written)
             raise
@@ -285,7 +314,14 @@ class Staging:
             return Staged()
         return Staged(name, rows=rows)
 
-    def settle(self, written: Staged, window_id: int, *, keep_empty: bool = False) -> Staged:
+    def settle(
+        self,
+        written: Staged,
+        window_id: int,
+        *,
+        keep_empty: bool = False,
+        spark: SparkSession | None = None,
+    ) -> Staged:
         """Sync, count and fingerprint written files. Delete empty ones unless `keep_empty`."""
         name, rows = written.folder, written.rows
         if not name:
@@ -293,17 +329,7 @@ class Staging:
         folder = self._places.staged(name)
         found = walk(self._tree, folder)
         self._check_count(len(found), window_id)
-        with ThreadPool(_READERS) as pool:
-            pairs = [
-                (
-                    pool.submit(self._tree.sync, layout.join_path(folder, name)),
-                    pool.submit(self._file, folder, name, size),
-                )
-                for name, size in found
-            ]
-            for synced, _ in pairs:
-                synced.result()
-            files = [read.result() for _, read in pairs]
+        files = self._sync_and_measure(folder, found, spark)
         counted = [file.rows for file in files if file.rows is not None]
         if len(counted) == len(files):
             self._compare(rows, sum(counted), window_id)
@@ -321,6 +347,24 @@ class Staging:
             "Staged window %d in %s: rows=%d, files=%d", window_id, folder, rows, len(files)
         )
         return Staged(name, tuple(files), rows)
+
+    def _sync_and_measure(
+        self, folder: str, sizes: Sequence[tuple[str, int]], spark: SparkSession | None
+    ) -> list[StagedFile]:
+        # A subclass may have another kind of fingerprint.
+        is_mounted = type(self._tree) is LocalTree
+        files = self._measurer.measure(spark, folder, sizes) if is_mounted else {}
+        syncs = []
+        reads = {}
+        with ThreadPool(_READERS) as pool:
+            for name, size in sizes:
+                syncs.append(pool.submit(self._tree.sync, join_path(folder, name)))
+                if name not in files:
+                    reads[name] = pool.submit(self._file, folder, name, size)
+            for sync in syncs:
+                sync.result()
+            files |= {name: read.result() for name, read in reads.items()}
+        return [files[name] for name, _ in sizes]
 
     def seen(self, written: Staged, window_id: int) -> list[StagedFile]:
         """Return the files without fingerprints. Raises CountsDiffer if their footers lack rows."""

@@ -14,6 +14,7 @@ import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import groupby
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any
@@ -29,7 +30,8 @@ from file_sink.manifests import StagedFile
 from file_sink.settings import LINES
 from file_sink.writing import writers
 from file_sink.writing.writers import GROUP_BYTES, TIMESTAMP_TYPE, ValuesLost, is_misread
-from windowlog.access.buckets.in_tasks import open_store, reason_of
+from windowlog.access.buckets.in_tasks import open_store, reason_of, try_listing
+from windowlog.contracts import ExecutorNeeds
 from windowlog.spark.casts import quoted
 from windowlog.spark.sessions import session_setting
 from windowlog.spark.shipping import shipped
@@ -214,6 +216,16 @@ def _marked(kind: str, reason: object) -> RuntimeError:
 
 # ----------------------------------------------------------------------------
 # In the driver
+
+
+def needs_for_uploads(tree: BucketTree, folder: str) -> ExecutorNeeds:
+    """Say what tasks need to upload into this folder."""
+    login = tree.bucket.login()
+    return ExecutorNeeds(
+        packages=["obstore"],
+        server=f"the bucket {login['bucket']}",
+        connect=partial(try_listing, login, tree.key(folder)),
+    )
 
 
 class Upload:

@@ -45,6 +45,16 @@ def open_store(login: Mapping[str, Any], *, retries: int = 10) -> Any:
     )
 
 
+def try_listing(login: Mapping[str, Any], prefix: str) -> None:
+    """List the first objects below a prefix, for a check. Raises OSError without secrets."""
+    from obstore.exceptions import BaseError
+
+    try:
+        next(open_store(login, retries=0).list(prefix, chunk_size=1), None)
+    except (BaseError, FileNotFoundError) as error:
+        raise OSError(reason_of(error, login)) from None
+
+
 def reason_of(error: BaseException, login: Mapping[str, Any]) -> str:
     """Return the cause of a client's error as one line without secrets."""
     text, _, details = re.sub(r"\x1b\[\d+m|↳", "", str(error)).partition("Debug source:")
