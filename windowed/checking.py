@@ -23,6 +23,7 @@ from windowed.recovery.facts import Facts, read_facts
 from windowed.recovery.refusals import InputChanged
 from windowed.recovery.rejects import late_entries
 from windowed.recovery.table import TABLE, Decision, decide, refusal_error
+from windowed.spark.executors import try_executors
 from windowed.spark.frames import (
     arrow_schema,
     count_records,
@@ -189,6 +190,7 @@ class PipelineCheck:
                 for name, sink in self._parts.sinks.items():
                     with self._about(f"sink {name}"):
                         self._try_sink(name, sink, window, outputs.get(name))
+                        try_executors(self._findings, self._loop.spark, sink)
             finally:
                 close_quietly(self._all)
         return self._findings
@@ -336,6 +338,7 @@ class PipelineCheck:
                 lifecycle.open_inputs(parts, self._loop.spark, only=name, read_only=True)
                 bounds = source.bounds()
                 may_plan = source.preflight(self._findings, positions.get(name), bounds)
+                try_executors(self._findings, self._loop.spark, source)
                 if not window.digest:
                     after = positions.get(name)
                     plan = source.plan(after, bounds) if may_plan else Plan((), after)

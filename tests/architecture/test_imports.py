@@ -40,6 +40,7 @@ WITH_FALLBACK = (
     Path("lake_sink/iceberg/spark.py"),
     Path("lake_sink/spark/table.py"),
     Path("windowed/spark/classic.py"),
+    Path("windowed/spark/labels.py"),
     Path("windowed/spark/plans.py"),
     Path("windowed/spark/session.py"),
     Path("windowlog/spark/sessions.py"),

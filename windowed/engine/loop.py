@@ -164,7 +164,9 @@ class Loop:
         self._seconds_before = dict(self.timing.seconds)
         self._written = {}
         for window_id in self._replay:
+            self._label_jobs(f"window {window_id} (replay)")
             return self.entering(self._begin_replay(window_id))
+        self._label_jobs(f"window {self.parts.log.newest + 1}")
         plans = self._plan_new(bounds)  # 1
         return None if plans is None else self.entering(self._append(plans))  # 2
 
@@ -209,6 +211,7 @@ class Loop:
         """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
         given_listener = Listeners([self.listener]).for_pipeline(self.parts.pipeline)
         self.listener = Listeners([given_listener], self._warnings)
+        self._label_jobs("start")
         with self.timing.step("decide"):
             decision = self._start(*starting_over.recover(self.parts, self.run_id, self.spark))
         # Only now, because a refused start must leave the log's folder as it is.
@@ -634,6 +637,10 @@ class Loop:
             for name, bounds in (self._bounds or {}).items()
         }
         return {name: lag for name, lag in found.items() if lag is not None}
+
+    def _label_jobs(self, subject: str) -> None:
+        self.timing.spark = self.spark
+        self.timing.subject = f"{self.parts.pipeline}, {subject}"
 
     def _metrics(self, window: Window, duplicates: int) -> WindowMetrics:
         sizes = [plan.bytes for plan in window.plans.values() if plan.bytes is not None]

@@ -10,7 +10,8 @@ import logging
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from windowlog.contracts import TakesWideWindows, has_ability
+from windowlog.contracts import Sink, TakesWideWindows, has_ability
+from windowlog.contracts.base import bypasses, own_class
 from windowlog.errors import tell
 from windowlog.spark.sessions import session_setting
 from windowlog.spark.tasks import is_cluster
@@ -116,10 +117,7 @@ class Width:
     def _bounds_for_each_input(self) -> list[int]:
         """Return an input's share of each limit in bytes that the rest of the pipeline has."""
         parts = self._parts
-        bounds = [
-            sink.widest_window_bytes() if has_ability(sink, TakesWideWindows) else 0
-            for sink in parts.sinks.values()
-        ]
+        bounds = [_widest_bytes(sink) for sink in parts.sinks.values()]
         # Recorded outputs and the changes of a state pass through the driver.
         if not parts.deterministic or parts.store is not None:
             bounds.append(DRIVER_WINDOW_BYTES)
@@ -135,6 +133,14 @@ def stored_mark(facts: Facts) -> str:
         return facts.log.window.width
     # A header with positions replaces a lost log, which may have been an earlier version's.
     return "" if facts.header.positions else WIDE
+
+
+def _widest_bytes(sink: Sink) -> int | None:
+    # A subclass with a `stage` of its own may bring all rows to the driver.
+    is_overridden = bypasses(own_class(sink), "widest_window_bytes", ["stage"])
+    if is_overridden or not has_ability(sink, TakesWideWindows):
+        return 0
+    return sink.widest_window_bytes()
 
 
 def _limits_for(slots: int, usual: WindowLimits, widest: WindowLimits) -> WindowLimits:

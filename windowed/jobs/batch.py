@@ -42,6 +42,7 @@ from windowed.spark.frames import (
     type_name,
 )
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
+from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
 from windowlog.arguments import known_arguments, signature_of
@@ -309,7 +310,7 @@ class _RunWrite:
         self._run = run
         self._adopt = adopt
         self._redo = redo
-        self._timing = Timing()
+        self._timing = Timing(spark=session_of(frame), subject=f"{job.name}, run {run}")
         self._caches = ExitStack()
         self._has_staged = False
         self._has_checked_recording = False
@@ -364,7 +365,8 @@ class _RunWrite:
         lost_races = 0
         while True:
             try:
-                self._attempt_write()
+                with explaining_worker_errors():
+                    self._attempt_write()
                 return
             except Fenced:
                 lost_races += 1

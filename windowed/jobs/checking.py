@@ -12,6 +12,7 @@ from windowed.jobs.job import Job
 from windowed.jobs.refusals import STREAM
 from windowed.jobs.runs import BATCH_JOB, JOB_ENTRY_KEY, ListedRun, batch_log_id
 from windowed.jobs.words import job_words
+from windowed.spark.executors import try_executors
 from windowed.spark.frames import frames_of, is_frame, type_name
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowlog.arguments import known_arguments
@@ -82,6 +83,7 @@ def check(
                         sink_window = replace(window, id=window_id)
                         rows = rows_by_sink.get(sink_name)
                         try_sink(findings, job.sinks[sink_name], sink_window, rows)
+                        try_executors(findings, context.spark, job.sinks[sink_name])
             finally:
                 job.close()
     return findings

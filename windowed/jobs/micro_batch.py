@@ -37,6 +37,7 @@ from windowed.spark.frames import (
     session_of,
 )
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
+from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
 from windowlog.errors import Fenced, KitError
 from windowlog.values import Plan
@@ -167,7 +168,8 @@ class BatchWrite:
         self._warn_of_totals_before_write()
         while True:
             try:
-                attempt()
+                with explaining_worker_errors():
+                    attempt()
                 break
             except Fenced:
                 # The ledger has moved. Reading it again leads to a skip or to the exact refusal.

@@ -1,0 +1,126 @@
+"""Tries on the executors what the tasks of a connector need, for `check`."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Iterator, Sequence
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+from windowed.progress import count_text
+from windowed.run_errors import WorkersUnfit
+from windowed.spark.workers import explaining_worker_errors
+from windowlog.contracts import ExecutorNeeds, UsesExecutors, has_ability
+from windowlog.findings import Findings
+from windowlog.redaction import redacted
+from windowlog.spark.tasks import is_cluster, run_in_tasks
+from windowlog.spark.versions import count_slots
+
+# Spark deals tasks out to its executors in turn. Each task may open a connection to a server.
+_TASKS_MAX = 16
+_HOSTS_NAMED = 3
+_FALLBACK = "Until then, the driver does this work alone, which is slower."
+
+
+def try_executors(findings: Findings, spark: Any, connector: object) -> None:
+    """Run tasks that try what the connector's large windows need, and add what they lack."""
+    if not is_cluster(spark) or not has_ability(connector, UsesExecutors):
+        return
+    for needs in connector.executor_needs():
+        try:
+            with explaining_worker_errors():
+                problems_by_host = _ask_hosts(spark, needs)
+        except WorkersUnfit as error:
+            # Spark's own readers and writers run without Python on the executors.
+            is_fatal = bool(needs.packages) and not needs.has_fallback
+            findings.add("error" if is_fatal else "warning", error)
+        else:
+            _report(findings, needs, problems_by_host)
+
+
+def _ask_hosts(spark: Any, needs: ExecutorNeeds) -> dict[str, set[str]]:
+    # A folder that the run has yet to create is tried by its nearest parent.
+    writes = [_nearest_folder(path) for path in needs.writes]
+    # What the driver itself lacks is reported by the connector.
+    reads = [os.path.abspath(path) for path in needs.reads if os.path.exists(path)]
+    count = min(count_slots(spark) or 2, _TASKS_MAX)
+    problems_by_host: dict[str, set[str]] = {}
+    for host, problems in run_in_tasks(spark, _try_in_task, [(needs, reads, writes)] * count):
+        problems_by_host.setdefault(host, set()).update(problems)
+    return problems_by_host
+
+
+def _nearest_folder(folder: str) -> str:
+    path = Path(os.path.abspath(folder))
+    return str(next(parent for parent in (path, *path.parents) if os.path.exists(parent)))
+
+
+def _report(
+    findings: Findings, needs: ExecutorNeeds, problems_by_host: dict[str, set[str]]
+) -> None:
+    problems = sorted(set[str]().union(*problems_by_host.values()))
+    for problem in problems:
+        hosts = sorted(host for host, found in problems_by_host.items() if problem in found)
+        others = " and others" if len(hosts) > _HOSTS_NAMED else ""
+        text = f"Executors on {', '.join(hosts[:_HOSTS_NAMED])}{others} {redacted(problem)}"
+        if needs.has_fallback:
+            findings.add("warning", f"{text} {_FALLBACK}")
+        else:
+            findings.add("error", text)
+    if problems:
+        return
+    existing = filter(os.path.exists, [*needs.reads, *needs.writes])
+    if tried := ", ".join(filter(None, [*needs.packages, *existing, needs.server])):
+        findings.add("ok", f"Executors on {count_text(len(problems_by_host), 'host')}: {tried}")
+    for folder in needs.writes:
+        if not os.path.exists(folder):
+            text = f"Whether executors share {folder} is not known, because it does not exist yet."
+            findings.add("unchecked", text)
+
+
+# ----------------------------------------------------------------------------
+# In a task
+
+
+def _try_in_task(work: tuple[ExecutorNeeds, Sequence[str], Sequence[str]]) -> tuple[str, list[str]]:
+    """Return the host's name, and each problem with its remedy."""
+    needs, reads, writes = work
+    # Without its client's package, a server could only fail for the same reason again.
+    problems = list(_package_problems(needs.packages)) or list(_server_problems(needs))
+    problems += _folder_problems(reads, os.R_OK, "read")
+    problems += _folder_problems(writes, os.W_OK | os.X_OK, "write to")
+    return socket.gethostname(), problems
+
+
+def _package_problems(packages: Sequence[str]) -> Iterator[str]:
+    for package in packages:
+        try:
+            import_module(package)
+        except ImportError as error:
+            yield f"cannot import {package}: {_one_line(error)}. Install it in their Python."
+
+
+def _server_problems(needs: ExecutorNeeds) -> Iterator[str]:
+    if needs.connect is None:
+        return
+    try:
+        needs.connect()
+    except Exception as error:  # noqa: BLE001 (each client raises its own)
+        yield (
+            f"cannot use {needs.server}: {_one_line(error)}. Use an address that they can reach,"
+            " and let them log in."
+        )
+
+
+def _folder_problems(paths: Sequence[str], rights: int, verb: str) -> Iterator[str]:
+    for path in paths:
+        if not os.path.exists(path):
+            yield f"do not see {path}. Mount it there under the same path, or use a bucket."
+        elif not os.access(path, rights):
+            yield f"may not {verb} {path}. Give their user that right."
+
+
+def _one_line(error: Exception) -> str:
+    return " ".join(str(error).split()).rstrip(".") or type(error).__name__
