@@ -93,6 +93,7 @@ nav:
       - Deploying: deploy.md
       - Monitoring: monitoring.md
       - Memory: memory.md
+      - Scaling: scaling.md
       - Recovery: recovery.md
       - What the kit deletes: deleting.md
       - Redoing windows: redo.md
