@@ -20,13 +20,18 @@ Version = tuple[str, str]
 # fetch(version, start, end) returns exactly these bytes.
 Fetch = Callable[[Version, int, int], bytes]
 
-# A request costs money, and takes as long as the transfer of about this much.
-BLOCK_BYTES = 256 * 2**10
+# A header, a footer or a small column is rounded up to blocks of this size.
+BLOCK_BYTES = 64 * 2**10
+# Small reads that follow each other get this many blocks. A request costs money, and takes as long
+# as their transfer.
+_STEP_BLOCKS = 4
 # Planning reads an object's first MiB and its end, so a smaller one is fetched whole.
 WHOLE_BYTES = 2 * 2**20
 # A read of this size is part of a sequential scan.
 _SCAN_BYTES = 2**20
-# Enough for a window of the default size, or to read ahead in twenty columns of a Parquet file.
+# The largest read for which neither a bucket nor HDFS is asked for the following megabytes.
+EXACT_BYTES_MAX = _SCAN_BYTES - BLOCK_BYTES
+# Enough for a window of the default size.
 CACHE_BYTES = 80 * 2**20
 
 # Spark passes only the text of a task's error to the driver, which looks for these words.
@@ -50,6 +55,20 @@ def fetch_range(store: Any, version: Version, start: int, end: int) -> bytes | N
     return data if len(data) == end - start else None
 
 
+def without_reading_ahead(read: Read) -> Read:
+    """Return a `Read` that is never taken for a sequential scan, for files stored by column."""
+
+    def read_in_steps(length: int, offset: int) -> bytes:
+        """Split a read of a size that would be extended."""
+        if not EXACT_BYTES_MAX < length < AHEAD_BYTES:
+            return read(length, offset)
+        end = offset + length
+        starts = range(offset, end, EXACT_BYTES_MAX)
+        return b"".join(read(min(EXACT_BYTES_MAX, end - start), start) for start in starts)
+
+    return read_in_steps
+
+
 class BlockCache:
     """Reads objects in blocks and keeps those used last. A version never changes."""
 
@@ -59,23 +78,44 @@ class BlockCache:
         self._bytes = 0
 
     def read(self, version: Version, size: int, length: int, offset: int) -> bytes:
-        """Read within the first `size` bytes of an object, with at most one request."""
+        """Read within the first `size` bytes of an object. No cached block is fetched again."""
         end = min(offset + length, size)
         if offset >= end:
             return b""
-        starts = range(offset - offset % BLOCK_BYTES, end, BLOCK_BYTES)
         found = []
-        for start in starts:
-            if not self.has(version, start, end):
-                low, high = _request_for(size, start, end, scans=length >= _SCAN_BYTES)
-                data = self._fetch(version, low, high)
-                self.add(version, low, data)
-                found.append(memoryview(data)[max(offset, start) - low : end - low])
-                break
-            self._blocks.move_to_end((version, start))
-            block = memoryview(self._blocks[version, start])
-            found.append(block[max(offset - start, 0) : end - start])
+        while offset < end:
+            start = offset - offset % BLOCK_BYTES
+            if self.has(version, start, end):
+                self._blocks.move_to_end((version, start))
+                data = self._blocks[version, start]
+            else:
+                start, high = self._request_for(
+                    version, size, start, end, scans=length >= _SCAN_BYTES
+                )
+                data = self._fetch(version, start, high)
+                self.add(version, start, data)
+            found.append(memoryview(data)[offset - start : end - start])
+            offset = start + len(data)
         return b"".join(found)
+
+    def _request_for(
+        self, version: Version, size: int, start: int, end: int, *, scans: bool
+    ) -> tuple[int, int]:
+        """Return the range to request when the block at `start` is needed, up to `end`."""
+        if size <= WHOLE_BYTES:
+            return 0, size
+        if scans:
+            end = max(end, start + AHEAD_BYTES)
+        elif self._follows_run(version, start):
+            end = max(end, start + _STEP_BLOCKS * BLOCK_BYTES)
+        high = start + BLOCK_BYTES
+        while high < min(end, size) and not self.has(version, high, size):
+            high += BLOCK_BYTES
+        return start, min(high, size)
+
+    def _follows_run(self, version: Version, start: int) -> bool:
+        before = range(start - _STEP_BLOCKS * BLOCK_BYTES, start, BLOCK_BYTES)
+        return all((version, block) in self._blocks for block in before)
 
     def has(self, version: Version, start: int, end: int) -> bool:
         """Tell whether the block at `start` is cached, as far as it lies before `end`."""
@@ -89,14 +129,6 @@ class BlockCache:
             self._bytes += len(block)
             while self._bytes > CACHE_BYTES:
                 self._bytes -= len(self._blocks.popitem(last=False)[1])
-
-
-def _request_for(size: int, start: int, end: int, *, scans: bool) -> tuple[int, int]:
-    """Return the range to request when the block at `start` is needed, up to `end`."""
-    if size <= WHOLE_BYTES:
-        return 0, size
-    high = max(end, start + AHEAD_BYTES) if scans else end
-    return start, min(high + -high % BLOCK_BYTES, size)
 
 
 class TaskObjects:

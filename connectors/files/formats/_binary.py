@@ -16,6 +16,7 @@ from connectors.decoding.reasons import Reason
 from connectors.decoding.text.converter import OPTION_PARSERS, Converter, Notation
 from connectors.decoding.text.notation import OptionParser
 from connectors.files.filesystems.file_readers import Read
+from connectors.files.filesystems.object_readers import without_reading_ahead
 from connectors.files.formats._casts import Caster, as_json, plain
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._flat import FlatNames, leaf
@@ -88,7 +89,7 @@ class BinaryFormat(TypedFormat):
     """A format whose files name their columns and types. It defines `magic` and `open`.
 
     Attributes:
-        groups: The row groups that `records` reads, from `divide`. None stands for the whole file.
+        groups: The row groups that `records` reads. None stands for the whole file.
     """
 
     read_whole = True
@@ -119,20 +120,11 @@ class BinaryFormat(TypedFormat):
             raise NotThisFormat(f"it can only be read whole, not from byte {start}")
         return self._decoded(read, end, cache(partial(self._count_earlier_rows, read, end)))
 
-    def divide(self, read: Read, end: int, count: int) -> list[range]:
-        """Divide a file's row groups into at most `count` runs, by reading only its footer.
+    def count_rows_by_group(self, read: Read, end: int) -> list[int]:
+        """Return the number of rows in each row group by the footer, or raise a FileFault.
 
         Return [] if one task must read the file. That task also reports any damage.
         """
-        try:
-            row_counts = self._count_rows_by_group(read, end)
-        except FileFault:
-            return []
-        total = len(row_counts)
-        count = min(count, total)
-        return [range(total * at // count, total * (at + 1) // count) for at in range(count)]
-
-    def _count_rows_by_group(self, read: Read, end: int) -> list[int]:
         with self.replace(groups=None, flatten=False)._opened(read, end) as table:
             row_counts = table.count_rows_by_group()
             is_intact = len(row_counts) == len(table.groups) and sum(row_counts) == table.row_count
@@ -141,7 +133,7 @@ class BinaryFormat(TypedFormat):
     def _count_earlier_rows(self, read: Read, end: int) -> int:
         if self.groups is None:
             return 0
-        return sum(self._count_rows_by_group(read, end)[: self.groups.start])
+        return sum(self.count_rows_by_group(read, end)[: self.groups.start])
 
     def _decoded(self, read: Read, end: int, earlier: Callable[[], int]) -> Iterator[Decoded]:
         """`earlier` counts the records before these, and is called only if a number is needed."""
@@ -218,7 +210,8 @@ class BinaryFormat(TypedFormat):
 
     @contextmanager
     def _opened(self, read: Read, end: int) -> Iterator[StoredTable]:
-        file = SeekableFile(read, end)
+        # What follows a column in the file is another column, or the rows of another task.
+        file = SeekableFile(without_reading_ahead(read) if self.read_whole else read, end)
         try:
             table = self.open(file)
             if self.groups is not None:

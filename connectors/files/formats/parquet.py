@@ -11,6 +11,7 @@ import pyarrow.parquet
 
 from connectors.decoding.arrow_types import map_leaves
 from connectors.files.filesystems.file_readers import Read
+from connectors.files.filesystems.object_readers import EXACT_BYTES_MAX
 from connectors.files.formats._batches import (
     BATCH_ROWS,
     DECODED_BYTES,
@@ -24,7 +25,7 @@ from connectors.files.formats._julian import Julian
 from connectors.files.formats._typed import SeekableFile
 
 # Without a buffer, pyarrow loads a whole row group. Each column has its own.
-_BUFFER_BYTES = 2**20
+_BUFFER_BYTES = EXACT_BYTES_MAX
 # So many rows are read at a time if nothing tells how long their values are.
 _FEW_ROWS = 128
 

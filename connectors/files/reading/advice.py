@@ -27,8 +27,9 @@ from connectors.files.formats.csv import Csv
 from connectors.files.planning.index import printable
 from connectors.files.planning.planner import encoding_of
 from connectors.files.read_errors import ContentError
-from connectors.files.reading.inference import SAMPLE_BYTES, Sampler
-from connectors.files.reading.problems import LineFinder
+from connectors.files.reading.inference import Sampler
+from connectors.files.reading.line_numbers import LineFinder
+from connectors.files.reading.samples import SAMPLE_BYTES
 from connectors.files.reading.target_types import TargetTypes
 from windowlog.errors import KitError
 from windowlog.rows.conversion import is_text

@@ -76,6 +76,11 @@ class Checker:
         self.window = window
         self._locator = locator
 
+    @property
+    def locator(self) -> Locator:
+        """Opens files without checking them."""
+        return self._locator
+
     @contextmanager
     def open(self, piece: FileRange) -> Iterator[OpenFile]:
         """Open the range's file under its current path, or else a rotated or restored copy.

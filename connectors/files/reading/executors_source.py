@@ -11,20 +11,16 @@ import os
 import pickle
 import secrets
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
 from dataclasses import replace
-from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow
 from pyspark.accumulators import Accumulator, AccumulatorParam
 
-from connectors.files.filesystems.compression import Decompressed
-from connectors.files.filesystems.file_readers import Read, hdfs_file, local_file, tail_digest
-from connectors.files.filesystems.object_readers import TaskObjects
 from connectors.files.formats import Format
 from connectors.files.formats._rows import Rows
 from connectors.files.reading.left_out import Lines, summarised
+from connectors.files.reading.task_ranges import Opener, TaskRange, open_range, opener_for
 from windowlog.spark.sessions import is_connect
 from windowlog.spark.shipping import pickled, shipped
 from windowlog.spark.versions import (
@@ -39,10 +35,6 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-# (address, path, start, end, digests before start and end, encoding, codec, bytes on disk)
-TaskRange = tuple[str, str, int, int, str, str, str | None, str | None, int]
-# Opens the file at an address, to be read up to an offset.
-Opener = Callable[[str, int], AbstractContextManager[Read]]
 # What a task has read: the number of rows and rejects, and the lines that it left out.
 Counts = tuple[int, list[Lines]]
 
@@ -54,13 +46,6 @@ _ONLY_COUNTS = "counts"
 _PROBES_MAX = 16
 # Spark shows a source's name, so the name holds a number in place of the login.
 _login_numbers: dict[str, int] = {}
-
-
-class Task(NamedTuple):
-    """What one task reads. With `groups`, it reads only those row groups of its one file."""
-
-    ranges: Sequence[TaskRange]
-    groups: tuple[int, int] | None = None
 
 
 class _Merge(AccumulatorParam[dict[str, Counts]]):
@@ -177,13 +162,12 @@ class RangeReader(_spark.DataSourceReader):  # type: ignore[misc, name-defined]
 
     def read(self, partition: Any) -> Iterator[Any]:
         """Yield the rows in an executor, and report their number."""
-        ticket, (ranges, groups) = partition.value
+        ticket, places = partition.value
+        ranges = [TaskRange(*place) for place in places]
         file_format, rows = self._format.open(), 0
         left_out: list[Any] = []
         if self._format.is_typed:
-            typed = cast("Rows", file_format)
-            inner = typed.inner.replace(groups=range(*groups)) if groups else typed.inner
-            file_format = replace(typed, inner=inner, left_out=left_out)
+            file_format = replace(cast("Rows", file_format), left_out=left_out)
         for batch in decode_ranges(file_format, self._opener, ranges):
             rows += len(batch)
             if not self._only_counts:
@@ -198,17 +182,13 @@ def decode_ranges(
     file_format: Format, opener: Opener, ranges: Sequence[TaskRange]
 ) -> Iterator[pyarrow.RecordBatch]:
     """Yield the rows of the ranges. Fail if the bytes are not those that were planned."""
-    for address, path, start, end, before_start, before_end, encoding, codec, size in ranges:
-        with opener(address, size) as raw:
-            read = raw if codec is None else Decompressed(raw, codec).read
-            for offset, digest in ((start, before_start), (end, before_end)):
-                if tail_digest(read, offset) != digest:
-                    raise RuntimeError(
-                        f"{address}: the bytes before byte {offset} have changed since the"
-                        " window was planned. Check that executors see the same files as the"
-                        " driver, then run the pipeline again."
-                    )
-            yield from file_format.with_encoding(encoding).decode(read, path, start, end)
+    for piece in ranges:
+        reader = file_format.with_encoding(piece.encoding)
+        if piece.groups is not None:
+            typed = cast("Rows", reader)
+            reader = replace(typed, inner=typed.inner.replace(groups=range(*piece.groups)))
+        with open_range(opener, piece) as read:
+            yield from reader.decode(read, piece.path, piece.start, piece.end)
 
 
 def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[RangeSource]:
@@ -217,13 +197,10 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
     The login travels with the pickled class and not as an option, because Spark shows options.
     """
     name = f"{RangeSource.format_name}_{file_format.name}"
-    opener: Opener = local_file
+    opener = opener_for(login)
     if login is not None:
         number = _login_numbers.setdefault(repr(sorted(login.items())), len(_login_numbers))
-        if "bucket" in login:
-            name, opener = f"{name}_objects_{number}", TaskObjects(dict(login)).open
-        else:
-            name, opener = f"{name}_hdfs_{number}", partial(hdfs_file, dict(login))
+        name += f"_objects_{number}" if "bucket" in login else f"_hdfs_{number}"
     sealed = SealedFormat(file_format, pickled, is_typed=isinstance(file_format, Rows))
     members = {"format_name": name, "file_format": sealed, "opener": staticmethod(opener)}
     members["columns"] = spark_schema(file_format.packed_schema())
@@ -233,7 +210,7 @@ def source_for(file_format: Format, login: Mapping[str, Any] | None) -> type[Ran
 def load(
     spark: SparkSession,
     source: type[RangeSource],
-    tasks: Sequence[Task],
+    tasks: Sequence[Sequence[TaskRange]],
     counter: RowCounter,
 ) -> DataFrame:
     """Return a lazy frame of the rows of all tasks, with the format's columns."""

@@ -18,6 +18,7 @@ from connectors.files.formats._rows import Rows, Stopped
 from connectors.files.formats._typed import LeftOut
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.checker import Checker
+from connectors.files.reading.left_out import Lines, summarised
 from connectors.files.reading.problems import Reporter
 from windowlog.access.threads import ThreadPool
 from windowlog.rows.spill import Spill
@@ -32,8 +33,6 @@ DECODED_BYTES_MAX = 256 * 2**20
 # need Python, which only tasks run in parallel.
 CPU_S_MAX = 4.0
 
-# The lines left out, each after its range's path and start.
-_Lines = list[tuple[str, int, LeftOut]]
 _Batches = Generator[pyarrow.RecordBatch, None, None]
 
 
@@ -81,15 +80,16 @@ def decode_pieces(
     *,
     in_threads: bool,
     may_give_up: bool,
-) -> tuple[list[pyarrow.RecordBatch], _Lines]:
+) -> tuple[list[pyarrow.RecordBatch], list[Lines]]:
     """Decode the reporter's ranges. The result and the error are those of reading them in order."""
     # The checker, the reporter and the streams of compressed files have state.
     turn = threading.Lock()
     cost = _Cost()
-    lines: list[_Lines] = [[] for _ in reporter.pieces]
+    summaries: list[list[Lines]] = [[] for _ in reporter.pieces]
 
-    def decode(piece: FileRange, lines: _Lines) -> _Batches:
-        """Decode one range."""
+    def decode(piece: FileRange, summary: list[Lines]) -> _Batches:
+        """Decode one range. A wide window can leave out too many lines to keep them all."""
+        lines: list[tuple[str, int, LeftOut]] = []
         own = replace(file_format, left_out=lines) if isinstance(file_format, Rows) else file_format
         with ExitStack() as stack:
             with turn:
@@ -102,11 +102,12 @@ def decode_pieces(
             except Stopped as stopped:
                 with turn:
                     raise reporter.error(stopped.problem, file, encoding) from None
+        summary += summarised(lines)
 
     most = PARQUET_THREADS_MAX if reporter.format.name == "parquet" else THREADS_MAX
     threads = min(most, os.cpu_count() or 1, len(reporter.pieces)) if in_threads else 1
-    batches = _spilled(list(map(decode, reporter.pieces, lines)), threads)
-    return batches, [line for some in lines for line in some]
+    batches = _spilled(list(map(decode, reporter.pieces, summaries)), threads)
+    return batches, [lines for summary in summaries for lines in summary]
 
 
 def _spilled(ranges: list[_Batches], threads: int) -> list[pyarrow.RecordBatch]:

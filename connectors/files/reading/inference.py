@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import islice
 from typing import NamedTuple
 
@@ -19,7 +19,6 @@ from connectors.decoding.text.converter import merge_types
 from connectors.files.chosen_columns import chosen, some_names
 from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
 from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.locator import Locator
 from connectors.files.formats._columns import ALLOWS_MISSING
 from connectors.files.formats._rows import Problem, with_folder_columns
@@ -31,28 +30,34 @@ from connectors.files.read_errors import (
     AmbiguousFile,
     AmbiguousNumber,
     ColumnsMismatch,
+    ContentError,
     WrongFormat,
 )
+from connectors.files.reading import samples
+from connectors.files.reading.line_numbers import LineFinder
 from connectors.files.reading.notations import shown_in
-from connectors.files.reading.problems import LineFinder, Reporter
-from connectors.files.reading.reader import infer_file
+from connectors.files.reading.problems import Reporter
 from connectors.files.reading.sampled_texts import (
+    TEXT_BYTES_MAX,
     Texts,
     checked,
     may_lack_header,
-    read_texts,
     row_warnings,
     sampled_values,
 )
+from connectors.files.reading.samples import Sample
+from connectors.files.reading.scans import Question, Scanner
 from connectors.files.reading.target_types import TargetTypes
 from windowlog.caller import words
 from windowlog.errors import KitError, KitWarning, UnrelatedColumns, warn
 from windowlog.ownership.guesses import refuse_unrelated_columns
 from windowlog.wiring import TargetColumns
 
-# The driver reads the sample before the first window, which should not take more than seconds.
+# The sample is read before the first window, which should not take more than seconds.
 SAMPLE_FILES = 20
-SAMPLE_BYTES = 2**20
+# A wide window has more values of a new column than the driver can hold. It takes those of this
+# many bytes of the files, to compare them with the target's type.
+_COLUMN_SAMPLE_BYTES = 256 * 2**20
 # The sample is chosen from this many files, so that a huge listing is not sorted.
 _CONSIDERED_MAX = 10_000
 _PATHS_SHOWN = 3
@@ -94,6 +99,7 @@ class Sampler:
     """Reads samples for the input `name`.
 
     Attributes:
+        scanner: Returns the scanner for a window with these ranges.
         is_complete: Tells whether a file's last line is finished.
         declared: The argument `types`: the types of some columns, or one type for all.
         target: As in `InputContext`.
@@ -105,6 +111,7 @@ class Sampler:
     format: TypedFormat
     encoding: str | None
     locator: Callable[[], Locator]
+    scanner: Callable[[Sequence[FileRange]], Scanner]
     is_complete: Callable[[OpenFile], bool]
     declared: pyarrow.Schema | pyarrow.DataType | None = None
     target: Callable[[], TargetColumns] = TargetColumns
@@ -145,7 +152,7 @@ class Sampler:
             files[largest] = seen.path
         rest = [(i, seen.path) for i, seen in listed.items() if seen.size and i not in files]
         files.update(_spread(sorted(rest, key=lambda file: file[1]), SAMPLE_FILES - len(files)))
-        heads, errors = self._heads(files)
+        heads, errors = self._heads(files, self.scanner(planned))
         for file_id, error in errors.items():
             if file_id in due and isinstance(error, UnrelatedColumns):
                 raise error
@@ -161,26 +168,32 @@ class Sampler:
         newest = heapq.nlargest(
             SAMPLE_FILES, listed.items(), key=lambda item: (item[1].mtime_ns, item[1].path)
         )
-        heads, _ = self._heads({file_id: seen.path for file_id, seen in newest})
+        files = {file_id: seen.path for file_id, seen in newest}
+        heads, _ = self._heads(files, Scanner(self.locator()))
         return self._combined(heads, _keys(next(iter(heads.values())).schema)) if heads else None
 
     def extend(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> Inferred:
         """Add the columns that these ranges have and the schema lacks. No known type changes."""
+        scanner = self.scanner(planned)
         if not self.format.sparse:
             planned = list({piece.file: piece for piece in planned}.values())
         known, path = _keys(schema), printable(planned[0].path)
-        ranges = replace(self, format=self.format.replace(schema=schema))._ranges(planned)
-        heads = [each for each in ranges if self.format.sparse or _keys(each[1].schema) & known]
-        fields = self._united(head.schema for _, head in heads)
+        sampler = replace(self, format=self.format.replace(schema=schema))
+        ranges = [
+            (piece, columns)
+            for piece, columns in sampler._infer_ranges(planned, scanner)
+            if self.format.sparse or _keys(columns) & known
+        ]
+        fields = self._united(columns for _, columns in ranges)
         wanted = chosen(self.format, [*schema, *fields], self.name, path)
         new = [field for field in wanted if name_key(field.name) not in known]
-        new, taken = self._typed(new, [head.texts for _, head in heads])
+        new, taken = self._typed(new, sampler._texts_for_target(new, ranges, scanner))
         nested = (field for field in self.with_types(fields) if name_key(field.name) in known)
         extended = chosen(self.format, with_columns(schema, _settled([*nested, *new])), "", path)
         lacking = {
-            printable(file): absent
-            for file, head in ([] if self.format.sparse else heads)
-            if (absent := _absent(extended, head.schema))
+            printable(piece.path): absent
+            for piece, columns in ([] if self.format.sparse else ranges)
+            if (absent := _absent(extended, columns))
         }
         schema = pyarrow.schema(extended)
         return Inferred(schema, "", untyped=_untyped(new), taken=taken, lacking=lacking)
@@ -206,48 +219,73 @@ class Sampler:
         return head and self._combined({file.path: head}, _keys(head.schema))
 
     def _heads(
-        self, files: Mapping[FileId, str]
+        self, files: Mapping[FileId, str], scanner: Scanner
     ) -> tuple[dict[str, _Head], dict[FileId, KitError]]:
         """Return the heads of the files that have values, and the errors of those that fail."""
-        heads, locator = {}, self.locator()
+        heads = {}
         errors: dict[FileId, KitError] = {}
+        by_tasks = samples.sample_in_tasks(scanner, self.format, self.encoding, files)
         for file_id, path in files.items():
-            with suppress(Gone, Undecodable), locator.open(path, file_id, None) as file:
-                try:
-                    if file is not None and (head := self._head(file)) is not None:
-                        heads[path] = head
-                except (*_FAULTS, UnrelatedColumns) as error:
-                    errors[file_id] = error
+            try:
+                if file_id in by_tasks and self._is_usable(*by_tasks[file_id]):
+                    heads[path] = self._related_head(*by_tasks[file_id])
+                elif head := self._read_head(scanner.locator, file_id, path):
+                    heads[path] = head
+            except (*_FAULTS, UnrelatedColumns) as error:
+                errors[file_id] = error
         return heads, errors
 
+    def _is_usable(self, file: OpenFile, sample: Sample) -> bool:
+        """Tell whether a task's sample is the one that the driver would take, and has no fault."""
+        is_finished = self.is_complete(file) or sample.end < file.status.size
+        has_values = self._has_values(file.path, sample.schema)
+        fault = self._fault(file.path, sample.texts, has_values=has_values)
+        return is_finished and has_values and fault is None
+
+    def _read_head(self, locator: Locator, file_id: FileId, path: str) -> _Head | None:
+        with suppress(Gone, Undecodable), locator.open(path, file_id, None) as file:
+            if file is not None:
+                return self._head(file)
+        return None
+
     def _head(self, file: OpenFile) -> _Head | None:
-        encoding = encoding_of(self.format, file, self.encoding)
-        end = self._sample_end(file, encoding, file.status.size, complete=self.is_complete(file))
-        if not end:
+        complete = self.is_complete(file)
+        try:
+            sample = samples.sample_head(self.format, file, self.encoding, complete=complete)
+        except FileFault as unreadable:
+            raise self._error(unreadable, file) from None
+        if not sample.end:
             return None
-        schema = infer_file(self.name, self.format, file, encoding, end)
-        with_values = _keys(field for field in schema if not types.is_null(field.type))
-        of_folders = _keys(with_folder_columns(self.format, pyarrow.schema([]), file.path))
-        has_values = bool(with_values - of_folders)
-        texts = Texts({}, None)
-        if self.format.is_text:
-            texts = read_texts(self.format.with_encoding(encoding), schema, file.read, end)
-        if fault := self._fault(file.path, texts, has_values=has_values):
-            reporter = Reporter(self.name, self.format, LineFinder())
-            error = reporter.error(Problem.of(fault, file.path, 0), file, encoding)
-            if texts.bad and not has_values:
-                error.problem = Problem.of_record(texts.bad, file.path, 0)
+        has_values = self._has_values(file.path, sample.schema)
+        if fault := self._fault(file.path, sample.texts, has_values=has_values):
+            error = self._error(fault, file)
+            if sample.texts.bad and not has_values:
+                error.problem = Problem.of_record(sample.texts.bad, file.path, 0)
             raise error
-        self._refuse_if_unrelated(file.path, schema)
-        cut = (
-            f"{file.status.id}@{file.status.size}" if SAMPLE_BYTES < end < file.status.size else ""
-        )
-        return _Head(schema, texts, cut) if has_values else None
+        head = self._related_head(file, sample)
+        return head if has_values else None
+
+    def _related_head(self, file: OpenFile, sample: Sample) -> _Head:
+        self._refuse_if_unrelated(file.path, sample.schema)
+        is_cut = samples.SAMPLE_BYTES < sample.end < file.status.size
+        cut = f"{file.status.id}@{file.status.size}" if is_cut else ""
+        return _Head(sample.schema, sample.texts, cut)
+
+    def _has_values(self, path: str, schema: pyarrow.Schema) -> bool:
+        with_values = _keys(field for field in schema if not types.is_null(field.type))
+        of_folders = _keys(with_folder_columns(self.format, pyarrow.schema([]), path))
+        return bool(with_values - of_folders)
+
+    def _error(self, fault: FileFault, file: OpenFile) -> ContentError:
+        reporter = Reporter(self.name, self.format, LineFinder())
+        encoding = encoding_of(self.format, file, self.encoding)
+        return reporter.error(Problem.of(fault, file.path, 0), file, encoding)
 
     def check_related(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> None:
         """Raise UnrelatedColumns for a new file that shares no column with schema and target."""
         sampler = replace(self, format=self.format.replace(schema=schema))
-        for _ in sampler._ranges([piece for piece in planned if not piece.start]):
+        new_files = [piece for piece in planned if not piece.start]
+        for _ in sampler._infer_ranges(new_files, self.scanner(planned)):
             pass  # Sampling a file checks it.
 
     def _refuse_if_unrelated(self, path: str, found: pyarrow.Schema) -> None:
@@ -283,39 +321,41 @@ class Sampler:
             )
         return None
 
-    def _sample_end(self, file: OpenFile, encoding: str | None, end: int, *, complete: bool) -> int:
-        whole = end if complete else 0
-        if self.format.read_whole or (complete and end <= SAMPLE_BYTES):
-            return whole
-        records = self.format.with_encoding(encoding)
-        if end > SAMPLE_BYTES and (cut := records.next_record_end(file.read, 0, SAMPLE_BYTES, end)):
-            return cut
-        return whole or records.last_record_end(file.read, 0, end) or 0
+    def _infer_ranges(
+        self, planned: Sequence[FileRange], scanner: Scanner
+    ) -> Iterator[tuple[FileRange, pyarrow.Schema]]:
+        """Yield the columns of each readable range, or raise UnrelatedColumns for a new file."""
+        questions = [Question(piece) for piece in planned]
+        answers = scanner.ask(partial(samples.infer_range, self.format), questions)
+        for piece, columns in zip(planned, answers, strict=True):
+            if columns is None:
+                continue
+            if not piece.start:
+                self._refuse_if_unrelated(piece.path, columns)
+            yield piece, columns
 
-    def _ranges(self, planned: Sequence[FileRange]) -> Iterator[tuple[str, _Head]]:
-        locator = self.locator()
-        for piece in planned:
-            # Reading the window reports these errors, together with the way to skip the part.
-            with (
-                suppress(Gone, Undecodable, EOFError, *_FAULTS),
-                locator.open(piece.path, piece.file, piece.head_on_disk) as file,
-            ):
-                if file is not None:
-                    yield piece.path, self._range(file, piece)
-
-    def _range(self, file: OpenFile, piece: FileRange) -> _Head:
-        if self.format.sparse:
-            read, end = range_with_header(self.format, file.read, piece.start, piece.end)
-            file = replace(file, read=read)
-        else:
-            end = self._sample_end(file, piece.encoding, piece.end, complete=True)
-        schema = infer_file(self.name, self.format, file, piece.encoding, end)
-        if not piece.start:
-            self._refuse_if_unrelated(file.path, schema)
-        texts = Texts({}, None)
-        if self.format.is_text and _keys(schema) - _keys(self.format.schema):
-            texts = read_texts(self.format.with_encoding(piece.encoding), schema, file.read, end)
-        return _Head(schema, texts, "")
+    def _texts_for_target(
+        self,
+        new: Sequence[pyarrow.Field],
+        ranges: Sequence[tuple[FileRange, pyarrow.Schema]],
+        scanner: Scanner,
+    ) -> list[Texts]:
+        """Read values of the new columns that the target already has. No other type needs them."""
+        if not (new and self.format.is_text):
+            return []
+        target = TargetTypes(self.format, self._target)
+        keys = _keys(field for field in new if target.of(clean_name(field.name)) is not None)
+        bytes_left = dict.fromkeys(keys, _COLUMN_SAMPLE_BYTES)
+        questions = []
+        for piece, columns in ranges:
+            with_values = _keys(field for field in columns if not types.is_null(field.type))
+            wanted = [key for key in keys & with_values if bytes_left[key] > 0]
+            for key in wanted:
+                bytes_left[key] -= min(piece.length, TEXT_BYTES_MAX)
+            if wanted:
+                questions.append(Question(piece, (columns, wanted)))
+        answers = scanner.ask(partial(samples.range_texts, self.format), questions)
+        return [Texts(values, None) for values in answers if values is not None]
 
     def _combined(self, heads: dict[str, _Head], usual: frozenset[str]) -> Inferred:
         """Merge the files. A stray file must not add columns that make all others fail."""
@@ -325,7 +365,7 @@ class Sampler:
         fields = self._united(schemas.values())
         if not self.format.sparse and self.format.evolve not in ALLOWS_MISSING:
             fields = [field for field in fields if name_key(field.name) in usual]
-        cut = f" (first {SAMPLE_BYTES // 2**20} MiB)"
+        cut = f" (first {samples.SAMPLE_BYTES // 2**20} MiB)"
         shown = islice(schemas, _PATHS_SHOWN)
         sample = ", ".join(printable(path) + (cut if heads[path].cut else "") for path in shown)
         if len(schemas) > _PATHS_SHOWN:
@@ -356,23 +396,6 @@ class Sampler:
 def with_columns(schema: pyarrow.Schema, more: Fields) -> pyarrow.Schema:
     """Append the columns and nested fields that the schema lacks."""
     return pyarrow.schema(merged_fields([*schema, *more], lambda known, _: known))
-
-
-def range_with_header(
-    file_format: TypedFormat, read: Read, start: int, end: int
-) -> tuple[Read, int]:
-    """Return a file that has only the header and bytes [start, end) of another, and its size."""
-    head = 0
-    if start and not file_format.sparse:
-        head = min(file_format.next_record_end(read, 0, 0, end) or 0, start)
-
-    def spliced(size: int, at: int) -> bytes:
-        """Read from the header, the range or both."""
-        first = read(min(size, head - at), at) if at < head else b""
-        offset = start + max(at - head, 0)
-        return first + read(max(min(size - len(first), end - offset), 0), offset)
-
-    return spliced, head + end - start
 
 
 def _absent(fields: Fields, of_file: pyarrow.Schema) -> list[str]:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from connectors.files.formats._typed import EMPTY_TEXT, LeftOut
@@ -48,7 +48,7 @@ class LeftOutReport:
         self,
         found: Sequence[Lines],
         pieces: Sequence[FileRange],
-        places: Callable[[FileRange, Sequence[int]], list[str]],
+        places: Callable[[Sequence[tuple[FileRange, int]]], list[str]],
     ) -> None:
         """Write a line for each file to standard error. `places` names the lines at offsets."""
         ranges = {(piece.path, piece.start): piece for piece in pieces}
@@ -60,20 +60,27 @@ class LeftOutReport:
                 by_file.setdefault(lines[0], []).append(lines)
         if len(self._told) > _REMEMBERED_MAX:
             self._told.clear()
-        for of_file in by_file.values():
-            shown = []
-            for path, start, what, _, first in of_file:
-                piece = ranges[path, start]
-                if (key := (piece.file, path, what)) not in self._told:
-                    self._told.add(key)
-                    shown += [(offset, what, text) for offset, text in first]
-            if shown:
-                shown.sort()
-                named = zip(places(piece, [at for at, _, _ in shown]), shown, strict=True)
-                texts = [f"{place} as {what}: {text!r}" for place, (_, what, text) in named]
-                more = sum(lines[3] for lines in of_file) - len(shown)
+        shown = {path: self._untold(of_file, ranges) for path, of_file in by_file.items()}
+        records = [(piece, line.offset) for some in shown.values() for piece, line in some]
+        names = iter(places(records))
+        for path, some in shown.items():
+            if some:
+                texts = [f"{next(names)} as {line.what}: {line.text!r}" for _, line in some]
+                more = sum(lines[3] for lines in by_file[path]) - len(some)
                 rest = f"; and {more:,} more" if more else ""
                 tell(f"Input {self._name}: left out {'; '.join(texts)}{rest}")
+
+    def _untold(
+        self, of_file: Sequence[Lines], ranges: Mapping[tuple[str, int], FileRange]
+    ) -> list[tuple[FileRange, LeftOut]]:
+        """Return a file's first lines of each new kind in order, and note these kinds as told."""
+        shown = []
+        for path, start, what, _, first in of_file:
+            piece = ranges[path, start]
+            if (key := (piece.file, path, what)) not in self._told:
+                self._told.add(key)
+                shown += [(piece, LeftOut(offset, what, text)) for offset, text in first]
+        return sorted(shown, key=lambda found: found[1])
 
     def _warn_of_empty_text(self, path: str, columns: Sequence[str]) -> None:
         if (EMPTY_TEXT,) in self._told:

@@ -5,15 +5,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
+from itertools import compress
 from typing import TYPE_CHECKING
 
 from connectors.files.arguments import CheckedArguments
 from connectors.files.detection import LakeTables, warn_of_roll_ups
+from connectors.files.filesystems.file_readers import Read
+from connectors.files.formats import Format
 from connectors.files.planning.index import FileRange, printable, ranges_of, to_part
 from connectors.files.planning.windows import WindowPlanner
 from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, TooManyRejects
-from connectors.files.reading.reader import Reader
+from connectors.files.reading.groups import find_groups
+from connectors.files.reading.reader import Reader, Request
+from connectors.files.reading.scans import AnyRange, Question
 from connectors.files.reading.schemas import NoSchema, Schemas
 from connectors.files.reading.windows import WindowReader
 from connectors.files.reading.zones import logged_zone, with_zone
@@ -54,6 +59,8 @@ class PlanCompleter:
         self._reader = reader
         self._knows_columns = knows_columns
         self.paths_without_records: set[str] = set()
+        # The plan that `read_rows` was last called for, and what tasks have found in its files.
+        self._groups: tuple[Plan, dict[str, pyarrow.Table]] | None = None
 
     def complete_plan(self, after: Json, plan: Plan) -> Plan:
         """Add the schema and the time zone to a new plan that follows the position `after`."""
@@ -78,14 +85,34 @@ class PlanCompleter:
         return plan
 
     def read_rows(self, plan: Plan, pieces: Sequence[FileRange]) -> pyarrow.Table | None:
-        """Return the rows of some ranges of a new plan, or None if its columns are unknown."""
+        """Return a row for each group of one file of a new plan, or None if it has no columns yet.
+
+        The result has at least the columns `by`, and may repeat a group.
+        """
         if not self._knows_columns(plan):
             return None
         request = self._reader.build_request(plan, pieces, is_new=True)
         self._reader.newest_plan = plan
+        groups = self._groups_by_tasks(plan, request)
+        if pieces and pieces[0].path in groups:
+            return groups.pop(pieces[0].path)
         with self._reader.raising_file_changed(plan):
             # The run's own reader would forget the rows that it has read ahead.
             return Reader(self._settings).read(None, request, self._reader.new_checker(pieces))
+
+    def _groups_by_tasks(self, plan: Plan, request: Request) -> dict[str, pyarrow.Table]:
+        """Ask for all files of the plan at once, as a job for each would leave most slots idle."""
+        if self._groups is None or self._groups[0] is not plan:
+            pieces = ranges_of(plan.parts)
+            found = find_groups(
+                scanner=self._reader.new_scanner(pieces),
+                file_format=self._reader.range_reader.format_for(request),
+                pieces=pieces,
+                by=self._settings.by,
+                max_rejects=self._settings.max_rejects,
+            )
+            self._groups = plan, found
+        return self._groups[1]
 
     def check_full_load(self, plan: Plan) -> None:
         """Raise NoSchema if files without any rows are to replace an existing target."""
@@ -149,7 +176,10 @@ class PlanCompleter:
         request = self._reader.build_request(plan, pieces, is_new=True)
         checker = self._reader.new_checker(pieces)
         parts = []
-        files_with_records = set()
+        firsts = list({piece.file: piece for piece in reversed(pieces)}.values())
+        look = partial(_has_record, range_reader.format_for(request))
+        answers = self._reader.new_scanner(pieces).ask_tasks(look, list(map(Question, firsts)))
+        files_with_records = {piece.file for piece in compress(firsts, answers)}
         for piece in pieces:
             left_out_count = None
             if piece.file not in files_with_records:
@@ -158,3 +188,8 @@ class PlanCompleter:
                 files_with_records.add(piece.file)
             parts.append(to_part(replace(piece, only_left_out=left_out_count)))
         return replace(plan, parts=tuple(parts))
+
+
+def _has_record(file_format: Format, read: Read, piece: AnyRange) -> bool:
+    reader = file_format.with_encoding(piece.encoding)
+    return any(map(len, reader.decode(read, piece.path, piece.start, piece.end)))

@@ -6,8 +6,8 @@ A later file whose values allow both is then read in the same way.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Collection, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
 
 import pyarrow
 from pyarrow import types
@@ -15,12 +15,11 @@ from pyarrow import types
 from connectors.decoding.inference import name_key
 from connectors.decoding.text.numbers import decimal_marks
 from connectors.decoding.text.times import date_orders
-from connectors.files.filesystems.base import Gone
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.locator import Locator
+from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.sampled_texts import Texts, read_texts
+from connectors.files.reading.scans import AnyRange, Question, Scanner
 from windowlog.rows.conversion import is_number
 
 # Most files have ISO dates, and this glance at their start spares them a second reading.
@@ -31,44 +30,60 @@ _FILES_MAX = 20
 
 def shown_in(schema: pyarrow.Schema, files: Sequence[Texts]) -> dict[str, str]:
     """Return the notation of each column for which these files show exactly one."""
-    shown = {}
+    return _agreed(schema, [_signs_in(schema, texts) for texts in files])
+
+
+def _signs_in(schema: pyarrow.Schema, texts: Texts) -> dict[str, set[str]]:
+    signs = {}
     for field in schema:
-        detect: Callable[[pyarrow.Array], set[str]]
-        if _has_dates(field.type):
-            detect = date_orders
-        elif is_number(field.type):
-            detect = decimal_marks
-        else:
-            continue
-        key = name_key(field.name)
-        signs = {sign for one in files if key in one.columns for sign in detect(one.columns[key])}
+        values = texts.columns.get(name_key(field.name))
+        if values is not None and _has_dates(field.type):
+            signs[field.name] = date_orders(values)
+        elif values is not None and is_number(field.type):
+            signs[field.name] = decimal_marks(values)
+    return signs
+
+
+def _agreed(schema: pyarrow.Schema, files: Sequence[Mapping[str, set[str]]]) -> dict[str, str]:
+    shown = {}
+    for name in schema.names:
+        signs = {sign for of_file in files for sign in of_file.get(name, ())}
         if len(signs) == 1 and not (sign := signs.pop()).startswith("perhaps"):
-            shown[field.name] = sign
+            shown[name] = sign
     return shown
 
 
 def shown_by_window(
     file_format: TypedFormat,
     known: Mapping[str, str],
-    locator: Locator,
+    scanner: Scanner,
     pieces: Sequence[FileRange],
     widened: Collection[str] = (),
 ) -> dict[str, str]:
     """Return the first order of day and month of any column, and the notation of `widened` ones."""
-    schema, files = file_format.schema, []
-    open_columns = (field for field in schema if field.name not in known)
+    open_columns = (field for field in file_format.schema if field.name not in known)
     wanted = pyarrow.schema(f for f in open_columns if _has_dates(f.type) or f.name in widened)
-    for piece in pieces[:_FILES_MAX] if wanted.names and file_format.is_text else ():
-        with (
-            suppress(Gone, Undecodable, EOFError),
-            locator.open(piece.path, piece.file, piece.head_on_disk) as file,
-        ):
-            glance = file.read(min(_GLANCE_BYTES, piece.length), piece.start) if file else b""
-            # Without the NULs, UTF-16 looks like ASCII.
-            if file is not None and (widened or _LOCAL_DATE.search(glance.replace(b"\0", b""))):
-                reader = file_format.with_encoding(piece.encoding)
-                files.append(read_texts(reader, schema, file.read, piece.end, piece.start))
-    return shown_in(wanted, files)
+    if not (wanted.names and file_format.is_text):
+        return {}
+    look = partial(_signs_in_range, file_format, wanted, only_dates=not widened)
+    answers = scanner.ask(look, [Question(piece) for piece in pieces[:_FILES_MAX]])
+    return _agreed(wanted, [signs for signs in answers if signs])
+
+
+def _signs_in_range(
+    file_format: TypedFormat,
+    wanted: pyarrow.Schema,
+    read: Read,
+    piece: AnyRange,
+    *,
+    only_dates: bool,
+) -> dict[str, set[str]]:
+    glance = read(min(_GLANCE_BYTES, piece.end - piece.start), piece.start)
+    # Without the NULs, UTF-16 looks like ASCII.
+    if only_dates and not _LOCAL_DATE.search(glance.replace(b"\0", b"")):
+        return {}
+    reader = file_format.with_encoding(piece.encoding)
+    return _signs_in(wanted, read_texts(reader, reader.schema, read, piece.end, piece.start))
 
 
 def _has_dates(kind: pyarrow.DataType) -> bool:

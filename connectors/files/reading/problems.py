@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import codecs
-import io
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -12,8 +10,7 @@ from itertools import groupby
 import pyarrow
 
 from connectors.files.errors import reset_to
-from connectors.files.filesystems.base import FileId, OpenFile
-from connectors.files.filesystems.file_readers import tail_digest
+from connectors.files.filesystems.base import OpenFile
 from connectors.files.formats import Format
 from connectors.files.formats._rows import BAD_RECORD, Problem, storable
 from connectors.files.formats._typed import Ambiguous, WrongColumns
@@ -27,6 +24,8 @@ from connectors.files.read_errors import (
     WrongFormat,
 )
 from connectors.files.reading.checker import Checker, leaving_out, skip_command
+from connectors.files.reading.line_numbers import LineFinder
+from connectors.files.reading.scans import Scanner
 from windowlog.caller import words
 from windowlog.errors import Choice, pipeline_command
 from windowlog.words import Fix
@@ -51,30 +50,6 @@ _SHOWN = 3
 _ADVICE = re.compile(
     r" \(((?:if|choose|evolve=)[^=]*=.*)\)$|; ((?:pass|correct|for a time) .*=.*)$"
 )
-_SCAN_BYTES = 2**20
-_REMEMBERED_FILES_MAX = 1000
-
-
-class LineFinder:
-    """Finds line numbers. It continues where it stopped, so a growing file is scanned only once."""
-
-    def __init__(self) -> None:
-        self._last: dict[FileId, tuple[int, str, int]] = {}
-
-    def line_at(self, file: OpenFile, encoding: str | None, offset: int) -> int:
-        """Return the number, from 1, of the line in which a record begins at byte `offset`."""
-        start, digest, line = self._last.get(file.status.id, (0, "", 1))
-        if start > offset or tail_digest(file.read, start) != digest:
-            start, line = 0, 1
-        characters = codecs.getincrementaldecoder(encoding or "latin-1")("replace")
-        decoder = io.IncrementalNewlineDecoder(characters, translate=True)
-        for at in range(start, offset, _SCAN_BYTES):
-            length = min(_SCAN_BYTES, offset - at)
-            line += decoder.decode(file.read(length, at), at + length == offset).count("\n")
-        if len(self._last) >= _REMEMBERED_FILES_MAX:
-            self._last.clear()
-        self._last[file.status.id] = offset, tail_digest(file.read, offset), line
-        return line
 
 
 def record_named(name: str, pieces: Sequence[FileRange]) -> tuple[str, int] | None:
@@ -92,7 +67,12 @@ def _as_sentence(found: re.Match[str]) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Reporter:
-    """Describes the problems in some ranges. `window` is None if they are not logged yet."""
+    """Describes the problems in some ranges.
+
+    Attributes:
+        window: The window's id, or None if the ranges are not logged yet.
+        scanner: If tasks have read the ranges, it has them count the lines too.
+    """
 
     name: str
     format: Format
@@ -101,6 +81,7 @@ class Reporter:
     window: str | None = None
     inferred: bool = False
     widens_on_request: bool = False
+    scanner: Scanner | None = None
 
     def piece_of(self, problem: Problem) -> FileRange | None:
         """Return the range that has the problem."""
@@ -109,19 +90,18 @@ class Reporter:
     def rejects(self, problems: Sequence[Problem], checker: Checker) -> pyarrow.Table:
         """Return a row for each bad record, ordered by path and offset."""
         pieces = {(piece.path, piece.start): piece for piece in self.pieces}
-        rows = []
-        for key, group in groupby(sorted(problems), lambda one: (one.path, one.start)):
-            with checker.open(pieces[key]) as file:
-                rows += [
-                    {
-                        "path": storable(one.path),
-                        "line": self._line(one, file, pieces[key].encoding),
-                        "offset": one.offset,
-                        "reason": storable(one.reason),
-                        "text": storable(one.text),
-                    }
-                    for one in group
-                ]
+        problems = sorted(problems)
+        records = [(pieces[one.path, one.start], one.offset or 0) for one in problems]
+        rows = [
+            {
+                "path": storable(one.path),
+                "line": line,
+                "offset": one.offset,
+                "reason": storable(one.reason),
+                "text": storable(one.text),
+            }
+            for one, line in zip(problems, self._find_lines(records, checker), strict=True)
+        ]
         return pyarrow.Table.from_pylist(rows, REJECTS)
 
     def error(self, problem: Problem, file: OpenFile, encoding: str | None) -> ContentError:
@@ -169,10 +149,21 @@ class Reporter:
             outcome=self._outcome(),
         ).fixed_by(Fix("set all of them aside", {"max_rejects": count}))
 
-    def place_at(self, piece: FileRange, file: OpenFile, offset: int) -> str:
-        """Return the path and the line of the record at this offset."""
-        where = Problem(piece.path, piece.start, offset, "", "")
-        return self._place(piece.path, self._line(where, file, piece.encoding))
+    def places(self, records: Sequence[tuple[FileRange, int]], checker: Checker) -> list[str]:
+        """Return the path and the line of the records at these offsets of ranges."""
+        lines = zip(records, self._find_lines(records, checker), strict=True)
+        return [self._place(piece.path, line) for (piece, _), line in lines]
+
+    def _find_lines(self, records: Sequence[tuple[FileRange, int]], checker: Checker) -> list[int]:
+        if not self.format.is_text:
+            return [offset + 1 for _, offset in records]
+        found = self.lines.find_in_tasks(self.scanner, records) if self.scanner else {}
+        missing = [(piece, at) for piece, at in records if (piece.file, at) not in found]
+        for piece, of_range in groupby(missing, lambda record: record[0]):
+            with checker.open(piece) as file:
+                for _, offset in of_range:
+                    found[piece.file, offset] = self.lines.line_at(file, piece.encoding, offset)
+        return [found[piece.file, offset] for piece, offset in records]
 
     def _line(self, problem: Problem, file: OpenFile, encoding: str | None) -> int | None:
         if problem.offset is None:

@@ -8,7 +8,7 @@ import math
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, NamedTuple
 
 import pyarrow
@@ -18,31 +18,37 @@ from connectors.files.errors import FolderNotShared
 from connectors.files.filesystems.base import OpenFile
 from connectors.files.filesystems.file_readers import local_file, tail_digest
 from connectors.files.filesystems.local import LocalFileSystem
+from connectors.files.filesystems.locator import Locator
 from connectors.files.filesystems.object_readers import CHANGED
 from connectors.files.formats import Format
-from connectors.files.formats._binary import BinaryFormat
 from connectors.files.formats._columns import FOLLOW
-from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped, with_folder_columns
-from connectors.files.formats._typed import EMPTY_TEXT, FileFault, LeftOut, TypedFormat
+from connectors.files.formats._encodings import UTF_8
+from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped
+from connectors.files.formats._typed import EMPTY_TEXT, LeftOut, TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.planning.planner import encoding_of
+from connectors.files.reading import scans
 from connectors.files.reading.checker import Checker
 from connectors.files.reading.in_driver import TooCostly, decode_pieces, is_native
-from connectors.files.reading.left_out import LeftOutReport, Lines, summarised
+from connectors.files.reading.left_out import LeftOutReport, Lines
 from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
-from connectors.files.reading.problems import REJECTS, LineFinder, Reporter, record_named
+from connectors.files.reading.line_numbers import LineFinder
+from connectors.files.reading.problems import REJECTS, Reporter, record_named
+from connectors.files.reading.scans import Scanner
+from connectors.files.reading.shares import divide_window
+from connectors.files.reading.task_ranges import REWRITTEN, TaskRange, locate_ranges, range_in
 from connectors.files.settings import Settings, check_metadata
 from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable
 from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
 from windowlog.errors import SourceChanged, warn
 from windowlog.spark.sessions import can_persist
-from windowlog.spark.tasks import local_cores
+from windowlog.spark.tasks import is_cluster, local_cores
 from windowlog.spark.versions import spark_schema
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from connectors.files.reading.executors_source import RowCounter, Task, TaskRange
+    from connectors.files.reading.executors_source import RowCounter
     from windowlog.contracts import Frame
 
 logger = logging.getLogger("connectors.files.input")
@@ -55,38 +61,8 @@ DRIVER_BYTES_MAX = 2**20
 # gigabyte for Python workers, but the driver stores all rows for a moment, while tasks stream them.
 LOCAL_BYTES_MAX = 128 * 2**20
 
-# The target size of a task. Each task costs 0.1 s of CPU (64 MiB take 1.0 s in two tasks, 1.5 s in
-# four, 1.8 s in eight), but a window should keep several cores busy.
-TASK_BYTES = 16 * 2**20
-# Where the cores are known, each gets one task, up to this size.
-TASK_BYTES_MAX = 64 * 2**20
 # Less than this is not worth a task of its own.
 SHARE_BYTES_MIN = 2**20
-
-
-def group_for_tasks(pieces: Sequence[FileRange], cores: int = 0) -> list[list[FileRange]]:
-    """Group consecutive ranges into tasks of similar size. `cores` is 0 if unknown.
-
-    The number of tasks is then a power of two, as core counts usually are. With seven tasks, two
-    cores would be idle for an eighth of the time.
-    """
-    total = sum(piece.length for piece in pieces)
-    count = 1 << (-(-total // TASK_BYTES) - 1).bit_length() if total else 1
-    if 0 < cores < count:
-        count = cores * -(-total // (cores * TASK_BYTES_MAX))
-    return split_evenly(pieces, count)
-
-
-def infer_file(
-    name: str, file_format: TypedFormat, file: OpenFile, encoding: str | None, end: int
-) -> pyarrow.Schema:
-    """Return the columns of a file's first `end` bytes and of its folders, for input `name`."""
-    try:
-        found = file_format.with_encoding(encoding).infer(file.read, end)
-    except FileFault as fault:
-        reporter = Reporter(name, file_format, LineFinder())
-        raise reporter.error(Problem.of(fault, file.path, 0), file, encoding) from None
-    return with_folder_columns(file_format, found, file.path)
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,12 +181,15 @@ class Reader:
         if self._last is None or not isinstance(self._settings.format, TypedFormat):
             return
         reporter, checker = self._last
+        report.give(self._counts()[1], reporter.pieces, partial(reporter.places, checker=checker))
 
-        def places(piece: FileRange, offsets: Sequence[int]) -> list[str]:
-            with checker.open(piece) as file:
-                return [reporter.place_at(piece, file, offset) for offset in offsets]
-
-        report.give(self._counts()[1], reporter.pieces, places)
+    def scanner(
+        self, spark: SparkSession | None, name: str, pieces: Sequence[FileRange], locator: Locator
+    ) -> Scanner:
+        """Return a scanner, which uses tasks if a cluster reads these ranges and they are large."""
+        is_large = sum(piece.length for piece in pieces) > scans.SCAN_BYTES_MIN
+        in_tasks = is_large and is_cluster(spark) and self._uses_tasks(spark, name, pieces, locator)
+        return Scanner(locator, spark if in_tasks else None)
 
     def only_left_out(
         self, request: Request, checker: Checker, piece: FileRange, start: int
@@ -221,7 +200,7 @@ class Reader:
         """
         lines: list[tuple[str, int, LeftOut]] = []
         with suppress(Stopped, SourceChanged), checker.open(piece) as file:
-            reader = self._format(request, lines).with_encoding(self._encoding(piece, file))
+            reader = self.format_for(request, lines).with_encoding(self._encoding(piece, file))
             if not any(map(len, reader.decode(file.read, piece.path, start, piece.end))):
                 return len(lines)
         return None
@@ -232,14 +211,14 @@ class Reader:
             return None
         reporter, checker = self._lazy
         problem = Stopped.found_in(error, reporter.name)
-        if problem is None and CHANGED in str(error):
-            return self._changed_object(reporter.pieces, checker)
+        if problem is None and (CHANGED in str(error) or REWRITTEN in str(error)):
+            return self._changed_file(reporter.pieces, checker)
         if problem is None or (piece := reporter.piece_of(problem)) is None:
             return self._settings.folder.explain(error)
         with checker.open(piece) as file:
             return reporter.error(problem, file, self._encoding(piece, file))
 
-    def _changed_object(self, pieces: Sequence[FileRange], checker: Checker) -> Exception | None:
+    def _changed_file(self, pieces: Sequence[FileRange], checker: Checker) -> Exception | None:
         self._settings.folder.close()  # it remembers the objects as they were planned
         try:
             checker.check(pieces)
@@ -266,16 +245,16 @@ class Reader:
         self, spark: SparkSession | None, request: Request, checker: Checker, window: str | None
     ) -> _Tables | None:
         """Decode the window, or return None if it does not belong in the driver."""
-        if spark is not None and self._is_for_tasks(request.pieces):
-            self._try_folder_in_executors(spark, request, checker)
-        if spark is None or not self._is_for_tasks(request.pieces):
+        if spark is None or not self._uses_tasks(
+            spark, request.name, request.pieces, checker.locator
+        ):
             return self._tables(request, checker, window)
         size_bytes = sum(piece.length for piece in request.pieces)
         if (
             self._may_copy(spark)
             and is_native(self._settings.format, request.schema)
             and size_bytes <= min(LOCAL_BYTES_MAX, self._too_costly_bytes / 2)
-            and is_copyable(columns := self._format(request).schema, spark_schema(columns))
+            and is_copyable(columns := self.format_for(request).schema, spark_schema(columns))
         ):
             try:
                 return self._tables(request, checker, window, may_give_up=True)
@@ -301,8 +280,16 @@ class Reader:
         is_local = isinstance(self._settings.folder, LocalFileSystem) and local_cores(spark) > 0
         return self.in_run and self._settings.reader == "auto" and is_local
 
+    def _uses_tasks(
+        self, spark: SparkSession | None, name: str, pieces: Sequence[FileRange], locator: Locator
+    ) -> bool:
+        if spark is None or not self._is_for_tasks(pieces):
+            return False
+        self._try_folder_in_executors(spark, name, pieces[0], locator)
+        return self._is_for_tasks(pieces)
+
     def _try_folder_in_executors(
-        self, spark: SparkSession, request: Request, checker: Checker
+        self, spark: SparkSession, name: str, piece: FileRange, locator: Locator
     ) -> None:
         """Find out once in a run whether a cluster sees a local folder, and warn if it does not."""
         from connectors.files.reading.executors_source import can_executors_read
@@ -311,11 +298,11 @@ class Reader:
         is_in_doubt = isinstance(folder, LocalFileSystem) and self._is_folder_shared is None
         if not is_in_doubt or self._settings.reader != "auto" or local_cores(spark):
             return
-        with checker.open(request.pieces[0]) as file:
-            is_shared = can_executors_read(spark, file.address)
+        [place] = locate_ranges(locator, [piece])
+        is_shared = can_executors_read(spark, place.address if place else folder.location)
         if not is_shared:
             text = (
-                f"Input {request.name}: the executors cannot read {folder.location}, so the driver"
+                f"Input {name}: the executors cannot read {folder.location}, so the driver"
                 " reads it, which is slower. Mount it under the same path on every machine, or"
                 ' pass reader="driver" to turn this warning off.'
             )
@@ -330,9 +317,10 @@ class Reader:
         # Without ranges there is nothing to start tasks for.
         return self._settings.reader == "executors" and bool(pieces)
 
-    def _format(
+    def format_for(
         self, request: Request, left_out: list[tuple[str, int, LeftOut]] | None = None
     ) -> Format:
+        """Return the format that decodes the request's ranges. `left_out` is as in `Rows`."""
         settings = self._settings
         if not isinstance(settings.format, TypedFormat):
             return settings.format
@@ -363,7 +351,7 @@ class Reader:
         self, request: Request, checker: Checker, window: str | None, *, may_give_up: bool = False
     ) -> _Tables:
         """Read the ranges in the driver. Raise TooCostly only if `may_give_up`."""
-        file_format, reporter = self._format(request), self._reporter(request, window)
+        file_format, reporter = self.format_for(request), self._reporter(request, window)
         settings = self._settings
         in_threads = (
             isinstance(settings.folder, LocalFileSystem)
@@ -380,14 +368,14 @@ class Reader:
         )
         table = pyarrow.Table.from_batches(batches, file_format.schema)
         if not self._settings.sets_aside:
-            return _Tables(table, REJECTS.empty_table(), summarised(lines))
+            return _Tables(table, REJECTS.empty_table(), lines)
         problems = [each for each in table[PROBLEM].chunks if not each.null_count]
         bad = pyarrow.chunked_array(problems, pyarrow.string())
         first = bad[: self._settings.max_rejects].to_pylist()
         rejects = self._rejects(first, len(bad), reporter, checker)
         good = [batch for batch in batches if batch[PROBLEM].null_count]
         rows = pyarrow.Table.from_batches(good, table.schema).drop_columns(PROBLEM)
-        return _Tables(rows, rejects, summarised(lines))
+        return _Tables(rows, rejects, lines)
 
     def _copied_frame(
         self, spark: SparkSession, request: Request, checker: Checker
@@ -445,10 +433,16 @@ class Reader:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
         from connectors.files.reading.executors_source import load, source_for
 
-        tasks = self._plan_tasks(request.pieces, local_cores(spark), checker)
-        source = source_for(self._format(request), self._settings.folder.task_login())
+        scanner = self.scanner(spark, request.name, request.pieces, checker.locator)
+        places = self._task_ranges(request.pieces, checker)
+        tasks = [
+            [places[portion.number]._replace(groups=portion.groups) for portion in share]
+            for share in divide_window(spark, self._settings.format, request.pieces, scanner)
+        ]
+        source = source_for(self.format_for(request), self._settings.folder.task_login())
         frame = load(spark, source, tasks, self._counter)
-        self._lazy = self._reporter(request, checker.window), checker
+        reporter = replace(self._reporter(request, checker.window), scanner=scanner)
+        self._lazy = self._last = reporter, checker
         if not self._settings.sets_aside:
             return frame
         self._cached = frame.persist() if can_persist(spark) else None
@@ -463,42 +457,27 @@ class Reader:
         self.rejects = self._rejects([row[0] for row in first], count, *self._lazy)
         return frame.where(frame[PROBLEM].isNull()).drop(PROBLEM)
 
-    def _plan_tasks(self, pieces: Sequence[FileRange], cores: int, checker: Checker) -> list[Task]:
-        """Group small ranges and divide large files, keeping the order of their rows."""
-        from connectors.files.reading.executors_source import Task
+    def _task_ranges(self, pieces: Sequence[FileRange], checker: Checker) -> list[TaskRange]:
+        """Describe the ranges. The driver leaves them to the tasks' own check where it can."""
+        files = {piece.file: piece for piece in pieces}
+        opens = {file: self._needs_opening(piece, checker.locator) for file, piece in files.items()}
+        unread = [piece for piece in pieces if not opens[piece.file]]
+        located = dict(zip(unread, locate_ranges(checker.locator, unread), strict=True))
+        return [located.get(piece) or self._task_range(piece, checker) for piece in pieces]
 
-        tasks = []
-        for group in group_for_tasks(pieces, cores):
-            whole_ranges: list[TaskRange] = []
-            for piece in group:
-                task_range = self._task_range(piece, checker)
-                runs = self._divide_row_groups(piece, cores, checker)
-                if len(runs) < 2:
-                    whole_ranges.append(task_range)
-                    continue
-                tasks.append(Task(whole_ranges))
-                tasks += [Task([task_range], (run.start, run.stop)) for run in runs]
-                whole_ranges = []
-            tasks.append(Task(whole_ranges))
-        return [task for task in tasks if task.ranges]
-
-    def _divide_row_groups(self, piece: FileRange, cores: int, checker: Checker) -> list[range]:
-        """Return the row groups for each task of a large Parquet or ORC file, or else []."""
-        file_format = self._settings.format
-        if not (isinstance(file_format, BinaryFormat) and file_format.read_whole):
-            return []
-        count = piece.length // TASK_BYTES
-        # Each task would have to unpack a compressed file from its start.
-        if count < 2 or piece.compressed_size is not None:
-            return []
-        with checker.open(piece) as file:
-            return file_format.divide(file.read, piece.end, min(count, cores or count))
+    def _needs_opening(self, piece: FileRange, locator: Locator) -> bool:
+        """Tell whether the file or its encoding may have changed, or checking it costs nothing."""
+        if self._settings.encoding not in (None, piece.encoding or UTF_8):
+            return True
+        if isinstance(locator.folder, LocalFileSystem) and piece.compressed_size is None:
+            return True
+        now = locator.status(piece.path)
+        planned = piece.file, piece.compressed_size or piece.size, piece.mtime_ns
+        return now is None or (now.id, now.size, now.mtime_ns) != planned
 
     def _task_range(self, piece: FileRange, checker: Checker) -> TaskRange:
         with checker.open(piece) as file:
-            digests = piece.before_start, piece.before_end
-            storage = self._encoding(piece, file), file.codec, file.compressed_size or piece.end
-            return (file.address, piece.path, piece.start, piece.end, *digests, *storage)
+            return range_in(file, piece)._replace(encoding=self._encoding(piece, file))
 
     def _rejects(
         self, first: Sequence[str], count: int, reporter: Reporter, checker: Checker

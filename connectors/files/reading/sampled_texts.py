@@ -23,7 +23,7 @@ from windowlog.caller import words
 from windowlog.words import Fix
 
 # A JSON document is sampled whole, and the texts of all files are in memory at once.
-_BYTES_MAX = 4 * 2**20
+TEXT_BYTES_MAX = 4 * 2**20
 _CHARACTERS_SHOWN = 40
 _NUMBER_OR_DATE = r"[-+]?\d[-+\d.,:/TZ ]*"
 _AMOUNT = rf"[-+(]?{CURRENCY_SIGN}[^\pL]+|[^\pL]+{CURRENCY_SIGN}"
@@ -68,7 +68,7 @@ def read_texts(
         for decoded in reader.records(read, start, end):
             batches.append(decoded.rows)
             bad = bad or next(iter(decoded.bad), None)
-            if sum(batch.nbytes for batch in batches) > _BYTES_MAX:
+            if sum(batch.nbytes for batch in batches) > TEXT_BYTES_MAX:
                 break
     table = pyarrow.Table.from_batches(batches, strings)
     columns = [trimmed(column.combine_chunks()) for column in table.columns]

@@ -229,7 +229,8 @@ class Schemas:
         widened: Collection[str] = (),
     ) -> Any:
         shown, reader = end.get("shown", {}), self.sampler.format.replace(schema=schema)
-        more = pieces and shown_by_window(reader, shown, self.sampler.locator(), pieces, widened)
+        scanner = self.sampler.scanner(pieces)
+        more = pieces and shown_by_window(reader, shown, scanner, pieces, widened)
         return {**end, "shown": {**shown, **more}} if more else end
 
     def guesses(self, position: Any, schema: pyarrow.Schema) -> Guesses:
@@ -263,7 +264,7 @@ class Schemas:
         guesses = self.guesses(position, known)
         reader = self._sampler().format.replace(schema=known, options=options, guesses=guesses)
         widening = Widening(reader, set(untyped), notes.get("sampled", ()))
-        schema = widening.run(self.sampler.locator(), pieces)
+        schema = widening.run(self.sampler.scanner(pieces), pieces)
         if first_values := set(untyped) - widening.untyped:
             schema = self._with_target(schema, first_values)
         self._notes["widens"] = _widening_notes(sorted(widening.untyped), widening.sampled)

@@ -7,7 +7,7 @@ and time zone. `reader.py` turns that request into rows.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
@@ -32,6 +32,7 @@ from connectors.files.reading.inference import Sampler
 from connectors.files.reading.left_out import LeftOutReport
 from connectors.files.reading.problems import record_named
 from connectors.files.reading.reader import Reader, Request
+from connectors.files.reading.scans import Scanner
 from connectors.files.reading.schemas import RULES, Schemas, logged_schema
 from connectors.files.reading.verification import verify_ranges
 from connectors.files.reading.zones import DefaultZone, logged_zone
@@ -76,7 +77,9 @@ class WindowReader:
         self._withdrawn_keys: set[str] | None = None
         file_format = self._settings.format
         if context is not None and isinstance(file_format, TypedFormat):
-            self.schemas = _build_schemas(arguments, file_format, context, planner)
+            self.schemas = _build_schemas(
+                arguments, file_format, context, planner, self.new_scanner
+            )
             if "timeZone" not in file_format.options:
                 self._default_zone = DefaultZone(context)
 
@@ -133,6 +136,11 @@ class WindowReader:
             locator=self._planner.lister.new_locator(),
             correctable=pieces if isinstance(self._settings.format, TypedFormat) else (),
         )
+
+    def new_scanner(self, pieces: Sequence[FileRange]) -> Scanner:
+        """Return the scanner for a window with these ranges."""
+        locator = self._planner.lister.new_locator()
+        return self.range_reader.scanner(self.spark, self._name, pieces, locator)
 
     def has_only_left_out_lines(self, piece: FileRange, position: Json) -> bool:
         """Tell whether a file has lines such as titles, but no record, up to this range's end."""
@@ -248,6 +256,7 @@ def _build_schemas(
     file_format: TypedFormat,
     context: InputContext,
     planner: WindowPlanner,
+    scanner: Callable[[Sequence[FileRange]], Scanner],
 ) -> Schemas:
     settings = arguments.settings
     sampler = Sampler(
@@ -255,6 +264,7 @@ def _build_schemas(
         format=file_format,
         encoding=settings.encoding,
         locator=planner.lister.new_locator,
+        scanner=scanner,
         is_complete=planner.is_last_line_complete,
         declared=arguments.types,
         target=context.target,

@@ -17,7 +17,8 @@ from connectors import FileInput
 from connectors.files.filesystems.file_readers import AHEAD_BYTES, BLOCK_BYTES, Blocks
 from connectors.files.filesystems.hdfs import HdfsFileSystem
 from connectors.files.formats import find_format
-from connectors.files.reading.executors_source import RowCounter, Task, load, source_for
+from connectors.files.reading.executors_source import RowCounter, load, source_for
+from connectors.files.reading.task_ranges import TaskRange
 from connectors.files.settings import checked_reader
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
@@ -178,7 +179,7 @@ def test_a_token_is_nowhere_to_be_seen(
         frame = load(
             spark,
             source_for(find_format("lines"), login),
-            [Task([("/a", "a", 0, 4, "", "", None, None, 4)])],
+            [[TaskRange("/a", "a", 0, 4, "", "", None, False, 4)]],
             RowCounter(),
         )
         frame.explain(True)

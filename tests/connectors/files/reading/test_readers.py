@@ -11,11 +11,12 @@ import pytest
 from connectors import FileInput
 from connectors.files.filesystems.base import FileId
 from connectors.files.planning.index import FileRange
-from connectors.files.reading.reader import TASK_BYTES, group_for_tasks
+from tests.connectors.files.slots import divide
 from windowed import Pipeline, drained
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputRun
 from windowlog import WindowLog
+from windowlog.spark.tasks import TASK_BYTES_MAX
 
 MIB = 2**20
 
@@ -28,22 +29,27 @@ def pieces(*sizes: int) -> list[FileRange]:
     ]
 
 
-# Sizes in MiB of a window's parts -> how many tasks. Of 64 MiB, four of 16 MiB.
+def group_for_tasks(given: list[FileRange], slots: int = 2) -> list[list[FileRange]]:
+    return [[given[part.number] for part in share] for share in divide(given, "lines", slots)]
+
+
+# Sizes in MiB of a window's parts -> how many tasks on two slots.
 CASES = [
     ([], 0),
     ([1], 1),
-    ([4] * 4, 1),
+    ([4] * 4, 2),
     ([4] * 5, 2),
-    ([4, 4, 2] * 6 + [4], 4),
-    ([4] * 17, 8),
+    ([4, 4, 2] * 6 + [4], 2),
+    ([4] * 17, 4),
     ([256], 1),
     ([1] * 3 + [256], 2),
+    ([4] * 4096, 512),
 ]
 
 
 @pytest.mark.parametrize(("sizes", "count"), CASES)
 def test_tasks_are_of_one_size(sizes: list[int], count: int) -> None:
-    """But for what a part more or less makes; none is much larger than TASK_BYTES, unless one part
+    """But for what a part more or less makes; none is much larger than the limit, unless one part
     is."""
     given = pieces(*[size * MIB for size in sizes])
     groups = group_for_tasks(given)
@@ -52,12 +58,13 @@ def test_tasks_are_of_one_size(sizes: list[int], count: int) -> None:
     assert all(groups)
     read = [sum(piece.length for piece in group) for group in groups]
     part = max((piece.length for piece in given), default=0)
-    assert all(size <= TASK_BYTES + part for size in read)
+    assert all(size <= TASK_BYTES_MAX + part for size in read)
     assert max(read, default=0) - min(read, default=0) <= 2 * part
 
 
 @pytest.mark.parametrize(
-    ("mib", "cores", "count"), [(64, 2, 2), (64, 3, 3), (160, 2, 4), (8, 4, 1)]
+    ("mib", "cores", "count"),
+    [(64, 2, 2), (64, 3, 3), (160, 2, 6), (8, 4, 4), (3, 4, 1), (400, 32, 32)],
 )
 def test_known_cores_get_the_same_number_of_tasks(mib, cores, count):
     assert len(group_for_tasks(pieces(*[MIB] * mib), cores)) == count

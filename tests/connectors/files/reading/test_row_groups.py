@@ -2,6 +2,7 @@
 
 import io
 from datetime import date
+from itertools import product
 
 import pyarrow.orc
 import pyarrow.parquet
@@ -9,7 +10,8 @@ import pytest
 
 from connectors import FileInput
 from connectors.files.formats import orc, parquet
-from connectors.files.reading import reader
+from connectors.files.reading import shares
+from tests.connectors.files.slots import divide_folder
 from windowed import Pipeline
 from windowed.testing import ListSink
 
@@ -44,7 +46,9 @@ def reading(data):
 @pytest.mark.parametrize("flatten", [False, True])
 @pytest.mark.parametrize("count", range(1, GROUPS + 2))
 @pytest.mark.parametrize("name", FORMATS)
-def test_the_runs_have_each_record_once_under_its_own_number(name, count, flatten):
+def test_the_runs_have_each_record_once_under_its_own_number(
+    tmp_path, monkeypatch, name, count, flatten
+):
     data = file_bytes(name)
     file_format = FORMATS[name].replace(
         schema=pyarrow.schema({"id": "int64", "day": "date32"}),
@@ -52,7 +56,9 @@ def test_the_runs_have_each_record_once_under_its_own_number(name, count, flatte
         with_offsets=True,
         flatten=flatten,
     )
-    runs = file_format.divide(reading(data), len(data), count)
+    (tmp_path / "a").write_bytes(data)
+    monkeypatch.setattr(shares, "count_tasks", lambda *_: count)
+    runs = [part.groups and range(*part.groups) for [part] in divide_folder(tmp_path, name, count)]
     assert len(runs) == min(count, GROUPS)
     decoded = [
         part
@@ -67,9 +73,25 @@ def test_the_runs_have_each_record_once_under_its_own_number(name, count, flatte
 
 
 @pytest.mark.parametrize("name", FORMATS)
-def test_a_damaged_file_is_left_to_one_task(name):
-    data = file_bytes(name)[:-20]
-    assert FORMATS[name].divide(reading(data), len(data), 4) == []
+def test_a_damaged_file_is_left_to_one_task(tmp_path, monkeypatch, name):
+    (tmp_path / "a").write_bytes(file_bytes(name)[:-20])
+    monkeypatch.setattr(shares, "count_tasks", lambda *_: 4)
+    assert [part.groups for [part] in divide_folder(tmp_path, name, 4)] == [None]
+
+
+@pytest.mark.parametrize(("files", "slots"), [(2, 32), (2, 8), (3, 4), (5, 4)])
+def test_each_slot_gets_an_equal_part_of_the_row_groups(tmp_path, monkeypatch, files, slots):
+    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 1)
+    for number in range(files):
+        rows = pyarrow.table({"id": range(200)})
+        pyarrow.parquet.write_table(rows, tmp_path / str(number), row_group_size=10)
+    tasks = [
+        [(part.number, group) for part in share for group in range(*part.groups)]
+        for share in divide_folder(tmp_path, "parquet", slots)
+    ]
+    assert [group for task in tasks for group in task] == list(product(range(files), range(20)))
+    assert len(tasks) == slots
+    assert max(map(len, tasks)) - min(map(len, tasks)) <= 1
 
 
 @pytest.mark.spark
@@ -79,8 +101,7 @@ def test_tasks_share_a_file_and_keep_its_order(spark, tmp_path, monkeypatch, nam
     data = file_bytes(name)
     (tmp_path / "in").mkdir()
     (tmp_path / f"in/a.{name}").write_bytes(data)
-    monkeypatch.setattr(reader, "TASK_BYTES", len(data) // 3)
-    monkeypatch.setattr(reader, "local_cores", lambda _: 0)
+    monkeypatch.setattr(shares, "count_tasks", lambda *_: 3)
     sink = ListSink()
     summary = Pipeline(
         "shared",

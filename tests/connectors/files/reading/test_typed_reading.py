@@ -22,7 +22,7 @@ from connectors.files.read_errors import (
     ColumnsMismatch,
     TooManyRejects,
 )
-from connectors.files.reading import problems
+from connectors.files.reading import line_numbers
 from connectors.files.reading.reader import Reader
 from windowed import Pipeline
 from windowed.commands.app import app
@@ -152,7 +152,7 @@ def test_rows_and_rejects_come_with_their_places(job, session):
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
 @pytest.mark.parametrize("window_bytes", [12, 1000])
 def test_lines_are_counted_as_in_an_editor(job, monkeypatch, encoding, end, window_bytes):
-    monkeypatch.setattr(problems, "_SCAN_BYTES", 1)
+    monkeypatch.setattr(line_numbers, "_SCAN_BYTES", 1)
     job.write("a.csv", FAULTY.replace("\n", end).encode(encoding))
     job.run(on_bad_record="set_aside", max_bytes_per_window=window_bytes)
     assert [row["line"] for row in job.aside.rows] == [5, 7]

@@ -14,7 +14,7 @@ import pytest
 from connectors import FileInput
 from connectors.files.errors import FolderValueChanged, NothingMatches
 from connectors.files.read_errors import AmbiguousFile, BadFileRecord
-from connectors.files.reading import inference, schemas
+from connectors.files.reading import samples, schemas
 from windowed import Pipeline, RetryPolicy
 from windowed.testing import ListSink
 from windowlog.errors import BadArgument
@@ -138,7 +138,7 @@ def test_a_widened_column_keeps_the_decimal_mark_that_it_showed(feed):
 
 
 def test_only_the_sampled_bytes_of_a_file_can_make_a_column_text(feed, monkeypatch):
-    monkeypatch.setattr(inference, "SAMPLE_BYTES", 100)
+    monkeypatch.setattr(samples, "SAMPLE_BYTES", 100)
     feed.run(lines("csv", *["5"] * 200))
     with (feed.folder / "000").open("a") as file:
         file.write("1,n/a\n")
@@ -190,7 +190,7 @@ def test_a_word_stays_a_bad_record_and_hides_no_fraction(feed):
 @pytest.mark.parametrize(("last", "expected"), [("565.5", Decimal("565.5")), ("n/a", "n/a")])
 @pytest.mark.parametrize("window_bytes", [200, 10_000])
 def test_a_file_is_not_refused_by_its_own_schema(feed, monkeypatch, last, expected, window_bytes):
-    monkeypatch.setattr(inference, "SAMPLE_BYTES", 100)
+    monkeypatch.setattr(samples, "SAMPLE_BYTES", 100)
     found = feed.run(lines("csv", *["5"] * 200, last), max_bytes_per_window=window_bytes)
     assert found[-1] == expected
     assert sum(map(len, feed.frames)) == 201

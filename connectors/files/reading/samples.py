@@ -1,0 +1,153 @@
+"""Reads the columns and texts of one file's head or of one range, for `inference.py` to judge.
+
+This also runs in Spark's tasks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any, NamedTuple
+
+import pyarrow
+
+from connectors.files.filesystems.base import FileId, Gone, OpenFile, Status
+from connectors.files.filesystems.compression import Decompressed, codec_of, with_size
+from connectors.files.filesystems.file_readers import Read, tail_digest
+from connectors.files.formats._rows import with_folder_columns
+from connectors.files.formats._typed import TypedFormat
+from connectors.files.planning.index import FileRange
+from connectors.files.planning.planner import encoding_of
+from connectors.files.reading.sampled_texts import Texts, read_texts
+from connectors.files.reading.scans import AnyRange, Question, Scanner
+
+SAMPLE_BYTES = 2**20
+
+
+class Sample(NamedTuple):
+    """The columns of a file's first `end` bytes and of its folders. `end` is 0 without a record."""
+
+    end: int
+    schema: pyarrow.Schema
+    texts: Texts
+
+
+# ----------------------------------------------------------------------------
+# The heads of files
+
+
+def sample_head(
+    file_format: TypedFormat, file: OpenFile, default_encoding: str | None, *, complete: bool
+) -> Sample:
+    """Sample a file, or raise a FileFault. It is `complete` if its last line is finished."""
+    file_format = file_format.with_encoding(encoding_of(file_format, file, default_encoding))
+    end = _sample_end(file_format, file.read, file.status.size, complete=complete)
+    no_texts = Texts({}, None)
+    if not end:
+        return Sample(0, pyarrow.schema([]), no_texts)
+    schema = with_folder_columns(file_format, file_format.infer(file.read, end), file.path)
+    texts = read_texts(file_format, schema, file.read, end) if file_format.is_text else no_texts
+    return Sample(end, schema, texts)
+
+
+def sample_in_tasks(
+    scanner: Scanner,
+    file_format: TypedFormat,
+    default_encoding: str | None,
+    paths: Mapping[FileId, str],
+) -> dict[FileId, tuple[OpenFile, Sample]]:
+    """Have tasks sample these files as complete ones. Their `Texts` lack the first bad record.
+
+    Each sample comes with its file, which is closed and has its unpacked size.
+    """
+    files = {}
+    questions = []
+    for file_id, path in paths.items() if scanner.spark is not None else ():
+        with suppress(Gone), scanner.locator.open(path, file_id, None, raw=True) as file:
+            if file is not None:
+                _, _, size, mtime_ns = file.status
+                digest = "" if scanner.locator.folder.has_objects else tail_digest(file.read, size)
+                whole = FileRange(file.path, file_id, size, mtime_ns, 0, size, "", digest)
+                questions.append(Question(whole))
+                files[file_id] = file
+    answers = scanner.ask_tasks(partial(_sample_stored, file_format, default_encoding), questions)
+    found = {}
+    for (file_id, file), answer in zip(files.items(), answers, strict=True):
+        if answer is not None:
+            size, end, schema, texts = answer
+            unpacked = replace(file, status=file.status._replace(size=size))
+            found[file_id] = unpacked, Sample(end, schema, Texts(*texts))
+    return found
+
+
+def _sample_stored(
+    file_format: TypedFormat, default_encoding: str | None, read: Read, whole: AnyRange
+) -> tuple[int, int, pyarrow.Schema, tuple[Any, ...]]:
+    size = whole.end
+    if codec := codec_of(read, whole.path):
+        content = Decompressed(read, with_size(codec, size))
+        size, _ = content.measure()
+        read = content.read
+    status = Status(FileId(0, 0, 0), mode=0, size=size, mtime_ns=0)
+    file = OpenFile(whole.path, status, "", read, close=lambda: None, is_written=lambda: False)
+    end, schema, texts = sample_head(file_format, file, default_encoding, complete=True)
+    return size, end, schema, tuple(texts._replace(bad=None))
+
+
+def _sample_end(file_format: TypedFormat, read: Read, end: int, *, complete: bool) -> int:
+    whole = end if complete else 0
+    if file_format.read_whole or (complete and end <= SAMPLE_BYTES):
+        return whole
+    if end > SAMPLE_BYTES and (cut := file_format.next_record_end(read, 0, SAMPLE_BYTES, end)):
+        return cut
+    return whole or file_format.last_record_end(read, 0, end) or 0
+
+
+# ----------------------------------------------------------------------------
+# Planned ranges
+
+
+def infer_range(file_format: TypedFormat, read: Read, piece: AnyRange) -> pyarrow.Schema:
+    """Return the columns of a range and of its folders, or raise a FileFault."""
+    file_format = file_format.with_encoding(piece.encoding)
+    found = file_format.infer(*_bytes_with_columns(file_format, read, piece))
+    return with_folder_columns(file_format, found, piece.path)
+
+
+def range_texts(
+    file_format: TypedFormat,
+    read: Read,
+    piece: AnyRange,
+    schema: pyarrow.Schema,
+    keys: Collection[str],
+) -> dict[str, pyarrow.Array]:
+    """Return sample values of the columns with these keys. `schema` is from `infer_range`."""
+    file_format = file_format.with_encoding(piece.encoding)
+    texts = read_texts(file_format, schema, *_bytes_with_columns(file_format, read, piece))
+    return {key: values for key, values in texts.columns.items() if key in keys}
+
+
+def _bytes_with_columns(file_format: TypedFormat, read: Read, piece: AnyRange) -> tuple[Read, int]:
+    """Return the whole range if each record names its columns, and otherwise the file's head."""
+    if file_format.sparse:
+        return range_with_header(file_format, read, piece.start, piece.end)
+    return read, _sample_end(file_format, read, piece.end, complete=True)
+
+
+def range_with_header(
+    file_format: TypedFormat, read: Read, start: int, end: int
+) -> tuple[Read, int]:
+    """Return a file that has only the header and bytes [start, end) of another, and its size."""
+    head = 0
+    if start and not file_format.sparse:
+        head = min(file_format.next_record_end(read, 0, 0, end) or 0, start)
+
+    def spliced(size: int, at: int) -> bytes:
+        """Read from the header, the range or both."""
+        first = read(min(size, head - at), at) if at < head else b""
+        offset = start + max(at - head, 0)
+        return first + read(max(min(size - len(first), end - offset), 0), offset)
+
+    return spliced, head + end - start
