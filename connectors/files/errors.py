@@ -169,7 +169,7 @@ class FileIncomplete(KitWarning):
 
 
 class FolderNotShared(KitWarning):
-    """Spark's executors cannot read a local folder, so the driver reads all of its windows."""
+    """Spark's executors cannot read an input's folder, so the driver reads all of its windows."""
 
 
 class FolderValueChanged(KitWarning):

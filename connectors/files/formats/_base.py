@@ -33,12 +33,14 @@ class Format(ABC):
             unchanged for `quiet_s`, and must not grow afterwards.
         is_text: True if binary files are refused and `with_encoding` is called for each file.
         magic: The bytes with which every file begins.
+        packages: The modules besides pyarrow that `decode` imports.
     """
 
     schema: pyarrow.Schema
     read_whole = False
     is_text = False
     magic = b""
+    packages: tuple[str, ...] = ()
 
     @property
     def name(self) -> str:

@@ -30,6 +30,7 @@ class Avro(BinaryFormat):
     """Avro files. They are cut between blocks, so they may grow and be read by several tasks."""
 
     read_whole = False
+    packages = ("fastavro",)
     magic = b"Obj\x01"
 
     def with_options(self, options: Mapping[str, Any]) -> TypedFormat:

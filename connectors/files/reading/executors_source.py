@@ -7,10 +7,9 @@ the same files under the same paths, or else the package `hdfs` or `obstore`.
 from __future__ import annotations
 
 import json
-import os
 import pickle
 import secrets
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
@@ -22,12 +21,10 @@ from connectors.files.formats._rows import Rows
 from connectors.files.reading.left_out import Lines, summarised
 from connectors.files.reading.task_ranges import Opener, TaskRange, open_range, opener_for
 from windowlog.spark.sessions import is_connect
-from windowlog.spark.shipping import pickled, shipped
+from windowlog.spark.shipping import pickled
 from windowlog.spark.versions import (
-    count_slots,
     data_source_classes,
     load_source,
-    map_in_arrow,
     spark_schema,
 )
 
@@ -42,8 +39,6 @@ _spark = data_source_classes()
 _OPTION = "tasks"
 # With this option, each task yields only its Counts, as JSON.
 _ONLY_COUNTS = "counts"
-# One task is not enough to try a folder, because an executor may be on the driver's machine.
-_PROBES_MAX = 16
 # Spark shows a source's name, so the name holds a number in place of the login.
 _login_numbers: dict[str, int] = {}
 
@@ -223,17 +218,3 @@ def load(
 
     counter.remote_frame = loaded(_ONLY_COUNTS) if is_connect(spark) else None
     return source.file_format.open().unpack(loaded())
-
-
-def can_executors_read(spark: SparkSession, path: str) -> bool:
-    """Run a few tasks, and tell whether all of them may read this file of the driver."""
-
-    def try_path(numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
-        """Answer in an executor."""
-        for _ in numbers:
-            yield pyarrow.record_batch({"can_read": [os.access(path, os.R_OK)]})
-
-    count = min(count_slots(spark) or 2, _PROBES_MAX)
-    tasks = spark.range(0, count, numPartitions=count)
-    answers = map_in_arrow(tasks, shipped(try_path), "can_read boolean")
-    return int(answers.where("can_read").count()) == count

@@ -33,6 +33,7 @@ from connectors.files.reading.in_driver import TooCostly, decode_pieces, is_nati
 from connectors.files.reading.left_out import LeftOutReport, Lines
 from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
 from connectors.files.reading.line_numbers import LineFinder
+from connectors.files.reading.probe import advise_on_executors
 from connectors.files.reading.problems import REJECTS, Reporter, record_named
 from connectors.files.reading.scans import Scanner
 from connectors.files.reading.shares import divide_window
@@ -121,6 +122,10 @@ class Reader:
         self.rejects = REJECTS.empty_table()
         self.in_run = False
 
+    def forget_executors(self) -> None:
+        """Try the executors again, as a new run may have others, or follow an outage."""
+        self._is_folder_shared = None
+
     def read_ahead(self, spark: SparkSession | None, request: Request, checker: Checker) -> None:
         """Decode a window that the driver will read before it is logged, and keep the result.
 
@@ -184,12 +189,14 @@ class Reader:
         report.give(self._counts()[1], reporter.pieces, partial(reporter.places, checker=checker))
 
     def scanner(
-        self, spark: SparkSession | None, name: str, pieces: Sequence[FileRange], locator: Locator
+        self, spark: SparkSession | None, name: str, pieces: Sequence[FileRange], checker: Checker
     ) -> Scanner:
         """Return a scanner, which uses tasks if a cluster reads these ranges and they are large."""
         is_large = sum(piece.length for piece in pieces) > scans.SCAN_BYTES_MIN
-        in_tasks = is_large and is_cluster(spark) and self._uses_tasks(spark, name, pieces, locator)
-        return Scanner(locator, spark if in_tasks else None)
+        with suppress(SourceChanged):  # as in `read_ahead`
+            if is_large and is_cluster(spark) and self._uses_tasks(spark, name, pieces, checker):
+                return Scanner(checker.locator, spark)
+        return Scanner(checker.locator)
 
     def only_left_out(
         self, request: Request, checker: Checker, piece: FileRange, start: int
@@ -245,9 +252,7 @@ class Reader:
         self, spark: SparkSession | None, request: Request, checker: Checker, window: str | None
     ) -> _Tables | None:
         """Decode the window, or return None if it does not belong in the driver."""
-        if spark is None or not self._uses_tasks(
-            spark, request.name, request.pieces, checker.locator
-        ):
+        if spark is None or not self._uses_tasks(spark, request.name, request.pieces, checker):
             return self._tables(request, checker, window)
         size_bytes = sum(piece.length for piece in request.pieces)
         if (
@@ -281,33 +286,32 @@ class Reader:
         return self.in_run and self._settings.reader == "auto" and is_local
 
     def _uses_tasks(
-        self, spark: SparkSession | None, name: str, pieces: Sequence[FileRange], locator: Locator
+        self, spark: SparkSession | None, name: str, pieces: Sequence[FileRange], checker: Checker
     ) -> bool:
         if spark is None or not self._is_for_tasks(pieces):
             return False
-        self._try_folder_in_executors(spark, name, pieces[0], locator)
+        self._try_folder_in_executors(spark, name, pieces[0], checker)
         return self._is_for_tasks(pieces)
 
     def _try_folder_in_executors(
-        self, spark: SparkSession, name: str, piece: FileRange, locator: Locator
+        self, spark: SparkSession, name: str, piece: FileRange, checker: Checker
     ) -> None:
-        """Find out once in a run whether a cluster sees a local folder, and warn if it does not."""
-        from connectors.files.reading.executors_source import can_executors_read
-
-        folder = self._settings.folder
-        is_in_doubt = isinstance(folder, LocalFileSystem) and self._is_folder_shared is None
-        if not is_in_doubt or self._settings.reader != "auto" or local_cores(spark):
+        """Find out once in a run whether a cluster can read the folder, and warn if it cannot."""
+        settings = self._settings
+        if self._is_folder_shared is not None or settings.reader != "auto" or local_cores(spark):
             return
-        [place] = locate_ranges(locator, [piece])
-        is_shared = can_executors_read(spark, place.address if place else folder.location)
-        if not is_shared:
+        [place] = self._task_ranges([piece], checker)
+        remedy = advise_on_executors(
+            spark, settings.folder, place.address, settings.format.packages
+        )
+        if remedy:
             text = (
-                f"Input {name}: the executors cannot read {folder.location}, so the driver"
-                " reads it, which is slower. Mount it under the same path on every machine, or"
-                ' pass reader="driver" to turn this warning off.'
+                f"Input {name}: the executors cannot read {settings.folder.location}, so the driver"
+                f' reads it, which is slower. {remedy}, or pass reader="driver" to turn this'
+                " warning off."
             )
             warn(FolderNotShared(text))
-        self._is_folder_shared = is_shared
+        self._is_folder_shared = not remedy
 
     def _is_for_tasks(self, pieces: Sequence[FileRange]) -> bool:
         if self._is_folder_shared is False:
@@ -433,7 +437,7 @@ class Reader:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
         from connectors.files.reading.executors_source import load, source_for
 
-        scanner = self.scanner(spark, request.name, request.pieces, checker.locator)
+        scanner = self.scanner(spark, request.name, request.pieces, checker)
         places = self._task_ranges(request.pieces, checker)
         tasks = [
             [places[portion.number]._replace(groups=portion.groups) for portion in share]

@@ -59,6 +59,7 @@ def locate_ranges(locator: Locator, pieces: Sequence[FileRange]) -> list[TaskRan
                 addresses[file_id] = file.address
 
     def locate(piece: FileRange) -> TaskRange:
+        """Describe a range whose file is present."""
         found = _range_at(addresses[piece.file], piece, piece.compressed_size)
         # Each request for an object requires the planned ETag, which covers all its bytes.
         if locator.folder.has_objects:

@@ -69,6 +69,7 @@ class WindowReader:
         self._planner = planner
         self._name = planner.lister.input_name
         self.range_reader = range_reader
+        range_reader.forget_executors()
         self.spark = context.spark if context is not None else None
         self.schemas: Schemas | None = None
         self.newest_plan: Plan | None = None
@@ -139,8 +140,7 @@ class WindowReader:
 
     def new_scanner(self, pieces: Sequence[FileRange]) -> Scanner:
         """Return the scanner for a window with these ranges."""
-        locator = self._planner.lister.new_locator()
-        return self.range_reader.scanner(self.spark, self._name, pieces, locator)
+        return self.range_reader.scanner(self.spark, self._name, pieces, self.new_checker(pieces))
 
     def has_only_left_out_lines(self, piece: FileRange, position: Json) -> bool:
         """Tell whether a file has lines such as titles, but no record, up to this range's end."""

@@ -57,7 +57,7 @@ class Tasks:
 def tasks(monkeypatch):
     found = Tasks()
     monkeypatch.setattr(scans, "run_in_tasks", found.run)
-    monkeypatch.setattr(Reader, "scanner", lambda *arguments: found.scanner(arguments[-1]))
+    monkeypatch.setattr(Reader, "scanner", lambda *given: found.scanner(given[-1].locator))
     monkeypatch.setattr(Reader, "read_ahead", lambda *_: None)  # as with executors
     monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 1)
     monkeypatch.setattr(planner, "PART_BYTES", 60)
