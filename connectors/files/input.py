@@ -91,8 +91,9 @@ class FileInput(
             spans folders. Case matters: "*.{csv,CSV}" matches both spellings. A file that was begun
             is followed under any name. Default: all files.
         max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
-            a file that is read whole. Default: 64 MiB.
-        max_files_per_window: The most files that a window reads. Default: 1000.
+            a file that is read whole. Default: 64 MiB, and on a cluster that much for each slot.
+        max_files_per_window: The most files that a window reads. Default: 1000, and on a cluster
+            up to 10,000. If you set either limit, neither grows with the cluster.
         quiet_s: Seconds without a write before an unterminated last line or a whole file is read,
             or `on_committed` removes a file. It does not apply in a bucket. Default: 2.
         last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
@@ -164,8 +165,8 @@ class FileInput(
         *,
         format: str = "lines",  # noqa: A002 (Spark's own word)
         pattern: str = ALL_FILES,
-        max_bytes_per_window: int = 64 * 2**20,
-        max_files_per_window: int = 1000,
+        max_bytes_per_window: int | None = None,
+        max_files_per_window: int | None = None,
         quiet_s: float = 2,
         last_line: str = "take",
         reader: str = "auto",

@@ -42,6 +42,7 @@ from windowlog.access.urls import (
 from windowlog.arguments import check_choice, check_count, check_number
 from windowlog.errors import BadArgument
 from windowlog.rows.schema import arrow_schema
+from windowlog.width import WindowLimits
 
 READERS = ("auto", "driver", "executors")
 ON_BAD_RECORD = ("fail", "set_aside")
@@ -49,10 +50,11 @@ LAST_LINES = ("take", "wait")
 SCOPES = ("new", "changed", "all")
 ON_CHANGE = ("fail", "reread")
 
-# Some 4,000 parts: a plan of 1.5 MB, far below what the log takes.
+USUAL_LIMITS = WindowLimits(size_bytes=64 * 2**20, count=1000)
+# These give up to 26,000 parts, which is a plan of 10 MB and far below what the log takes.
 MAX_BYTES_PER_WINDOW_MAX = 64 * 2**30
-# A plan of 4 MB, and as many files opened to plan and to verify a window.
 MAX_FILES_PER_WINDOW_MAX = 10_000
+WIDEST_LIMITS = WindowLimits(MAX_BYTES_PER_WINDOW_MAX, MAX_FILES_PER_WINDOW_MAX)
 # More rejects than this usually mean a wrong schema.
 MAX_REJECTS = 100
 MAX_REJECTS_MAX = 2**31 - 1
@@ -69,8 +71,8 @@ class Settings:
     format: Format
     glob: str
     pattern: re.Pattern[str]
-    max_bytes_per_window: int
-    max_files_per_window: int
+    limits: WindowLimits
+    has_default_limits: bool
     quiet_s: float
     last_line: str
     scope: str
@@ -161,13 +163,20 @@ def plan_fields(
     return {
         "glob": pattern,
         "pattern": compile_pattern(pattern),
-        "max_bytes_per_window": check_count("max_bytes_per_window", size, MAX_BYTES_PER_WINDOW_MAX),
-        "max_files_per_window": check_count(
-            "max_files_per_window", files, MAX_FILES_PER_WINDOW_MAX
-        ),
+        "limits": _checked_limits(size, files),
+        "has_default_limits": size is None and files is None,
         "quiet_s": float(check_number("quiet_s", quiet_s, 0.0, _QUIET_S_MAX)),
         "last_line": check_choice("last_line", last_line, LAST_LINES),
     }
+
+
+def _checked_limits(size: Any, files: Any) -> WindowLimits:
+    size = USUAL_LIMITS.size_bytes if size is None else size
+    files = USUAL_LIMITS.count if files is None else files
+    return WindowLimits(
+        size_bytes=check_count("max_bytes_per_window", size, MAX_BYTES_PER_WINDOW_MAX),
+        count=check_count("max_files_per_window", files, MAX_FILES_PER_WINDOW_MAX),
+    )
 
 
 def change_fields(scope: Any, by: Any, on_change: Any, on_committed: Any) -> dict[str, Any]:

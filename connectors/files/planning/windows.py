@@ -29,9 +29,10 @@ from connectors.files.planning.matching import Matcher, Matches
 from connectors.files.planning.planner import Cutter, Planner, Tails
 from connectors.files.planning.progress import Progress
 from connectors.files.planning.scopes import Scope, named
-from connectors.files.settings import Settings
+from connectors.files.settings import WIDEST_LIMITS, Settings
 from windowlog.errors import tell
 from windowlog.values import Bounds, Json, Plan
+from windowlog.width import WindowLimits
 
 if TYPE_CHECKING:
     import pyarrow
@@ -170,9 +171,17 @@ class WindowPlanner:
             return completer.complete_plan(after, self._plan_new_bytes(bounds))
         return self._plan_whole_files(after, bounds, completer)
 
+    def _choose_limits(self) -> WindowLimits:
+        """Return the next window's limits. A window that the driver reads keeps the usual ones."""
+        usual = self._settings.limits
+        if self._context is None or not self._settings.has_default_limits:
+            return usual
+        return self._context.widen(usual, WIDEST_LIMITS if self._can_use_tasks() else usual)
+
     def _plan_new_bytes(self, bounds: Bounds) -> Plan:
-        max_bytes = self._settings.max_bytes_per_window
-        max_files = self._settings.max_files_per_window
+        limits = self._choose_limits()
+        max_bytes = limits.size_bytes
+        max_files = limits.count
         planner = self._new_planner(bounds)
         if planner.matches.waiting:
             planner = self._new_planner(bounds, list_again=True)

@@ -34,7 +34,7 @@ WRONG = [
     ("max_bytes_per_window", 64 * 2**30 + 1),
     ("max_bytes_per_window", 1.0),
     ("max_bytes_per_window", True),
-    ("max_bytes_per_window", None),
+    ("max_bytes_per_window", []),
     ("max_files_per_window", 0),
     ("max_files_per_window", 10_001),
     ("max_files_per_window", "10"),
