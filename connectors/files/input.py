@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +30,7 @@ from windowlog.access.hdfs.paths import HdfsPlace
 from windowlog.arguments import known_arguments
 from windowlog.contracts import (
     ChecksReplays,
+    ExecutorNeeds,
     ExplainsErrors,
     HandsOverRows,
     InfersColumns,
@@ -40,6 +42,7 @@ from windowlog.contracts import (
     RereadsData,
     SetsAside,
     SkipsPieces,
+    UsesExecutors,
     WatchesSource,
 )
 from windowlog.findings import Findings
@@ -67,6 +70,7 @@ class FileInput(
     SkipsPieces,
     RereadsData,
     ReadsFiles,
+    UsesExecutors,
 ):
     r"""Reads the files of a folder and its subfolders as they grow.
 
@@ -299,6 +303,17 @@ class FileInput(
                 findings.need_folder(folder)
         return True
 
+    def executor_needs(self) -> Sequence[ExecutorNeeds]:
+        """Return what tasks need to decode the format and to reach the folder."""
+        settings = self._settings
+        if settings.reader == "driver" or not settings.folder.in_tasks:
+            return []
+        packages = ["pyarrow", "fastavro"] if settings.format.name == "avro" else ["pyarrow"]
+        access = settings.folder.executor_needs()
+        if settings.reader == "executors":
+            access = replace(access, has_fallback=False)
+        return [ExecutorNeeds(packages=packages), access]
+
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""
         self._planner.check_position(after)
@@ -330,6 +345,9 @@ class FileInput(
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
+        newest = self._reader.newest_plan
+        if newest is None or newest.parts != plan.parts:
+            self._planner.prepare_replay(self._reader.ranges_to_read(plan, skips))
         return self._reader.read(plan, skips)
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:

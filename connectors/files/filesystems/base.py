@@ -17,6 +17,7 @@ import pyarrow
 from connectors.files.filesystems import file_table
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.file_table import ID, LISTED, FileTable, rows_differ, table_of
+from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import BadArgument
 
 # ----------------------------------------------------------------------------
@@ -367,6 +368,13 @@ class FileSystem(Protocol):
     def prefetch(self, paths: Iterable[str], bytes_max: int) -> None:
         """Prepare for opening these files in turn, until they add up to `bytes_max`."""
         return
+
+    def snapshot(self, paths: Iterable[str]) -> FileSystem:
+        """Return a view for opening these files, which may remember each status that it gets."""
+        return self
+
+    def executor_needs(self) -> ExecutorNeeds:
+        """Return what tasks need to read the folder."""
 
     def task_login(self) -> Mapping[str, Any] | None:
         """Return the login for tasks, or None if they open files by path."""

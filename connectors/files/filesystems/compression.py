@@ -107,8 +107,9 @@ class Decompressed:
         keep_from: If set, all bytes from this offset on stay in memory once they were read.
     """
 
-    def __init__(self, read: Read, codec: str) -> None:
+    def __init__(self, read: Read, codec: str, step_bytes: int | None = None) -> None:
         self._read = read
+        self._step_bytes = step_bytes or _STEP_BYTES
         self._codec, _, size = codec.partition(":")
         self._size = int(size) if size else None
         self.keep_from: int | None = None
@@ -143,8 +144,8 @@ class Decompressed:
     def _next(self) -> bytes:
         try:
             if self._stream is None:
-                self._stream, self._error = _open(self._source, self._codec)
-            return bytes(self._stream.read(_STEP_BYTES))
+                self._stream, self._error = _open(self._source, self._codec, self._step_bytes)
+            return bytes(self._stream.read(self._step_bytes))
         except (EOFError, OSError, zipfile.BadZipFile, self._error) as error:
             if self._source.failure is not None:
                 raise self._source.failure from None
@@ -153,11 +154,11 @@ class Decompressed:
             raise Undecodable(f"{self._codec}: {error}", incomplete) from None
 
 
-def _open(raw: _Source, codec: str) -> tuple[Any, type[Exception]]:
+def _open(raw: _Source, codec: str, step_bytes: int) -> tuple[Any, type[Exception]]:
     """Return the stream and its error class. Imports are late: Python may be built without lzma."""
     if codec == "zip":
         return _open_zip(raw), zlib.error
-    source = io.BufferedReader(raw, _STEP_BYTES)
+    source = io.BufferedReader(raw, step_bytes)
     if codec == "gzip":
         import gzip
 

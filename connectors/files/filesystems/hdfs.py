@@ -11,8 +11,10 @@ from __future__ import annotations
 import posixpath
 import re
 import stat
-from collections.abc import Iterator, Mapping
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from copy import copy
 from functools import partial
 from typing import Any
 
@@ -32,9 +34,10 @@ from connectors.files.filesystems.base import (
     is_hidden,
 )
 from connectors.files.filesystems.file_readers import Blocks
-from windowlog.access.hdfs.in_tasks import login_of
+from windowlog.access.hdfs.in_tasks import login_of, task_client
 from windowlog.access.hdfs.paths import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
 from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
+from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import BadArgument, StorageUnsuitable
 from windowlog.storage.hdfs import explain_hdfs_error
 
@@ -46,6 +49,8 @@ _DEVICE = 0
 _NS_IN_MS = 1_000_000
 # HDFS numbers its files from 16386 on (INodeId.ROOT_INODE_ID is 16385).
 _FIRST_FILE_ID = 16_386
+# A request for one status takes about as long as listing this many more files.
+_FILES_PER_REQUEST = 100
 
 
 class _RangeClient(WebHdfs):
@@ -78,10 +83,15 @@ class HdfsFileSystem(FileSystem):
         self._root = inside(location)
         self._name_nodes = name_nodes
         self.web = _RangeClient(name_nodes)
+        self._folder_sizes: dict[str, int] = {}
+        # Only a snapshot has these: the statuses so far, and the folders that are worth listing.
+        self._statuses: dict[str, Status | None] | None = None
+        self._folders_to_list: set[str] = set()
 
     def walk(self, pattern: re.Pattern[str], name: str, progress: Progress | None = None) -> Tree:
         """List each folder with one request. Links are ignored."""
         listing = Listing(progress)
+        self._folder_sizes.clear()
         folders = [""]
         while folders:
             folder = folders.pop()
@@ -110,6 +120,7 @@ class HdfsFileSystem(FileSystem):
             if folder:
                 return []
             raise FolderMissing(input=name, path=where, found="is not a folder")
+        self._folder_sizes[folder.rstrip("/")] = len(found)
         return found
 
     def names(self, folder: str, name: str) -> list[str]:
@@ -146,8 +157,32 @@ class HdfsFileSystem(FileSystem):
         here = not set(place.name_nodes).isdisjoint(self._name_nodes.name_nodes)
         return place.path if here else None
 
+    def snapshot(self, paths: Iterable[str]) -> FileSystem:
+        """Return a view that asks for each status once, and for many in one folder at a time."""
+        counts = Counter(map(posixpath.dirname, set(paths)))
+        view = copy(self)
+        view._statuses = {}
+        view._folders_to_list = {
+            folder
+            for folder, count in counts.items()
+            if (count - 1) * _FILES_PER_REQUEST > self._folder_sizes.get(folder, 0)
+        }
+        return view
+
     def status(self, path: str, name: str) -> Status | None:
-        """Ask the name node for the status."""
+        """Ask the name node for the status, unless this is a snapshot that has it."""
+        if self._statuses is None:
+            return self._ask_status(path, name)
+        if (folder := posixpath.dirname(path)) in self._folders_to_list:
+            self._folders_to_list.remove(folder)
+            with suppress(FolderMissing, Unreadable):
+                for each in self._list(folder, name):
+                    self._statuses[posixpath.join(folder, each["pathSuffix"])] = _status(each)
+        if path not in self._statuses:
+            self._statuses[path] = self._ask_status(path, name)
+        return self._statuses[path]
+
+    def _ask_status(self, path: str, name: str) -> Status | None:
         try:
             with self._translating_errors(f"{self.location}/{path}", "getting its status", name):
                 found = self.web.status(f"{self._root}/{path}")
@@ -175,6 +210,11 @@ class HdfsFileSystem(FileSystem):
         # A writer may have ended since the size was asked for: then the last line is longer.
         return bool(found["isUnderConstruction"]) or found["fileLength"] != size
 
+    def executor_needs(self) -> ExecutorNeeds:
+        """Tasks need the client, and a route to the name nodes."""
+        connect = partial(_ask_in_task, self.task_login(), self._root or "/")
+        return ExecutorNeeds(packages=["hdfs"], server=f"HDFS at {self.url()}", connect=connect)
+
     def task_login(self) -> Mapping[str, Any]:
         """Tasks log in as the same user as the driver."""
         return login_of(self._name_nodes)
@@ -196,6 +236,11 @@ class HdfsFileSystem(FileSystem):
                     reason = outcome.reason
                     raise Unreadable(input=name, path=where, reason=reason) from None
             raise explain_hdfs_error(outcome, where, doing) from None
+
+
+def _ask_in_task(login: Mapping[str, Any], path: str) -> None:
+    with task_client(login) as client:
+        client.status(path)
 
 
 def _status(found: Any) -> Status:

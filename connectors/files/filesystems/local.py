@@ -40,6 +40,7 @@ from connectors.files.filesystems.base import (
     would_find,
 )
 from connectors.files.filesystems.file_table import LISTED, numbers
+from windowlog.contracts import ExecutorNeeds
 
 _AT_FDCWD = -100
 _AT_EMPTY_PATH = 0x1000
@@ -392,6 +393,10 @@ class LocalFileSystem(FileSystem):
         with suppress(OSError, UnicodeEncodeError), os.scandir(path) as entries:
             return [entry.name for entry in islice(entries, NAMES_MAX)]
         return []
+
+    def executor_needs(self) -> ExecutorNeeds:
+        """The driver reads a folder that executors cannot see."""
+        return ExecutorNeeds(reads=[self.location], has_fallback=True)
 
     def task_login(self) -> None:
         """Tasks need no login: they see the same files under the same paths."""

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from copy import copy
 from dataclasses import replace
 from functools import cached_property
 
 from connectors.files.filesystems.base import (
+    HEAD_BYTES,
     FileId,
     FileSystem,
     Head,
     OpenFile,
+    Seen,
     Status,
     Tree,
     head_of,
+    listed_as,
 )
 from connectors.files.filesystems.compression import (
     Decompressed,
@@ -64,9 +67,15 @@ class _Streams:
 
 
 class Decompressor:
-    """Remembers the size, checksum and last bytes of compressed files, which take a full pass."""
+    """Remembers the size, checksum and last bytes of compressed files, which take a full pass.
+
+    Attributes:
+        surveyed: The codec, size and checksum of the content of the files that tasks read and
+            check. The driver opens these without reading them. A plain file has only a size.
+    """
 
     def __init__(self) -> None:
+        self.surveyed: dict[tuple[FileId, Seen], tuple[str | None, int, int | None]] = {}
         self._measured: dict[Status, tuple[int, int, bytes] | Undecodable] = {}
         self._streams: _Streams | None = None
 
@@ -90,15 +99,29 @@ class Decompressor:
 
     def content(self, file: OpenFile) -> OpenFile:
         """Return a view of the file's uncompressed bytes. Raises Undecodable."""
+        if (surveyed := self.surveyed.get((file.status.id, listed_as(file)))) is not None:
+            codec, size, checksum = surveyed
+            if codec is None:
+                return file
+            return self._view(file, Decompressed(file.read, codec), codec, (size, checksum, b""))
         codec = codec_of(file.read, file.path)
         if codec is None:
             return file
         codec = with_size(codec, file.status.size)
         stream = Decompressed(file.read, codec)
         try:
-            size, checksum, last = self._measure(file.status, stream)
+            return self._view(file, stream, codec, self._measure(file.status, stream))
         except OfficeDocument:
             return file  # the planner refuses it by its first bytes
+
+    def _view(
+        self,
+        file: OpenFile,
+        stream: Decompressed,
+        codec: str,
+        measured: tuple[int, int | None, bytes],
+    ) -> OpenFile:
+        size, checksum, last = measured
 
         def read(length: int, offset: int) -> bytes:
             at = offset - (size - len(last))
@@ -131,6 +154,15 @@ class Decompressor:
         return found
 
 
+def content_head(file: OpenFile) -> Head:
+    """Return the head of a raw file's content, and unpack no more. Raises Undecodable."""
+    codec = codec_of(file.read, file.path)
+    if codec is None:
+        return head_of(file.read, file.status.size)
+    stream = Decompressed(file.read, with_size(codec, file.status.size), step_bytes=HEAD_BYTES)
+    return head_of(stream.read, HEAD_BYTES)
+
+
 class Locator:
     """Opens files by id. It lists the folder at most once, when a file has left its path."""
 
@@ -161,6 +193,10 @@ class Locator:
         finally:
             if file is not None:
                 file.close()
+
+    def expect(self, paths: Iterable[str]) -> None:
+        """Prepare for opening many files. Until the next call, their statuses may be remembered."""
+        self.folder = self.folder.snapshot(paths)
 
     def status(self, path: str) -> Status | None:
         """What stands at a path now; None if nothing does."""

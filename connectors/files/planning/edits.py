@@ -35,6 +35,9 @@ GROWTH_FACTOR = 4
 BYTES_PER_S = 2**20
 # Each save of an earlier version's index reads up to this much, to add the checksums that it lacks.
 CATCH_UP_BYTES = 256 * 2**20
+# A CRC-32 is a polynomial modulo this one. Its highest bit stands for 1, and the next for x.
+_POLYNOMIAL = 0xEDB88320
+_ONE = 1 << 31
 
 
 def checksum_of(file: OpenFile, end: int, start: int = 0, before: int = 0) -> int:
@@ -44,6 +47,28 @@ def checksum_of(file: OpenFile, end: int, start: int = 0, before: int = 0) -> in
     for at in range(start, end, _STEP_BYTES):
         before = zlib.crc32(file.read(min(_STEP_BYTES, end - at), at), before)
     return before
+
+
+def join_checksums(first: int, second: int, second_bytes: int) -> int:
+    """Return the CRC-32 of two runs of bytes together, as zlib's `crc32_combine` does."""
+    # Each byte that follows multiplies the first checksum by x to the power of 8.
+    factor = _ONE >> 8
+    while first and second_bytes:
+        if second_bytes & 1:
+            first = _multiply(first, factor)
+        factor = _multiply(factor, factor)
+        second_bytes >>= 1
+    return first ^ second
+
+
+def _multiply(left: int, right: int) -> int:
+    product = 0
+    while left:
+        if left & _ONE:
+            product ^= right
+        left = (left & ~_ONE) << 1
+        right = (right >> 1) ^ (_POLYNOMIAL if right & 1 else 0)
+    return product
 
 
 class _Comparison(NamedTuple):
@@ -122,17 +147,25 @@ class Edits:
         return checksum_of(file, end) if self.takes_checksums else None
 
     def with_checksums(
-        self, pieces: list[FileRange], file: OpenFile, entry: Entry | None
+        self,
+        pieces: list[FileRange],
+        file: OpenFile,
+        entry: Entry | None,
+        surveyed: Callable[[int], list[int]] | None = None,
     ) -> list[FileRange]:
-        """Add the checksums to the ranges that follow a file's entry."""
+        """Add the checksums to the ranges that follow a file's entry.
+
+        `surveyed` returns those at their ends from that at their start, without reading the file.
+        """
         if not self.takes_checksums:
             return pieces
         before, unchecked = (entry.checksum, entry.unchecked) if entry else (0, False)
         if before is None:
             before = checksum_of(file, pieces[0].start)
         found = []
-        for piece in pieces:
-            after = checksum_of(file, piece.end, piece.start, before)
+        known = surveyed(before) if surveyed else []
+        for number, piece in enumerate(pieces):
+            after = known[number] if known else checksum_of(file, piece.end, piece.start, before)
             found.append(replace(piece, checksums=(before, after), unchecked=unchecked))
             before = after
         return found

@@ -18,8 +18,8 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections import ChainMap, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeVar
@@ -28,12 +28,13 @@ from connectors.files.errors import FileInDoubt, Notices, Unreadable, reset_to, 
 from connectors.files.filesystems.base import FileId, Gone, Head, OpenFile, Seen, Tree, head_of
 from connectors.files.filesystems.compression import SUFFIXES, Undecodable
 from connectors.files.filesystems.file_readers import tail_digest
-from connectors.files.filesystems.locator import Locator
+from connectors.files.filesystems.locator import Locator, content_head
 from connectors.files.planning.edits import Edits
 from connectors.files.planning.index import (
     DISTINCT_BYTES,
     MISSED_FOLDS_MAX,
     Entry,
+    FileRange,
     Index,
     printable,
     retired_id,
@@ -83,6 +84,7 @@ class _Batch:
         questions: Replaced files about which the user must decide.
         waiting: Paths that are judged once they are quiet, as a copy may be in progress.
         contents: What was read of unknown files, so that the next listing need not open them.
+        heads: The same for the files of which only the head was needed.
         replaced: For each edited file that is read again, the ids of its earlier versions.
     """
 
@@ -90,6 +92,7 @@ class _Batch:
     questions: list[Replacement] = field(default_factory=list)
     waiting: list[str] = field(default_factory=list)
     contents: dict[tuple[FileId, Seen], Content] = field(default_factory=dict)
+    heads: dict[tuple[FileId, Seen], Head] = field(default_factory=dict)
     replaced: dict[FileId, tuple[FileId, ...]] = field(default_factory=dict)
 
 
@@ -103,7 +106,12 @@ class Matches:
         self._selects = selects
         self.working_set = WorkingSet(matcher.index, matcher.listing)
         self.contents: dict[tuple[FileId, Seen], Content] = previous.contents if previous else {}
+        self.heads: dict[tuple[FileId, Seen], Head] = previous.heads if previous else {}
         self.match_more()
+
+    def tell_twins(self, pieces: Sequence[FileRange]) -> None:
+        """Warn of the new files in a plan that have the content of a file that was read."""
+        self._batch_matcher.tell_twins(pieces)
 
     def tell_reused(self, path: str) -> None:
         """Warn of new content in a known inode. Without birth times, it may be an edit in place."""
@@ -113,7 +121,9 @@ class Matches:
     def match_more(self, *, everything: bool = False) -> None:
         """Match the next batch of new files, together with those that are not finished yet."""
         tree = self.working_set.next_batch(everything=everything)
-        batch = _BatchMatcher(self._matcher, tree, self.contents).match(self._selects)
+        self._batch_matcher = _BatchMatcher(self._matcher, tree, self.contents, self.heads)
+        batch = self._batch_matcher.match(self._selects)
+        self.heads = batch.heads
         self.tree, self.questions = batch.tree, batch.questions
         self.waiting, self.contents = batch.waiting, batch.contents
         self.replaced = batch.replaced
@@ -144,7 +154,11 @@ class Matcher:
 
 class _BatchMatcher:
     def __init__(
-        self, matcher: Matcher, tree: Tree, cached: dict[tuple[FileId, Seen], Content]
+        self,
+        matcher: Matcher,
+        tree: Tree,
+        cached: dict[tuple[FileId, Seen], Content],
+        cached_heads: dict[tuple[FileId, Seen], Head],
     ) -> None:
         self._index = matcher.index
         self._entries = matcher.index.entries.active
@@ -159,6 +173,10 @@ class _BatchMatcher:
         self._objects = matcher.locator.folder.has_objects
         self._result = _Batch(tree)
         self._cached = cached
+        self._cached_heads = cached_heads
+        # The new files whose names raise no doubt, and the paths that were read, by size and tail.
+        self._unrelated: set[FileId] = set()
+        self._read_paths: dict[tuple[int, str], str] = {}
         self._unknown: set[FileId] = set()
         self._overwritten: set[FileId] = set()
         self._lost: dict[object, list[FileId]] = defaultdict(list)
@@ -269,8 +287,9 @@ class _BatchMatcher:
     def _recall(self) -> None:
         if self._index.archive.rows:
             selected = self._unknown & self._tree.files.keys()
-            fresh = [i for i in selected if (i, self._listed[i]) not in self._cached]
-            heads = [found.head.digest for i in fresh if (found := self._content(i))]
+            fresh = [i for i in selected if (i, self._listed[i]) not in self._cached_heads]
+            head_by_id = {i: self._head(i) for i in selected}
+            heads = [head.digest for i in fresh if (head := head_by_id[i])]
             if files := [self._listed[i] for i in fresh]:
                 self._index.recall_alike(files, heads, same_size=self._tables)
                 if not self._removes:
@@ -334,11 +353,12 @@ class _BatchMatcher:
                 keys = self._content_keys(entry.head, entry.mtime_ns)
                 for key in (("path", uncompressed(entry.path)), name_of(entry.path), *keys):
                     lost[key].append(old)
+        lost_times = {self._entries[old].mtime_ns for olds in lost.values() for old in olds}
         for new in self._unknown if lost else ():
             seen = self._listed[new]
             keys = [("path", uncompressed(seen.path)), *earlier_names(seen.path)]
-            if new in self._tree.files and (content := self._content(new)):
-                keys += self._content_keys(content.head, seen.mtime_ns)
+            if new in self._tree.files and (not self._tables or seen.mtime_ns in lost_times):
+                keys += self._content_keys(self._head(new), seen.mtime_ns)
             olds = {old for key in keys for old in lost.get(key, ())}
             # A restored file need not be compared with all others that share its banner.
             exact = [old for old in olds if _is_restored(self._entries[old], seen)]
@@ -472,17 +492,18 @@ class _BatchMatcher:
     def _find_copies(self, wanted: set[FileId]) -> None:
         originals = (wanted | self._entries.keys()) - (self._overwritten & self._entries.keys())
         by_path = {seen.path: i for i, seen in self._listed.items() if i in originals}
-        alike: dict[object, list[FileId]] = defaultdict(list)
+        alike: dict[tuple[Head | None, int], list[FileId]] = defaultdict(list)
         for file_id, entry in self._entries.items() if self._unknown & wanted else ():
             if file_id in self._listed and not entry.copy:
                 alike[entry.head, entry.mtime_ns].append(file_id)
+        times = {mtime_ns for _, mtime_ns in alike}
         for new in sorted(self._unknown, key=lambda i: self._listed[i].path):
             seen = self._listed[new]
             olds = [by_path[path] for path in original_paths(seen.path) if path in by_path]
             packed = (by_path.get(seen.path + suffix) for suffix in SUFFIXES)  # gunzip --keep
             olds += [i for i in packed if i in self._entries and not self._entries[i].copy]
-            if alike and new in wanted and (content := self._content(new)):
-                olds += alike.get((content.head, seen.mtime_ns), ())
+            if seen.mtime_ns in times and new in wanted and (head := self._head(new)):
+                olds += alike.get((head, seen.mtime_ns), ())
             old = next((old for old in olds if old != new and self._is_copy(new, old)), None)
             if old is not None:
                 self._keep_as_copy(new, old)
@@ -545,12 +566,17 @@ class _BatchMatcher:
             entry = self._entries[old]
             if entry.offset and not entry.copy and not self._was_removed(old):
                 lost[entry.path].append(old)
-        tails = [found.tail for i in self._unknown & wanted if (found := self._content(i))]
-        twins = [*self._index.entries.packed_with_tails(tails), *self._entries.values()]
-        read = {(e.offset, e.tail): e.path for e in twins}
         begun = {seen.path: e for i, seen in self._listed.items() if (e := self._entries.get(i))}
         last = self._last_read_at({self._listed[i].path for i in self._unknown & wanted})
-        for new in self._unknown & wanted:
+        related = {
+            i
+            for i in self._unknown & wanted
+            if self._listed[i].path in last or self._awaits_rename(i, begun) or i in self._prefixed
+        }
+        self._unrelated = (self._unknown & wanted) - related
+        self._read_paths = {(e.offset, e.tail): e.path for e in self._entries.values()}
+        read = self._find_twins(found.tail for i in related if (found := self._content(i)))
+        for new in related - self._withheld:
             path, content = self._listed[new].path, self._content(new)
             if content is None or not content.size:
                 continue
@@ -564,10 +590,33 @@ class _BatchMatcher:
             if new in self._prefixed:
                 self._tell_read(new, f"begins with all of {printable(self._prefixed[new])}")
             elif (twin := read.get((content.size, content.tail))) is not None:
-                loud = content.size >= DISTINCT_BYTES or twin == path or replaces
-                self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
+                self._tell_twin(new, twin, content.size, replaces=replaces)
             elif replaces:
                 _tell_replaced(self._notices, path)
+
+    def _find_twins(self, tails: Iterable[str]) -> Mapping[tuple[int, str], str]:
+        """Return paths that were read by their size and tail, including all with these tails."""
+        packed = self._index.entries.packed_with_tails(tails)
+        return ChainMap(self._read_paths, {(e.offset, e.tail): e.path for e in packed})
+
+    def tell_twins(self, pieces: Sequence[FileRange]) -> None:
+        """Compare the unrelated files only once they are planned, which mostly shows their ends."""
+        last_pieces = {piece.file: piece for piece in pieces if piece.file in self._unrelated}
+        self._unrelated.difference_update(last_pieces)
+        endings = {}
+        for new, piece in last_pieces.items():
+            if piece.end == piece.size:
+                endings[new] = piece.end, piece.before_end
+            elif content := self._content(new):
+                endings[new] = content.size, content.tail
+        read = self._find_twins(tail for _, tail in endings.values()) if endings else {}
+        for new, (size, tail) in endings.items():
+            if (twin := read.get((size, tail))) is not None:
+                self._tell_twin(new, twin, size, replaces=False)
+
+    def _tell_twin(self, new: FileId, twin: str, size: int, *, replaces: bool) -> None:
+        loud = size >= DISTINCT_BYTES or twin == self._listed[new].path or replaces
+        self._tell_read(new, f"has the same content as {printable(twin)}", loud=loud)
 
     def _reads_again(self, new: FileId, olds: list[FileId], content: Content) -> bool:
         """Let an edited file replace its versions. It waits while it may be half of the same."""
@@ -659,6 +708,14 @@ class _BatchMatcher:
             self._result.contents[key] = found
         return found
 
+    def _head(self, file_id: FileId) -> Head | None:
+        key = file_id, self._listed[file_id]
+        found = self._result.heads.get(key) or self._cached_heads.get(key)
+        found = found or self._ask(file_id, content_head, raw=True)
+        if found is not None:
+            self._result.heads[key] = found
+        return found
+
     def _holds(self, file_id: FileId, entry: Entry, *, is_same_file: bool = False) -> bool | None:
         def holds(file: OpenFile) -> bool:
             if not _has_samples(file, entry):
@@ -670,12 +727,14 @@ class _BatchMatcher:
     def _is_edited(self, file: OpenFile, entry: Entry) -> bool:
         return bool(self._edits.found(file, entry, is_same_file=False))
 
-    def _ask(self, file_id: FileId, question: Callable[[OpenFile], _T]) -> _T | None:
+    def _ask(
+        self, file_id: FileId, question: Callable[[OpenFile], _T], *, raw: bool = False
+    ) -> _T | None:
         """Return None if the file cannot be read. The planner reports that, where it matters."""
         path = self._listed[file_id].path
         with (
             suppress(Gone, Unreadable, Undecodable),
-            self._locator.open(path, file_id, None) as file,
+            self._locator.open(path, file_id, None, raw=raw) as file,
         ):
             return question(file) if file is not None else None
         return None

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Iterable, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
 from datetime import datetime
-from typing import NoReturn
+from itertools import pairwise
+from typing import NamedTuple, NoReturn, Protocol
 
 from connectors.files.errors import (
     FOLLOW_CHANGES,
@@ -29,6 +30,7 @@ from connectors.files.filesystems.base import (
     NEVER_AGAIN,
     FileId,
     Gone,
+    Head,
     OpenFile,
     Seen,
     head_of,
@@ -36,7 +38,7 @@ from connectors.files.filesystems.base import (
 )
 from connectors.files.filesystems.compression import Undecodable, UnsuitableArchive
 from connectors.files.filesystems.file_readers import Read, tail_digest
-from connectors.files.filesystems.locator import Locator
+from connectors.files.filesystems.locator import Decompressor, Locator
 from connectors.files.formats import Format
 from connectors.files.formats._encodings import (
     UTF_8,
@@ -46,10 +48,11 @@ from connectors.files.formats._encodings import (
     why_not_text,
 )
 from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.edits import Edits, as_checked
+from connectors.files.planning.edits import Edits, as_checked, checksum_of, join_checksums
 from connectors.files.planning.index import Entry, FileRange, Index, entry_after, printable
 from connectors.files.planning.matching import Matches
 from connectors.files.planning.recognition import refuse_foreign
+from windowlog.width import WindowLimits
 from windowlog.words import Fix
 
 # Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
@@ -60,6 +63,8 @@ RECORD_BYTES_MAX = 256 * 2**20
 SEARCH_BYTES = 32 * 2**20
 # This much of each planned range is checked for invalid text.
 SAMPLE_BYTES = 2**20
+# A window is full once this many files did not fit, because trying one can mean unpacking it.
+MISFITS_MAX = 4
 
 # ----------------------------------------------------------------------------
 # How far a window reads in one file
@@ -136,13 +141,56 @@ def _record_end(
     return limits.size if limits.size > record_start and (endless or limits.take_tail()) else None
 
 
+def longest_record(file_format: Format, file: OpenFile) -> int:
+    """Return the most bytes that a record of this file may have."""
+    is_exempt = file.status.size > RECORD_BYTES_MAX and file_format.has_documents(file.read)
+    return file.status.size if is_exempt else RECORD_BYTES_MAX
+
+
+def compressed_end(
+    file_format: Format,
+    file: OpenFile,
+    decompressor: Decompressor,
+    start: int,
+    bytes_left: int | None,
+) -> int:
+    """Return where the range ends: with the file, at `bytes_left`, or before a too long record."""
+    size = file.status.size
+    splits = bytes_left is not None and size - start > bytes_left
+    step = bytes_left if bytes_left and splits else SEARCH_BYTES
+    if file_format.read_whole or not (splits or size - start > RECORD_BYTES_MAX):
+        if decompressor.in_progress == file.status.id:
+            decompressor.keep(file, start, size)
+        return size
+    if file_format.has_documents(file.read):
+        return size
+    end = start
+    while end < size and not (splits and end > start):
+        decompressor.keep(file, end, end + step)
+        limits = Limits(end, size, size, step, True, RECORD_BYTES_MAX, lambda: True)
+        try:
+            end = choose_end(file_format, file.read, limits) or size
+        except TooLong:
+            if end > start:
+                break
+            raise
+    if not splits:
+        decompressor.release()
+    return end
+
+
+def part_limit(start: int, end: int) -> int:
+    """Return how far the first part of [start, end) may reach. It takes a small rest along."""
+    return start + PART_BYTES if end - start > PART_BYTES + PART_BYTES // 2 else end
+
+
 def part_ends(file_format: Format, read: Read, start: int, end: int) -> list[int]:
     """Cut [start, end) at record ends into parts of about PART_BYTES, and return their ends."""
     ends: list[int] = []
     at = start
-    while not file_format.read_whole and end - at > PART_BYTES + PART_BYTES // 2:
-        cut = file_format.last_record_end(read, at, at + PART_BYTES)
-        cut = cut or file_format.next_record_end(read, at, at + PART_BYTES, end)
+    while not file_format.read_whole and (limit := part_limit(at, end)) < end:
+        cut = file_format.last_record_end(read, at, limit)
+        cut = cut or file_format.next_record_end(read, at, limit, end)
         if cut is None or cut == end:
             break
         ends.append(cut)
@@ -248,6 +296,62 @@ class Candidate:
         return min(self.seen.mtime_ns, born_ns), self.seen.path
 
 
+class Survey(NamedTuple):
+    """What a task has found in a file from `start` on. The fields have only built-in types.
+
+    Attributes:
+        ends: For each range its end, the digest before that, and the CRC-32 of the range alone.
+        invalid_text: A warning about the first range, or "".
+        takes_tail: Whether the last range is complete only if no writer has the file open.
+        content: As in `Decompressor.surveyed`.
+    """
+
+    start: int
+    before_start: str
+    ends: list[tuple[int, str, int]]
+    head: tuple[int, str]
+    encoding: str | None
+    invalid_text: str
+    takes_tail: bool
+    content: tuple[str | None, int, int | None]
+
+    @property
+    def end(self) -> int:
+        """The end of the last range."""
+        return self.ends[-1][0]
+
+    @property
+    def is_compressed(self) -> bool:
+        """Whether the offsets count unpacked bytes."""
+        return self.content[0] is not None
+
+    def checksums(self, before: int) -> list[int]:
+        """Return the CRC-32 of all bytes before each end, given that of those before `start`."""
+        found = []
+        at = self.start
+        for end, _, checksum in self.ends:
+            before = join_checksums(before, checksum, end - at)
+            found.append(before)
+            at = end
+        return found
+
+
+class Surveys(Protocol):
+    """Has tasks read files in place of the driver. `surveys.py` does this on a cluster."""
+
+    def survey(self, cutter: Cutter, due: Sequence[Candidate], limits: WindowLimits | None) -> int:
+        """Survey the first files, up to the limits. Return their number, or 0 without tasks."""
+
+    def find(self, file: OpenFile, start: int) -> Survey | None:
+        """Return the survey of the file from this offset, unless the file has changed since."""
+
+    def keep(self, ids: Container[FileId]) -> None:
+        """Forget the surveys of all files but these."""
+
+    def fallback_limits(self) -> WindowLimits | None:
+        """Return the limits that apply instead while tasks cannot read the files."""
+
+
 @dataclass(slots=True)
 class Cutter:
     """Cuts single files into ranges. `name` is the input's, for messages.
@@ -264,6 +368,22 @@ class Cutter:
     notices: Notices
     edits: Edits
     splits_compressed: bool = False
+    surveys: Surveys | None = None
+    _misfits: int = 0
+
+    def survey_whole(self, files: Iterable[tuple[FileId, Seen]]) -> bool:
+        """Have tasks survey these files if that pays, and tell whether they did."""
+        if self.surveys is None:
+            return False
+        due = [Candidate(file_id, seen, None, None) for file_id, seen in files]
+        return self.surveys.survey(self, due, limits=None) > 0
+
+    def whole_checksum(self, file: OpenFile) -> int:
+        """Return the CRC-32 of all of a file, for an input that takes checksums."""
+        survey = self.surveys.find(file, 0) if self.surveys else None
+        if survey is not None and survey.end == file.status.size:
+            return survey.checksums(0)[-1]
+        return checksum_of(file, file.status.size)
 
     def whole(self, file_id: FileId, seen: Seen) -> list[FileRange] | None:
         """Return all ranges of a quiet file, or None if it is no longer as it was listed."""
@@ -290,6 +410,8 @@ class Cutter:
         self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
     ) -> list[FileRange]:
         start = candidate.start
+        if (pieces := self._cut_by_survey(candidate, file, bytes_left, alone=alone)) is not None:
+            return pieces
         if start == 0:
             self._refuse_binary(file)
         if file.status.size > start and not self._is_complete(file):
@@ -297,12 +419,78 @@ class Cutter:
         end = self._end(candidate, file, bytes_left, alone=alone)
         if end is None:
             self.tails.unready(candidate.id, start, file.status.size, file.status.mtime_ns)
+        if end == start and not alone:
+            self._misfits += 1
         if end is None or end == start:
             return []
         encoding = encoding_of(self.format, file, self.encoding)
-        self._warn_invalid(file, encoding or UTF_8, start, end)
-        pieces = _pieces(self.format, encoding, candidate, file, end, tail_counts=self.tails.take)
+        if text := describe_invalid_text(self.format, file, encoding, start, end):
+            self.notices.give(InvalidText, file.path, text)
+        head = head_of(file.read, file.status.size)
+        file_format = self.format.with_encoding(encoding)
+        ends = [end] if file.codec else part_ends(file_format, file.read, start, end)
+        digests = {offset: tail_digest(file.read, offset) for offset in (start, *ends)}
+        pieces = self._ranges_between(digests, candidate, file, head, encoding)
         return self.edits.with_checksums(pieces, file, candidate.entry)
+
+    def _cut_by_survey(
+        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
+    ) -> list[FileRange] | None:
+        """Return the surveyed ranges that fit, or None if the driver must read the file."""
+        survey = self.surveys.find(file, candidate.start) if self.surveys else None
+        if survey is None or (survey.takes_tail and file.is_written()):
+            return None
+        ends = [each for each in survey.ends if each[0] - survey.start <= bytes_left]
+        if not ends and not alone:
+            self._misfits += 1
+            return []
+        if not ends and not self._is_indivisible(file, survey):
+            return None
+        survey = survey._replace(ends=ends or survey.ends)
+        if survey.invalid_text:
+            self.notices.give(InvalidText, file.path, survey.invalid_text)
+        digests = {survey.start: survey.before_start} | {end: tail for end, tail, _ in survey.ends}
+        pieces = self._ranges_between(digests, candidate, file, Head(*survey.head), survey.encoding)
+        return self.edits.with_checksums(pieces, file, candidate.entry, survey.checksums)
+
+    def _is_indivisible(self, file: OpenFile, survey: Survey) -> bool:
+        if survey.is_compressed or self.format.read_whole:
+            return True
+        return self.format.with_encoding(survey.encoding).has_documents(file.read)
+
+    def _ranges_between(
+        self,
+        digests: dict[int, str],
+        candidate: Candidate,
+        file: OpenFile,
+        head: Head,
+        encoding: str | None,
+    ) -> list[FileRange]:
+        """Return the ranges between these offsets, each of which has the digest before it."""
+        size = file.status.size
+        last = max(digests)
+        # An unterminated record that would never be read is not missed when its file is deleted.
+        if last < size and not self.tails.take and file.codec is None:
+            file_format = self.format.with_encoding(encoding)
+            if file_format.next_record_end(file.read, last, last, size) is None:
+                size = last
+        return [
+            FileRange(
+                path=file.path,
+                file=file.status.id,
+                size=size,
+                mtime_ns=file.status.mtime_ns,
+                start=start,
+                end=end,
+                before_start=digests[start],
+                before_end=digests[end],
+                head=head,
+                was=candidate.was,
+                compressed_size=file.compressed_size,
+                encoding=encoding,
+            )
+            for start, end in pairwise(digests)
+        ]
 
     def _is_complete(self, file: OpenFile) -> bool:
         return self.format.is_complete(file.read, file.status.size)
@@ -327,23 +515,6 @@ class Cutter:
         error = NotText(choices=choices, input=self.name, path=printable(path), reason=reason)
         raise error.fixed_by(*fixes)
 
-    def _warn_invalid(self, file: OpenFile, encoding: str, start: int, end: int) -> None:
-        if isinstance(self.format, TypedFormat):
-            return  # it reports invalid text itself, as bad records
-        sample = file.read(min(end - start, SAMPLE_BYTES), start) if self.format.is_text else b""
-        if (at := first_invalid(sample, encoding)) is not None:
-            text = (
-                f"{printable(file.path)} is not valid {encoding} at byte {start + at}. Such"
-                f" bytes are read as U+FFFD. To keep them, {encoding_advice(sample)}."
-            )
-            self.notices.give(InvalidText, file.path, text)
-        elif start == 0 and b"\n" not in sample and sample.count(b"\r") > 1:
-            text = (
-                f"{printable(file.path)} ends its lines with a lone carriage return, so it is read"
-                " as one line. Save it with LF or CRLF, or split the value in the transform."
-            )
-            self.notices.give(InvalidText, file.path, text)
-
     def _report_undecodable(self, candidate: Candidate, error: Undecodable) -> None:
         """Say nothing while the compressed file may still be being written."""
         path, size, mtime_ns = candidate.seen
@@ -364,13 +535,29 @@ class Cutter:
     def _end(
         self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
     ) -> int | None:
+        try:
+            return self._choose_end(candidate, file, bytes_left, alone=alone)
+        except TooLong as error:
+            raise LineTooLong(
+                input=self.name,
+                path=printable(file.path),
+                start=candidate.start,
+                limit=RECORD_BYTES_MAX,
+                choices=[*LEAVE_OUT, ("skip this record", self._reset(file.path, error.end))],
+            ) from None
+
+    def _choose_end(
+        self, candidate: Candidate, file: OpenFile, bytes_left: int, *, alone: bool
+    ) -> int | None:
         start, found = candidate.start, file.status
+        file_format = self.format.with_encoding(encoding_of(self.format, file, self.encoding))
         if file.codec is not None:
             # If it changed after the listing, it may have been incomplete when matching saw it.
             listed = file.compressed_size == candidate.seen.size
             if not listed or not (alone or found.size - start <= bytes_left):
                 return start
-            return self._compressed_end(file, start, bytes_left)
+            most_bytes = bytes_left if self.splits_compressed else None
+            return compressed_end(file_format, file, self.locator.decompressor, start, most_bytes)
         bound = min(candidate.seen.size, found.size)
         if bound <= start:
             # Bytes beyond the bound wait for the next listing.
@@ -380,52 +567,9 @@ class Cutter:
             tail = candidate.id, start, found.size, found.mtime_ns
             return self.tails.take and self.tails.quiet(*tail) and not file.is_written()
 
-        is_exempt = found.size > RECORD_BYTES_MAX and self._has_documents(file)
-        longest = found.size if is_exempt else RECORD_BYTES_MAX
+        longest = longest_record(file_format, file)
         limits = Limits(start, bound, found.size, bytes_left, alone, longest, take_tail)
-        return self._choose_end(file, limits)
-
-    def _compressed_end(self, file: OpenFile, start: int, bytes_left: int) -> int:
-        """Return where the range ends: with the window, the file, or before a too long record."""
-        size, decompressor = file.status.size, self.locator.decompressor
-        splits = self.splits_compressed and size - start > bytes_left
-        step = bytes_left if splits else SEARCH_BYTES
-        if self.format.read_whole or not (splits or size - start > RECORD_BYTES_MAX):
-            if decompressor.in_progress == file.status.id:
-                decompressor.keep(file, start, size)
-            return size
-        if self._has_documents(file):
-            return size
-        end = start
-        while end < size and not (splits and end > start):
-            decompressor.keep(file, end, end + step)
-            limits = Limits(end, size, size, step, True, RECORD_BYTES_MAX, lambda: True)
-            try:
-                end = self._choose_end(file, limits) or size
-            except LineTooLong:
-                if end > start:
-                    break
-                raise
-        if not splits:
-            decompressor.release()
-        return end
-
-    def _has_documents(self, file: OpenFile) -> bool:
-        encoding = encoding_of(self.format, file, self.encoding)
-        return self.format.with_encoding(encoding).has_documents(file.read)
-
-    def _choose_end(self, file: OpenFile, limits: Limits) -> int | None:
-        try:
-            encoding = encoding_of(self.format, file, self.encoding)
-            return choose_end(self.format.with_encoding(encoding), file.read, limits)
-        except TooLong as error:
-            raise LineTooLong(
-                input=self.name,
-                path=printable(file.path),
-                start=limits.start,
-                limit=RECORD_BYTES_MAX,
-                choices=[*LEAVE_OUT, ("skip this record", self._reset(file.path, error.end))],
-            ) from None
+        return choose_end(file_format, file.read, limits)
 
     def _reset(self, path: str, at: int | str) -> str:
         return reset_to(self.name, f"{printable(path)}@{at}")
@@ -442,38 +586,49 @@ class Planner(Cutter):
     matches: Matches
     _pending: list[tuple[FileId, Seen]] | None = None
 
-    def plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
-        """Return the next ranges. Only a single record or whole file exceeds `max_bytes`."""
+    def plan(self, limits: WindowLimits) -> list[FileRange]:
+        """Return the next ranges. Only a single record or whole file exceeds the limit in bytes."""
         working_set = self.matches.working_set
         while working_set.has_more:
             everything = False
             try:
-                if len(self.candidates()) >= max_files and (
-                    pieces := self._plan(max_bytes, max_files)
-                ):
+                if len(self.candidates()) >= limits.count and (pieces := self._plan(limits)):
                     return pieces
             except (FileReplaced, FileRewritten, FileTruncated, UnreadVanished):
                 everything = True  # a rotated copy among the later files may explain it
             self.matches.match_more(everything=everything)
             self._pending = None
-        return self._plan(max_bytes, max_files)
+        return self._plan(limits)
 
-    def _plan(self, max_bytes: int, max_files: int) -> list[FileRange]:
+    def _plan(self, limits: WindowLimits) -> list[FileRange]:
         self._refuse_replaced()
         self._refuse_lost()
-        pieces: list[FileRange] = []
-        files, used = 0, 0
         # Only one compressed file is kept open, so it is finished first.
         begun = self.locator.decompressor.in_progress
         due = sorted(self.candidates(), key=lambda one: (one.id != begun, one.order()))
         if not due or due[0].id != begun:
             self.locator.decompressor.release()
-        self.locator.folder.prefetch((one.seen.path for one in due[:max_files]), max_bytes)
+        if self.surveys is not None:
+            self.surveys.keep({candidate.id for candidate in due})
+            # Files that are not ready must not hold up those behind them.
+            while count := self.surveys.survey(self, due, limits):
+                if pieces := self._fill(due[:count], limits):
+                    return pieces
+                due = due[count:]
+            limits = self.surveys.fallback_limits() or limits
+        paths = (candidate.seen.path for candidate in due[: limits.count])
+        self.locator.folder.prefetch(paths, limits.size_bytes)
+        return self._fill(due, limits)
+
+    def _fill(self, due: Sequence[Candidate], limits: WindowLimits) -> list[FileRange]:
+        pieces: list[FileRange] = []
+        files, used = 0, 0
+        self._misfits = 0
         for candidate in due:
-            if files >= max_files or used >= max_bytes:
+            if files >= limits.count or used >= limits.size_bytes or self._misfits >= MISFITS_MAX:
                 break
             try:
-                found = self._take(candidate, max_bytes - used, alone=not pieces)
+                found = self._take(candidate, limits.size_bytes - used, alone=not pieces)
             except Gone:
                 self._refuse_vanished(candidate)
                 found = []
@@ -658,42 +813,21 @@ def encoding_of(file_format: Format, file: OpenFile, default: str | None) -> str
     return None if found == UTF_8 else found
 
 
-def _pieces(
-    file_format: Format,
-    encoding: str | None,
-    candidate: Candidate,
-    file: OpenFile,
-    end: int,
-    *,
-    tail_counts: bool,
-) -> list[FileRange]:
-    start, found = candidate.start, file.status
-    file_format = file_format.with_encoding(encoding)
-    # An unterminated record that would never be read is not missed when its file is deleted.
-    tail_counts = tail_counts or file.codec is not None
-    more = tail_counts or file_format.next_record_end(file.read, end, end, found.size) is not None
-    size = found.size if more else end
-    head = head_of(file.read, found.size)
-    pieces: list[FileRange] = []
-    before = tail_digest(file.read, start)
-    for piece_end in [end] if file.codec else part_ends(file_format, file.read, start, end):
-        piece_start = pieces[-1].end if pieces else start
-        after = tail_digest(file.read, piece_end)
-        pieces.append(
-            FileRange(
-                path=file.path,
-                file=found.id,
-                size=size,
-                mtime_ns=found.mtime_ns,
-                start=piece_start,
-                end=piece_end,
-                before_start=before,
-                before_end=after,
-                head=head,
-                was=candidate.was,
-                compressed_size=file.compressed_size,
-                encoding=encoding,
-            )
+def describe_invalid_text(
+    file_format: Format, file: OpenFile, encoding: str | None, start: int, end: int
+) -> str:
+    """Return a warning about a sample of the range, or "". A typed format has bad records."""
+    if isinstance(file_format, TypedFormat) or not file_format.is_text:
+        return ""
+    sample = file.read(min(end - start, SAMPLE_BYTES), start)
+    if (at := first_invalid(sample, encoding or UTF_8)) is not None:
+        return (
+            f"{printable(file.path)} is not valid {encoding or UTF_8} at byte {start + at}. Such"
+            f" bytes are read as U+FFFD. To keep them, {encoding_advice(sample)}."
         )
-        before = after
-    return pieces
+    if start == 0 and b"\n" not in sample and sample.count(b"\r") > 1:
+        return (
+            f"{printable(file.path)} ends its lines with a lone carriage return, so it is read"
+            " as one line. Save it with LF or CRLF, or split the value in the transform."
+        )
+    return ""

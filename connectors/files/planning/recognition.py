@@ -40,8 +40,19 @@ class Spreadsheet(KitError):
     code = "FI19"
 
 
+def may_be_foreign(expected: Format, first: bytes) -> bool:
+    """Tell whether the `first` bytes of a file may show another format."""
+    return (
+        first.startswith(_OFFICE)
+        or any(start.match(first) for name, start in _FORMATS.items() if name != expected.name)
+        or not expected.magic.startswith(first[: len(expected.magic)])
+    )
+
+
 def refuse_foreign(name: str, expected: Format, path: str, first: bytes) -> None:
     """Raise if the `first` bytes of a file of input `name` show another format."""
+    if not may_be_foreign(expected, first):
+        return
     file_format, magic = expected.name, expected.magic
     skip = "skip the file's current content", reset_to(name, f"{path}@end")
     if first.startswith(_OFFICE) and (

@@ -26,7 +26,7 @@ from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.removers import has_local_writer
 from connectors.files.planning import planner
-from connectors.files.planning.edits import as_checked, checksum_of
+from connectors.files.planning.edits import as_checked
 from connectors.files.planning.index import NO_FILES, Entry, FileRange, Index, printable, to_part
 from connectors.files.planning.planner import Cutter
 from windowlog.errors import BadArgument, tell
@@ -179,7 +179,8 @@ class _Load:
         sizes = [seen.size for _, seen in files.values()]
         parts = sum(max(1, size // planner.PART_BYTES) for size in sizes)
         self._check_size(parts, len(sizes), sum(sizes))
-        self.cutter.locator.folder.prefetch(sorted(files), _PREFETCH_BYTES)
+        if not self.cutter.survey_whole(files.values()):
+            self.cutter.locator.folder.prefetch(sorted(files), _PREFETCH_BYTES)
         for path in sorted(files):
             self._is_quiet(files[path][0], *files[path][1][1:])  # its time may be in the future
             if not (pieces := self.cutter.whole(*files[path])):
@@ -196,14 +197,18 @@ class _Load:
         entries = [(i, e) for i, e in self.index.entries.items() if not e.copy]
         entries.sort(key=lambda each: (each[0] in tree.files, each[1].mtime_ns))
         found.read = {entry.path: (i, entry) for i, entry in entries}
-        present = set()
+        touched = []
         for file_id, seen in tree.files.items():
             old, entry = found.read.get(seen.path, (None, None))
             if old == file_id and entry is not None and entry.is_done(seen):
                 found.unchanged[seen.path] = file_id, seen
-            elif not self._sort_in(file_id, seen, found):
-                continue
-            present.add(seen.path)
+            else:
+                touched.append((file_id, seen))
+        self.cutter.survey_whole(
+            (i, seen) for i, seen in touched if self._is_quiet(i, seen.size, seen.mtime_ns)
+        )
+        present = set(found.unchanged)
+        present.update(seen.path for i, seen in touched if self._sort_in(i, seen, found))
         found.removed = sorted(found.read.keys() - present)
         return found
 
@@ -232,7 +237,7 @@ class _Load:
         old, entry = found.read.get(file.path, (None, None))
         if old is None or entry is None or entry.checksum is None:
             return False
-        if entry.offset != file.status.size or checksum_of(file, entry.offset) != entry.checksum:
+        if entry.offset != file.status.size or self.cutter.whole_checksum(file) != entry.checksum:
             return False
         if (new := file.status.id) == old or new not in self.index.entries:
             self.index.move(old, new)

@@ -2,6 +2,7 @@
 
 A listing is matched with the index (`matching.py`). The window then takes the bytes that are new
 (`planner.py`) or whole files (`scopes.py`), and a `Completer` adds the columns to its plan.
+On a cluster, tasks read the files of a large window for them (`surveys.py`).
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ from connectors.files.errors import (
 )
 from connectors.files.filesystems.base import OpenFile, Tree
 from connectors.files.filesystems.local import LocalFileSystem, is_mounted_bucket
+from connectors.files.filesystems.locator import Locator
 from connectors.files.formats import Format
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.edits import Edits
@@ -29,8 +31,10 @@ from connectors.files.planning.matching import Matcher, Matches
 from connectors.files.planning.planner import Cutter, Planner, Tails
 from connectors.files.planning.progress import Progress
 from connectors.files.planning.scopes import Scope, named
+from connectors.files.planning.surveys import Surveyor
 from connectors.files.settings import WIDEST_LIMITS, Settings
 from windowlog.errors import tell
+from windowlog.spark.tasks import is_cluster
 from windowlog.values import Bounds, Json, Plan
 from windowlog.width import WindowLimits
 
@@ -105,6 +109,15 @@ class WindowPlanner:
         # The newest planner of new bytes, and the bounds that it was made for.
         self._last_planner: Planner | None = None
         self._last_bounds: Bounds | None = None
+        self._surveyor = self._new_surveyor()
+
+    def _new_surveyor(self) -> Surveyor | None:
+        """Return a surveyor if the tasks of a cluster may read the files."""
+        spark = self._context.spark if self._context is not None else None
+        # A command passes a stand-in for the session, which has no attributes.
+        if spark is None or not hasattr(spark, "conf") or not self._can_use_tasks():
+            return None
+        return Surveyor(spark, self._settings.limits) if is_cluster(spark) else None
 
     def _can_use_tasks(self) -> bool:
         """Tell whether Spark's tasks may read files in this run."""
@@ -176,23 +189,24 @@ class WindowPlanner:
         usual = self._settings.limits
         if self._context is None or not self._settings.has_default_limits:
             return usual
-        return self._context.widen(usual, WIDEST_LIMITS if self._can_use_tasks() else usual)
+        has_tasks = self._surveyor is not None and not self._surveyor.has_given_up
+        return self._context.widen(usual, WIDEST_LIMITS if has_tasks else usual)
 
     def _plan_new_bytes(self, bounds: Bounds) -> Plan:
         limits = self._choose_limits()
-        max_bytes = limits.size_bytes
-        max_files = limits.count
         planner = self._new_planner(bounds)
         if planner.matches.waiting:
             planner = self._new_planner(bounds, list_again=True)
         try:
-            pieces = planner.plan(max_bytes, max_files)
+            pieces = planner.plan(limits)
         except (FileTruncated, FileRewritten, UnreadVanished):
             pieces = None
         if pieces is None:
             # The file may have been rotated or edited since it was matched, so try once more.
             self._last_match = None
-            pieces = self._new_planner(bounds, list_again=True).plan(max_bytes, max_files)
+            planner = self._new_planner(bounds, list_again=True)
+            pieces = planner.plan(limits)
+        planner.matches.tell_twins(pieces)
         edited_paths = [piece.path for piece in pieces if piece.replaces]
         if edited_paths:
             tell(f"Input {self._name}: changed, so read again whole: {named(edited_paths)}", logger)
@@ -205,6 +219,8 @@ class WindowPlanner:
         tree = self.lister.newest
         if tree is None or self._scope.waiting:
             tree = self.lister.refresh()
+        if self._surveyor is not None:
+            self._surveyor.keep(tree.files)
         plan = self._scope.plan(
             cutter=self._new_cutter(),
             tree=tree,
@@ -239,6 +255,7 @@ class WindowPlanner:
             notices=self.notices,
             edits=self.edits,
             splits_compressed=not self._can_use_tasks(),
+            surveys=self._surveyor,
             index=self.progress.index,
             matches=matches,
         )
@@ -255,7 +272,20 @@ class WindowPlanner:
             encoding=self._settings.encoding,
             notices=self.notices,
             edits=self.edits,
+            surveys=self._surveyor,
         )
+
+    def prepare_replay(self, pieces: Sequence[FileRange]) -> None:
+        """On a cluster, leave it to tasks to unpack and check the ranges of an earlier plan."""
+        if self._surveyor is not None:
+            self._surveyor.prepare_replay(self._new_cutter(), pieces)
+
+    def new_locator(self, pieces: Sequence[FileRange]) -> Locator:
+        """Return an opener for these ranges. On a cluster, they can be thousands."""
+        locator = self.lister.new_locator()
+        if self._surveyor is not None:
+            locator.expect(piece.path for piece in pieces)
+        return locator
 
     # ------------------------------------------------------------------------
     # Matching a listing with the index

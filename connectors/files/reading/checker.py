@@ -14,9 +14,11 @@ from connectors.files.filesystems.base import (
     Gone,
     OpenFile,
     head_of,
+    listed_as,
 )
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.file_readers import tail_digest
+from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.locator import Locator
 from connectors.files.planning.index import FileRange, printable
 from connectors.files.planning.rotation import earlier_names, name_of
@@ -37,6 +39,12 @@ def _difference(piece: FileRange, file: OpenFile | None) -> str:
         if tail_digest(file.read, offset) != digest:
             return f"different content before byte {offset} (rewritten?)"
     return ""
+
+
+def is_untouched(piece: FileRange, file: OpenFile) -> bool:
+    """Tell whether the file has the id, size and time with which the range was planned."""
+    status = file.status
+    return (status.id, status.size, status.mtime_ns) == (piece.file, piece.size, piece.mtime_ns)
 
 
 def _same_head(piece: FileRange, file: OpenFile) -> bool:
@@ -96,7 +104,8 @@ class Checker:
                 file = stack.enter_context(
                     self._locator.open(piece.path, piece.file, head, raw=raw)
                 )
-                if difference := _difference(piece, file):
+                difference = "" if self._needs_no_digests(piece, file) else _difference(piece, file)
+                if difference:
                     file = self._open_copy(piece, stack)
                 if file is None:
                     self._refuse(piece, difference)
@@ -111,6 +120,14 @@ class Checker:
         for piece in pieces:
             with self.open(piece):
                 pass
+
+    def _needs_no_digests(self, piece: FileRange, file: OpenFile | None) -> bool:
+        """Leave the digests to tasks where the driver would have to fetch or unpack the file."""
+        if file is None or not is_untouched(piece, file):
+            return False
+        if isinstance(self._locator.folder, LocalFileSystem) and file.codec is None:
+            return False
+        return (piece.file, listed_as(file)) in self._locator.decompressor.surveyed
 
     def _open_copy(self, piece: FileRange, stack: ExitStack) -> OpenFile | None:
         if self._locator.folder.has_objects:

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from connectors.files.filesystems.base import OpenFile
 from connectors.files.planning.edits import checksum_of
 from connectors.files.planning.index import FileRange, printable
-from connectors.files.reading.checker import Checker, leaving_out
+from connectors.files.reading.checker import Checker, is_untouched, leaving_out
 from windowlog.errors import SourceChanged
 
 
@@ -40,10 +40,7 @@ def _describe_difference(piece: FileRange, file: OpenFile, *, whole_file: bool) 
     status = file.status
     if whole_file and status.size != piece.size:
         return f"a file of {status.size} bytes"
-    is_untouched = (
-        status.id == piece.file and status.size == piece.size and status.mtime_ns == piece.mtime_ns
-    )
-    if piece.checksums is None or is_untouched:
+    if piece.checksums is None or is_untouched(piece, file):
         return ""
     checksum_at_start, checksum_at_end = piece.checksums
     if checksum_of(file, piece.end, piece.start, checksum_at_start) == checksum_at_end:

@@ -134,7 +134,7 @@ class WindowReader:
         return Checker(
             name=self._name,
             window=str(window_in_flight),
-            locator=self._planner.lister.new_locator(),
+            locator=self._planner.new_locator(pieces),
             correctable=pieces if isinstance(self._settings.format, TypedFormat) else (),
         )
 
