@@ -20,6 +20,7 @@ from benchmarks.harness.table import figures
 _SERVERS = (
     "postgresql_append",
     "postgresql_upsert",
+    "postgresql_history",
     "postgresql_log",
     "table_input",
     "change_input",

@@ -335,11 +335,16 @@ class History(Changes):
         with self.refusing():
             stored = _versions(table, events, where)
             edits = history.edits(events, stored, where, _tick(target, rows[VALID_FROM].type))
-            is_kept = (compute.field(ORIGIN) >= len(rows)) & ~compute.field(DELETED)
+            first_stored = pyarrow.scalar(len(rows), pyarrow.int64())
+            is_stored = compute.greater_equal(edits[ORIGIN], first_stored)
+            kept, others = _split(edits, compute.and_not(is_stored, edits[DELETED]))
+            origins = [each.select([*key, VALID_FROM]) for each in (rows, stored)]
+            _retime(table, pyarrow.concat_tables(origins, promote_options="default"), kept)
+        # Of the other edits, only the deletes refer to stored versions.
+        if compute.any(others[DELETED]).as_py():
             stored = _padded(stored, rows.schema)
-            both = pyarrow.concat_tables([rows, stored], promote_options="default")
-            _retime(table, both.select([*key, VALID_FROM]), filtered(edits, lambda _: is_kept))
-        rest = history.edited(both.select(list(writer.kinds)), filtered(edits, lambda _: ~is_kept))
+            rows = pyarrow.concat_tables([rows, stored], promote_options="default")
+        rest = history.edited(rows.select(list(writer.kinds)), others)
         return _in_mode(writer, order_by=None).write(connection, rest, window)
 
 
@@ -391,13 +396,20 @@ def _retime(table: StoredRows, origins: pyarrow.Table, edits: pyarrow.Table) -> 
     rows = taken(origins, edits[ORIGIN])
     for name in (VALID_TO, CONFIRMED_AT):
         rows = rows.append_column(name, edits[name])
-    resumes = compute.not_equal(rows[VALID_FROM], edits[VALID_FROM])
-    rows = rows.append_column(ORIGIN, resumes)
-    copied = filtered(rows, lambda some: some[ORIGIN])
-    others = filtered(rows, lambda some: compute.invert(some[ORIGIN]))
+    copied, others = _split(rows, compute.not_equal(rows[VALID_FROM], edits[VALID_FROM]))
     # A copy begins at the confirmation that the second step overwrites.
-    table.retime(copied.drop_columns(ORIGIN), copies=True)
-    table.retime(others.drop_columns(ORIGIN), copies=False)
+    table.retime(copied, copies=True)
+    table.retime(others, copies=False)
+
+
+def _split(rows: pyarrow.Table, mask: pyarrow.ChunkedArray) -> tuple[pyarrow.Table, pyarrow.Table]:
+    """Return the rows that the mask selects, and the others."""
+    if not compute.any(mask).as_py():
+        return rows[:0], rows
+    marked = rows.add_column(0, "", mask)
+    selected = filtered(marked, lambda some: some[0])
+    others = filtered(marked, lambda some: compute.invert(some[0]))
+    return selected.remove_column(0), others.remove_column(0)
 
 
 def _tick(target: TargetTable, kind: pyarrow.DataType) -> int:

@@ -26,6 +26,7 @@ from benchmarks.sql import (
     change_load,
     mariadb_append,
     postgresql_append,
+    postgresql_history,
     postgresql_upsert,
     replace,
     server_race,
@@ -157,6 +158,13 @@ def test_large_windows_on_servers(module, spark, request, tmp_path, monkeypatch)
     """Each load and each rival writes every row once."""
     url = request.getfixturevalue("mariadb_url" if module is mariadb_append else "postgresql_url")
     found = module.compare(url, server_race.Sizes(rows=1000, rounds=1), tmp_path)
+    _check(found, tmp_path, monkeypatch)
+
+
+@pytest.mark.soak
+def test_a_history_on_postgresql(postgresql_url, tmp_path, monkeypatch):
+    """The benchmark counts the versions that its windows leave."""
+    found = postgresql_history.compare(postgresql_url, server_race.Sizes(rows=100, rounds=1))
     _check(found, tmp_path, monkeypatch)
 
 

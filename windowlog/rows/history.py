@@ -6,15 +6,10 @@ values back calls the two steps, `events` and `edits`, and stores the `digests` 
 
 from __future__ import annotations
 
-import hashlib
-from bisect import bisect_left
-from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
-from decimal import Decimal
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import replace
 from functools import partial
-from itertools import groupby, islice, pairwise
-from operator import attrgetter
+from hashlib import sha256
 from typing import Any, NamedTuple
 
 import pyarrow
@@ -23,12 +18,12 @@ import pyarrow.types as arrow
 
 from windowlog.caller import words
 from windowlog.errors import HistoryInDoubt, warn
-from windowlog.rows import changes
+from windowlog.rows import changes, timelines
+from windowlog.rows.canonical import row_texts, value_texts
 from windowlog.rows.changes import COMMITTED_AT, DELETED, KEY_BYTES, OPERATION, POSITION, BadChanges
-from windowlog.rows.conversion import is_bytes
 from windowlog.rows.modes import WriteMode
 from windowlog.rows.pieces import by_key, map_slices, slices
-from windowlog.rows.row_numbers import filtered, integers, numbered, taken
+from windowlog.rows.row_numbers import filtered, numbered, positions, taken
 from windowlog.rows.spill import Spill
 
 VALID_FROM, VALID_TO = "valid_from", "valid_to"
@@ -36,9 +31,9 @@ VALID_FROM, VALID_TO = "valid_from", "valid_to"
 CONFIRMED_AT = "_confirmed_at"
 TIMES = (VALID_FROM, VALID_TO, CONFIRMED_AT)
 DIGEST, ORIGIN = "_digest", "_windowed_origin"
-_NANOSECONDS = {"s": 10**9, "ms": 10**6, "us": 10**3, "ns": 1}
-# What a row costs as Python objects in `edits`, and a value in `digests`.
-_ROW_BYTES, _VALUE_BYTES = 400, 100
+_TIMELINE_NAMES = {VALID_FROM: "start", VALID_TO: "end", CONFIRMED_AT: "confirmed"}
+# What a row costs while `edits` works on it, and a value in `digests`.
+_ROW_BYTES, _VALUE_BYTES = 400, 30
 # As text, the items of a list take many times their bytes in Arrow.
 _DIGESTED_BYTES = 2 * 2**20
 
@@ -225,9 +220,10 @@ def edits(
     needed = (*key, VALID_FROM, DIGEST, DELETED, POSITION)
     new = numbered(found.rows.select([n for n in needed if n in found.rows.column_names]), ORIGIN)
     old = numbered(stored.select([*key, *TIMES, DIGEST]), ORIGIN, len(new))
-    doubts: dict[str, int] = {}
+    doubts: timelines.Doubts = {}
     ranges = by_key(key, new, old, row_bytes=_ROW_BYTES)
-    result = Spill(_edits(found, some, known, tick, doubts) for some, known in ranges).table()
+    parts = (part for some, known in ranges for part in _timelines(found, some, known))
+    result = Spill(_edits(found, points, before, tick, doubts) for points, before in parts).table()
     for text in (text for text in doubts if text not in said):
         warning = HistoryInDoubt(f"{where}: the row with {_named(found, doubts[text])} {text}")
         warn(warning, logged=f"{where}: a row {text}")
@@ -236,37 +232,36 @@ def edits(
 
 
 def _edits(
-    found: Events, rows: pyarrow.Table, stored: pyarrow.Table, tick: int, doubts: dict[str, int]
+    found: Events,
+    points: pyarrow.RecordBatch,
+    before: pyarrow.RecordBatch,
+    tick: int,
+    doubts: timelines.Doubts,
 ) -> pyarrow.Table:
-    key, kind = found.mode.key, rows[VALID_FROM].type
-    new = _by_key(rows, key, _points(rows, kind))
-    old = _by_key(stored, key, _stored_versions(stored, kind))
-    truncations = list(_points(found.truncations, kind))
-    result: list[tuple[_Version, bool]] = []
-    has_changes = POSITION in rows.column_names
-    by_commit = has_changes and found.mode.order_by == COMMITTED_AT
-    together = by_commit and found.has_transactions
-    for each in new | old if truncations else new:
-        before = sorted(old.get(each, ()), key=attrgetter("start"))
-        points = sorted(truncations + new.get(each, []), key=attrgetter("order"))
-        _refuse_ties(points, found)
-        if has_changes:
-            after = _continued(before, points, tick, doubts, by_commit=together)
-        else:
-            after = _rearranged(before, points, doubts)
-        known = {version.start: version for version in before}
-        result += [(one, False) for one in after if known.pop(one.start, None) != one]
-        result += [(one, True) for one in known.values()]
-    # Commit times are expected to go back a little.
-    if by_commit:
-        doubts.clear()
-    columns = {
-        name: pyarrow.array([getattr(one, part) for one, _ in result], _integer(kind)).cast(kind)
-        for name, part in zip(TIMES, ("start", "end", "confirmed"), strict=True)
-    }
-    columns[DELETED] = pyarrow.array([is_gone for _, is_gone in result], pyarrow.bool_())
-    columns[ORIGIN] = pyarrow.array([one.origin for one, _ in result], pyarrow.int64())
-    return pyarrow.table(columns)
+    if before["start"].null_count:
+        raise BadChanges(f"a stored version has no {VALID_FROM}", "Fill that column in the table.")
+    if (tie := timelines.find_tie(points)) is not None:
+        raise BadChanges(
+            f"different rows have {_named(found, tie)}",
+            f"Combine them {words().in_transform}, or pass a key or {words().order_by}"
+            " that tells them apart.",
+        )
+    if POSITION not in found.rows.column_names:
+        after = timelines.rearranged(before, points, doubts)
+    elif found.mode.order_by == COMMITTED_AT:
+        # Commit times are expected to go back a little, so their doubts are dropped.
+        after = timelines.continued(before, points, tick, {}, by_commit=found.has_transactions)
+    else:
+        after = timelines.continued(before, points, tick, doubts, by_commit=False)
+    changed = timelines.difference(before, after)
+    kind = found.rows[VALID_FROM].type
+    times = {name: _cast(changed[_TIMELINE_NAMES[name]], _integer(kind), kind) for name in TIMES}
+    return pyarrow.table(times | {DELETED: changed["is_gone"], ORIGIN: changed["origin"]})
+
+
+def _named(found: Events, at: int) -> str:
+    key = ", ".join(f"{name}={found.rows[name][at]}" for name in found.mode.key)
+    return f"{key} and {found.mode.order_by}={found.rows[VALID_FROM][at]}"
 
 
 def edited(rows: pyarrow.Table, changed: pyarrow.Table) -> pyarrow.Table:
@@ -281,8 +276,13 @@ def distinct_keys(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Table:
     """Return each key once."""
     found = Spill()
     for (some,) in by_key(key, rows.select(list(key)), row_bytes=KEY_BYTES):
-        places = {each: at for at, each in enumerate(_keys(some, key))}
-        found.add(taken(some, pyarrow.array(places.values(), pyarrow.int64())))
+        numbers = _key_texts(some, key).dictionary_encode("encode")
+        if len(numbers.dictionary) == len(some):
+            found.add(some)
+            continue
+        # Equal keys can differ, as 0.0 and -0.0 do. The last one is returned.
+        from_end = compute.index_in(positions(len(numbers.dictionary)), numbers.indices[::-1])
+        found.add(taken(some, compute.subtract(len(some) - 1, from_end)))
     return found.table()
 
 
@@ -315,214 +315,126 @@ def _current_values(
 
 
 # ----------------------------------------------------------------------------
-# The versions of one key. Times are integers here.
-
-_MOVED = (
-    "is not later than the change before it. Changes keep the source's order, so it takes effect"
-    " just after that one. Remove order_by= to use the commit times."
-)
-_BACKDATED = (
-    "is a delete with the time of the row's last change, so its version ends too early. Give"
-    " deletes their _committed_at as that time, or remove order_by=."
-)
-_REPLACES = (
-    "replaces other values that were stored for the same time. To keep both, pass an order_by="
-    " column that tells them apart."
-)
-_SPLITS = (
-    "is late, and interrupts a version that was seen again after it. That version resumes when it"
-    " was last seen. If it was also seen in between, write those rows again."
-)
+# Rows as the integers of timelines.py
 
 
-class _Point(NamedTuple):
-    """What a row says about its key. Without a digest, the key is deleted."""
-
-    order: int
-    time: int
-    digest: str | None
-    origin: int
-
-
-@dataclass(frozen=True, slots=True)
-class _Version:
-    start: int
-    end: int | None
-    confirmed: int
-    digest: str
-    origin: int
-
-
-def _continued(
-    stored: list[_Version],
-    points: list[_Point],
-    tick: int,
-    doubts: dict[str, int],
-    *,
-    by_commit: bool,
-) -> list[_Version]:
-    """Add changes at the end, whatever their times are, so that the last one is current."""
-    result = list(stored)
-    # Nobody saw what a transaction wrote before its last change.
-    for _, (*_, point) in groupby(points, attrgetter("time" if by_commit else "order")):
-        time, last = point.time, result[-1] if result else None
-        if last and last.end is None and last.digest != point.digest:
-            result.pop()
-            if point.digest is None and point.origin >= 0 and last.start < time <= last.confirmed:
-                doubts[_BACKDATED] = point.origin
-            # Otherwise an earlier window had the first part of this transaction.
-            if not (by_commit and time == last.start == last.confirmed):
-                result.append(replace(last, end=max(time, last.start + tick)))
-            last = result[-1] if result else None
-        start = time if last is None or last.end is None else max(time, last.end)
-        if last and last.digest == point.digest and last.end in (None, time):
-            result[-1] = replace(last, end=None, confirmed=time)
-        elif point.digest is not None:
-            result.append(_Version(start, None, time, point.digest, point.origin))
-        if start > time and point.origin >= 0:
-            doubts[_MOVED] = point.origin
-    return result
+def _timelines(
+    found: Events, rows: pyarrow.Table, stored: pyarrow.Table
+) -> Iterator[tuple[pyarrow.RecordBatch, pyarrow.RecordBatch]]:
+    """Yield the sorted points and the versions that they may change, for some keys at a time."""
+    points, before = _as_integers(rows, stored, found.mode.key)
+    if not len(found.truncations):
+        # The window's keys have the lowest numbers.
+        before = before.filter(compute.less_equal(before["key"], compute.max(points["key"])))
+        yield timelines.in_order(points, by=("key", "order")), timelines.in_order(before)
+        return
+    truncations = _truncation_points(found.truncations, rows[VALID_FROM].type)
+    tables = pyarrow.table(points), pyarrow.table(before)
+    for pieces in by_key(["key"], *tables, row_bytes=_ROW_BYTES * len(truncations)):
+        points, before = map(_as_batch, pieces)
+        keys = pyarrow.concat_arrays([points["key"], before["key"]]).unique()
+        deletes = timelines.for_each_key(truncations, keys)
+        yield timelines.in_order(deletes, points, by=("key", "order")), timelines.in_order(before)
 
 
-def _rearranged(
-    stored: list[_Version], points: list[_Point], doubts: dict[str, int]
-) -> list[_Version]:
-    """Sort rows among all that is known of earlier ones, and join equal neighbours."""
-    known: dict[int, tuple[str | None, int]] = {}
-    for one in stored:
-        known[one.start] = one.digest, one.origin
-        if one.start < one.confirmed and (one.end is None or one.confirmed < one.end):
-            known[one.confirmed] = known[one.start]
-        if one.end is not None:
-            known[one.end] = None, one.origin
-    starts = [one.start for one in stored]
-    for _, time, digest, origin in points:
-        there, _ = known.get(time, (None, 0))
-        if there == digest:
-            continue
-        known[time] = digest, origin
-        at = bisect_left(starts, time) - 1
-        if there is not None:
-            doubts[_REPLACES] = origin
-        elif at >= 0 and time < stored[at].confirmed and digest != stored[at].digest:
-            doubts[_SPLITS] = origin
-    runs = [list(times) for _, times in groupby(sorted(known), lambda time: known[time][0])]
-    result = []
-    for times, end in zip(runs, [*(run[0] for run in runs[1:]), None], strict=True):
-        digest, origin = known[times[0]]
-        if digest is not None:
-            result.append(_Version(times[0], end, times[-1], digest, origin))
-    return result
+def _as_integers(
+    rows: pyarrow.Table, stored: pyarrow.Table, key: Sequence[str]
+) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch]:
+    kind = rows[VALID_FROM].type
+    new_keys, old_keys = _number_texts(_key_texts(rows, key), _key_texts(stored, key))
+    new_digests, old_digests = _number_texts(value_texts(rows[DIGEST]), value_texts(stored[DIGEST]))
+    absent = pyarrow.scalar(timelines.ABSENT, new_digests.type)
+    new_digests = compute.if_else(_as_array(rows[DELETED]), absent, new_digests)
+    start, end, confirmed = (_count_units(stored[name], kind) for name in TIMES)
+    before = {
+        "key": old_keys,
+        "start": start,
+        "end": end,
+        "confirmed": compute.coalesce(confirmed, start),
+        "digest": old_digests,
+        "origin": _as_array(stored[ORIGIN]),
+    }
+    points = _points(rows, kind, key=new_keys, digest=new_digests, origin=_as_array(rows[ORIGIN]))
+    return points, pyarrow.record_batch(before)
 
 
-def _refuse_ties(points: list[_Point], found: Events) -> None:
-    for first, second in pairwise(points):
-        if first.order == second.order and first.digest != second.digest:
-            raise BadChanges(
-                f"different rows have {_named(found, second.origin)}",
-                f"Combine them {words().in_transform}, or pass a key or {words().order_by}"
-                " that tells them apart.",
-            )
+def _truncation_points(truncations: pyarrow.Table, kind: pyarrow.DataType) -> pyarrow.RecordBatch:
+    return _points(
+        truncations,
+        kind,
+        key=pyarrow.nulls(len(truncations), pyarrow.int64()),
+        digest=pyarrow.repeat(timelines.ABSENT, len(truncations)),
+        origin=pyarrow.repeat(timelines.NO_ROW, len(truncations)),
+    )
 
 
-def _named(found: Events, at: int) -> str:
-    key = ", ".join(f"{name}={found.rows[name][at]}" for name in found.mode.key)
-    return f"{key} and {found.mode.order_by}={found.rows[VALID_FROM][at]}"
+def _points(
+    rows: pyarrow.Table, kind: pyarrow.DataType, **others: pyarrow.Array
+) -> pyarrow.RecordBatch:
+    times = _count_units(rows[VALID_FROM], kind)
+    order = _as_array(rows[POSITION]) if POSITION in rows.column_names else times
+    end = pyarrow.nulls(len(rows), times.type)
+    return pyarrow.record_batch(dict(others, start=times, end=end, confirmed=times, order=order))
 
 
-def _points(rows: pyarrow.Table, kind: pyarrow.DataType) -> Iterable[_Point]:
-    times = _integers(rows[VALID_FROM].cast(kind))
-    order = rows[POSITION].to_pylist() if POSITION in rows.column_names else times
-    if DIGEST not in rows.column_names:
-        return (_Point(*truncation, None, -1) for truncation in zip(order, times, strict=True))
-    marks = compute.if_else(rows[DELETED], None, rows[DIGEST]).to_pylist()
-    return map(_Point, order, times, marks, integers(rows[ORIGIN]))
+def _number_texts(new: pyarrow.Array, old: pyarrow.Array) -> tuple[pyarrow.Array, pyarrow.Array]:
+    """Give equal texts the same number, in the order in which they first appear."""
+    encoded = pyarrow.concat_arrays([new, old]).dictionary_encode("encode")
+    numbers = encoded.indices.cast(pyarrow.int64())
+    return numbers[: len(new)], numbers[len(new) :]
 
 
-def _stored_versions(rows: pyarrow.Table, kind: pyarrow.DataType) -> Iterable[_Version]:
-    start, end, confirmed = (rows[name].cast(kind) for name in TIMES)
-    times = map(_integers, (start, end, compute.coalesce(confirmed, start)))
-    return map(_Version, *times, rows[DIGEST].to_pylist(), integers(rows[ORIGIN]))
+def _count_units(times: pyarrow.ChunkedArray, kind: pyarrow.DataType) -> pyarrow.Array:
+    return _cast(_as_array(times), kind, _integer(kind), pyarrow.int64())
 
 
-def _by_key(rows: pyarrow.Table, key: Sequence[str], items: Iterable[Any]) -> dict[Any, list[Any]]:
-    groups = defaultdict(list)
-    for each, item in zip(_keys(rows, key), items, strict=True):
-        groups[each].append(item)
-    return groups
+def _cast(values: pyarrow.Array, *kinds: pyarrow.DataType) -> pyarrow.Array:
+    """Cast to one type after another. In a small window, even a needless cast counts."""
+    for kind in kinds:
+        if values.type != kind:
+            values = values.cast(kind)
+    return values
 
 
 def _integer(kind: pyarrow.DataType) -> pyarrow.DataType:
     return pyarrow.int32() if kind.bit_width == 32 and arrow.is_temporal(kind) else pyarrow.int64()
 
 
-def _integers(values: Any) -> list[Any]:
-    return list(values.cast(_integer(values.type)).to_pylist())
+def _as_batch(rows: pyarrow.Table) -> pyarrow.RecordBatch:
+    return pyarrow.record_batch([*map(_as_array, rows.columns)], schema=rows.schema)
+
+
+def _as_array(values: pyarrow.ChunkedArray) -> pyarrow.Array:
+    return values.chunk(0) if values.num_chunks == 1 else values.combine_chunks()
 
 
 # ----------------------------------------------------------------------------
-# Comparing values. Tables store the digests, so never change what these functions return.
+# Comparing values
 
 
 def digests(rows: pyarrow.Table) -> pyarrow.ChunkedArray:
-    """Hash each row. Wider types, the order of columns and added NULLs make no difference."""
+    """Hash each row. Wider types, the order of columns and added NULLs make no difference.
+
+    Tables store the digests, so never change what this returns.
+    """
     if not rows.num_columns:  # Such a table cannot be sliced.
         rows = pyarrow.table({"": pyarrow.nulls(len(rows))})
-    names, found = [name.lower() for name in rows.column_names], Spill()
+    names = [name.lower() for name in rows.column_names]
+    found = Spill()
     for some in slices(rows, _DIGESTED_BYTES, row_bytes=_VALUE_BYTES * len(names)):
-        texts = _records(names, some.columns, len(some))
-        marks = [hashlib.sha256(text.encode()).hexdigest()[:32] for text in texts]
+        texts = row_texts(names, some.columns, len(some)).view(pyarrow.large_binary())
+        marks = [sha256(text).hexdigest()[:32] for text in texts.to_pylist()]
         found.add(pyarrow.table({DIGEST: pyarrow.array(marks, pyarrow.string())}))
     return found.table()[0]
 
 
-def _keys(rows: pyarrow.Table, key: Sequence[str]) -> Iterator[tuple[str | None, ...]]:
+def _key_texts(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Array:
+    if len(key) == 1:
+        return value_texts(rows[key[0]])
+    names = [str(number) for number in range(len(key))]
+    return row_texts(names, rows.select(list(key)).columns, len(rows))
+
+
+def _keys(rows: pyarrow.Table, key: Sequence[str]) -> Iterator[str | None]:
     for some in slices(rows.select(list(key)), row_bytes=KEY_BYTES):
-        yield from zip(*map(_texts, some.columns), strict=True)
-
-
-def _records(names: Sequence[str], columns: Sequence[Any], count: int) -> list[str]:
-    parts = [
-        ["" if text is None else f"{name}={len(text)}:{text}" for text in _texts(column)]
-        for name, column in sorted(zip(names, columns, strict=True), key=lambda pair: pair[0])
-    ]
-    return list(map("".join, zip(*parts, strict=True))) if parts else [""] * count
-
-
-def _texts(values: Any) -> list[str | None]:
-    """Return texts that are equal only for equal values. NaN equals itself."""
-    kind = values.type
-    if isinstance(values, pyarrow.ChunkedArray):
-        return [text for chunk in values.chunks for text in _texts(chunk)]
-    if isinstance(values, pyarrow.ExtensionArray):
-        return _texts(values.storage)
-    if arrow.is_dictionary(kind):
-        return _texts(values.dictionary_decode())
-    if arrow.is_nested(kind):
-        pairs = zip(_nested(values), values.is_valid().to_pylist(), strict=True)
-        return [text if is_valid else None for text, is_valid in pairs]
-    if arrow.is_temporal(kind) and not arrow.is_interval(kind):
-        unit = "ms" if arrow.is_date(kind) else kind.unit
-        factor = _NANOSECONDS[unit] * (86_400_000 if arrow.is_date32(kind) else 1)
-        return [None if each is None else str(each * factor) for each in _integers(values)]
-    text: Callable[[Any], str] = bytes.hex if is_bytes(kind) else str
-    if arrow.is_floating(kind) or arrow.is_decimal(kind) or arrow.is_boolean(kind):
-        text = _number
-    return [None if each is None else text(each) for each in values.to_pylist()]
-
-
-def _nested(values: pyarrow.Array) -> list[str]:
-    kind = values.type
-    if arrow.is_struct(kind):
-        return _records([field.name for field in kind], values.flatten(), len(values))
-    if is_map := arrow.is_map(kind):
-        entry = pyarrow.struct([("key", kind.key_type), ("value", kind.item_type)])
-        values = values.cast(pyarrow.list_(entry))
-    items = ("-" if text is None else f"{len(text)}:{text}" for text in _texts(values.flatten()))
-    lists = (islice(items, size or 0) for size in compute.list_value_length(values).to_pylist())
-    return ["".join(sorted(each) if is_map else each) for each in lists]
-
-
-def _number(value: float | Decimal) -> str:
-    text = format(Decimal(repr(value) if isinstance(value, float) else value), "f")
-    return "0" if not value else text.rstrip("0").rstrip(".") if "." in text else text
+        yield from _key_texts(some, key).to_pylist()
