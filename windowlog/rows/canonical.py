@@ -7,6 +7,7 @@ so never change what the functions return. All work is done in memory.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
@@ -42,7 +43,7 @@ def value_texts(values: pyarrow.Array | pyarrow.ChunkedArray) -> pyarrow.Array:
     if not len(values):
         return pyarrow.nulls(0, _TEXT)
     if isinstance(values, pyarrow.ChunkedArray):
-        return pyarrow.concat_arrays([value_texts(chunk) for chunk in values.chunks])
+        return pyarrow.concat_arrays([value_texts(chunk) for chunk in _few_chunks(values)])
     if isinstance(values, pyarrow.ExtensionArray):
         return value_texts(values.storage)
     if arrow.is_dictionary(values.type):
@@ -54,6 +55,15 @@ def value_texts(values: pyarrow.Array | pyarrow.ChunkedArray) -> pyarrow.Array:
     else:
         return _simple_texts(values)
     return compute.if_else(values.is_valid(), texts, _text(None))
+
+
+def _few_chunks(values: pyarrow.ChunkedArray) -> list[pyarrow.Array]:
+    """Each chunk takes some time whatever its size, and a small window can have hundreds."""
+    if values.num_chunks > 1:
+        # Offsets or a dictionary's indices may be too narrow for all values.
+        with suppress(pyarrow.ArrowException):
+            return [pyarrow.concat_arrays(values.chunks)]
+    return list(values.chunks)
 
 
 def _simple_texts(values: pyarrow.Array) -> pyarrow.Array:

@@ -64,7 +64,7 @@ TYPES = st.sampled_from(SIMPLE) | NESTED | NESTED.flatmap(containers)
 
 @st.composite
 def tables(draw):
-    """Each column is a slice, in two chunks."""
+    """Each column is a slice, in one or two chunks."""
     count = draw(st.integers(1, 5))
     columns = {}
     for name in draw(st.lists(st.sampled_from("aBcé"), min_size=1, unique=True)):
@@ -72,7 +72,7 @@ def tables(draw):
         drawn = draw(st.lists(st.none() | values, min_size=count, max_size=count))
         array = pyarrow.array(drawn * 2, kind)[1:]
         cut = draw(st.integers(0, count))
-        columns[name] = pyarrow.chunked_array([array[:cut], array[cut:]])
+        columns[name] = pyarrow.chunked_array([array[:cut], array[cut:]]) if cut else array
     return pyarrow.table(columns)
 
 
@@ -104,6 +104,12 @@ def test_digests_are_those_of_each_value_alone(rows, size_bytes):
 )
 def test_values_at_the_edges_keep_their_texts(kind, values, texts):
     assert value_texts(pyarrow.array([None, *values], kind)).to_pylist() == [None, *texts]
+
+
+def test_chunks_whose_dictionaries_cannot_be_joined_have_their_texts():
+    words = [f"word {number}" for number in range(200)]
+    chunks = pyarrow.chunked_array([words[:100], words[100:]], pyarrow.dictionary("int8", "string"))
+    assert value_texts(chunks).to_pylist() == words
 
 
 def test_items_behind_a_null_list_are_left_out():
