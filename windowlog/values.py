@@ -7,7 +7,7 @@ it holds nothing secret.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from windowlog.arguments import known_arguments
@@ -37,12 +37,15 @@ class Plan:
     plan of this input starts (the *next* offset, exclusive). `bytes` and `records` are the size,
     None where it is not known; `bytes` may be an estimate. A plan without parts is empty: it
     repeats the input's position.
+
+    The run sets `usual_windows` to how many windows of the usual size a widened plan replaces.
     """
 
     parts: tuple[Part, ...]
     end: Json
     bytes: int | None = None
     records: int | None = None
+    usual_windows: int = field(default=1, compare=False, repr=False)
 
     @property
     def empty(self) -> bool:

@@ -133,6 +133,8 @@ def plan_to_json(plan: Plan) -> dict[str, Json]:
         body["bytes"] = plan.bytes
     if plan.records is not None:
         body["records"] = plan.records
+    if plan.usual_windows > 1:
+        body["usual_windows"] = plan.usual_windows
     return body
 
 
@@ -142,4 +144,6 @@ def plan_from_json(body: Any) -> Plan:
         Part(part["id"], {key: value for key, value in part.items() if key != "id"})
         for part in body["parts"]
     )
-    return Plan(parts, body["end"], body.get("bytes"), body.get("records"))
+    return Plan(
+        parts, body["end"], body.get("bytes"), body.get("records"), body.get("usual_windows", 1)
+    )

@@ -308,11 +308,9 @@ class FileInput(
         settings = self._settings
         if settings.reader == "driver" or not settings.folder.in_tasks:
             return []
-        packages = ["pyarrow", "fastavro"] if settings.format.name == "avro" else ["pyarrow"]
         access = settings.folder.executor_needs()
-        if settings.reader == "executors":
-            access = replace(access, has_fallback=False)
-        return [ExecutorNeeds(packages=packages), access]
+        packages = ["pyarrow", *settings.format.packages, *access.packages]
+        return [replace(access, packages=packages, has_fallback=settings.reader == "auto")]
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Plan the next byte ranges. See `connectors.files.errors` for what it can raise."""

@@ -340,8 +340,7 @@ class Loop:
             self._width.note_idle()
             self.release()
             return None
-        self._width.note_plans(plans)
-        return plans
+        return self._width.complete_plans(plans)
 
     def _plan_limited_last(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
         """Plan the inputs that limit a record's deliveries after all else that can fail."""

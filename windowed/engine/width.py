@@ -7,7 +7,9 @@ the same on any cluster. A local session divides a usual window among its cores 
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from windowlog.contracts import Sink, TakesWideWindows, has_ability
@@ -58,6 +60,8 @@ class Width:
         self._planned_slots = 1
         # By input, the limits of the newest plan, if more slots would have widened them.
         self._limits: dict[str, WindowLimits] = {}
+        # By input, the usual limits, if those of the newest plan were wider.
+        self._widened_from: dict[str, WindowLimits] = {}
 
     def start(self, facts: Facts) -> None:
         """Take the mark from the log that the run continues."""
@@ -67,6 +71,7 @@ class Width:
     def widen(self, name: str, usual: WindowLimits, widest: WindowLimits) -> WindowLimits:
         """Return the limits of an input's next plan. This is `InputContext.widen`."""
         self._limits.pop(name, None)
+        self._widened_from.pop(name, None)
         if self._parts.wide_windows is False or not is_cluster(self._spark):
             return usual
         size_bytes = min([widest.size_bytes, *self._bounds_for_each_input()])
@@ -77,9 +82,20 @@ class Width:
         limits = _limits_for(self._planned_slots, usual, widest)
         if limits != widest:
             self._limits[name] = limits
+        if limits != usual:
+            self._widened_from[name] = usual
         return limits
 
-    def note_plans(self, plans: Mapping[str, Plan]) -> None:
+    def complete_plans(self, plans: Mapping[str, Plan]) -> dict[str, Plan]:
+        """Return a new window's plans, with the number of usual windows in each widened one."""
+        self._tell_how_to_widen(plans)
+        widened = {
+            name: replace(plans[name], usual_windows=max(1, math.ceil(_share(plans[name], usual))))
+            for name, usual in self._widened_from.items()
+        }
+        return {**plans, **widened}
+
+    def _tell_how_to_widen(self, plans: Mapping[str, Plan]) -> None:
         """Tell an earlier version's log how to widen it, at its first backlog on a cluster."""
         if self._is_allowed() or self.mark == TOLD or not self._has_backlog(plans):
             return
@@ -124,7 +140,8 @@ class Width:
         return [bound // len(parts.inputs) for bound in bounds if bound is not None]
 
     def _has_backlog(self, plans: Mapping[str, Plan]) -> bool:
-        return any(_is_filled(plans[name], limits) for name, limits in self._limits.items())
+        """Tell whether a limit may have ended a plan. Whole files can leave half of it unused."""
+        return any(2 * _share(plans[name], limits) > 1 for name, limits in self._limits.items())
 
 
 def stored_mark(facts: Facts) -> str:
@@ -150,7 +167,7 @@ def _limits_for(slots: int, usual: WindowLimits, widest: WindowLimits) -> Window
     )
 
 
-def _is_filled(plan: Plan, limits: WindowLimits) -> bool:
-    """Tell whether a limit may have ended the plan. Whole files can leave half of it unused."""
+def _share(plan: Plan, limits: WindowLimits) -> float:
+    """Return the plan's size as a multiple of the limit that it comes nearest to."""
     count = len(plan.parts) if plan.records is None else plan.records
-    return 2 * (plan.bytes or 0) > limits.size_bytes or 2 * count > limits.count
+    return max((plan.bytes or 0) / limits.size_bytes, count / limits.count)

@@ -37,7 +37,8 @@ def local_cores(spark: Any) -> int:
 
 def is_cluster(spark: Any) -> bool:
     """Tell whether there is a session whose tasks may run on other machines."""
-    return spark is not None and not local_cores(spark)
+    # A command passes a stand-in for the session, which has no attributes.
+    return hasattr(spark, "conf") and not local_cores(spark)
 
 
 def count_tasks(spark: Any, size_bytes: int) -> int:

@@ -395,8 +395,8 @@ class LocalFileSystem(FileSystem):
         return []
 
     def executor_needs(self) -> ExecutorNeeds:
-        """The driver reads a folder that executors cannot see."""
-        return ExecutorNeeds(reads=[self.location], has_fallback=True)
+        """Tasks need the folder under the same path."""
+        return ExecutorNeeds(reads=[self.location])
 
     def task_login(self) -> None:
         """Tasks need no login: they see the same files under the same paths."""

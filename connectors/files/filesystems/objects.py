@@ -41,7 +41,7 @@ from connectors.files.filesystems.object_readers import (
     Version,
     fetch_range,
 )
-from windowlog.access.buckets.in_tasks import open_store, reason_of
+from windowlog.access.buckets.in_tasks import try_listing
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
 from windowlog.access.threads import ThreadPool
 from windowlog.contracts import ExecutorNeeds
@@ -234,7 +234,7 @@ class ObjectFileSystem(FileSystem):
 
     def executor_needs(self) -> ExecutorNeeds:
         """Tasks need the client, and a route to the store."""
-        connect = partial(_list_in_task, self.task_login(), self._place.key)
+        connect = partial(try_listing, self.task_login(), self._place.key)
         server = f"the bucket {self._place.bucket}"
         return ExecutorNeeds(packages=["obstore"], server=server, connect=connect)
 
@@ -253,16 +253,3 @@ class ObjectFileSystem(FileSystem):
         self._known, self._cache = {}, BlockCache(self._fetch)
         self._lake_files.clear()
         self._place.close()
-
-
-def _list_in_task(login: Mapping[str, Any], prefix: str) -> None:
-    from obstore.exceptions import BaseError
-
-    try:
-        next(iter(open_store(login, retries=0).list(prefix or None, chunk_size=1)), None)
-    except (BaseError, OSError) as error:
-        reason = reason_of(error, login)
-    else:
-        return
-    # Raised outside the handler, because the original may hold a secret.
-    raise OSError(reason)

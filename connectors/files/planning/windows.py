@@ -114,8 +114,7 @@ class WindowPlanner:
     def _new_surveyor(self) -> Surveyor | None:
         """Return a surveyor if the tasks of a cluster may read the files."""
         spark = self._context.spark if self._context is not None else None
-        # A command passes a stand-in for the session, which has no attributes.
-        if spark is None or not hasattr(spark, "conf") or not self._can_use_tasks():
+        if spark is None or not self._can_use_tasks():
             return None
         return Surveyor(spark, self._settings.limits) if is_cluster(spark) else None
 

@@ -16,10 +16,11 @@ from typing import TYPE_CHECKING, Any, cast
 import pyarrow
 from pyspark.accumulators import Accumulator, AccumulatorParam
 
+from connectors.files.filesystems.task_openers import Opener, opener_for
 from connectors.files.formats import Format
 from connectors.files.formats._rows import Rows
 from connectors.files.reading.left_out import Lines, summarised
-from connectors.files.reading.task_ranges import Opener, TaskRange, open_range, opener_for
+from connectors.files.reading.task_ranges import TaskRange, open_range
 from windowlog.spark.sessions import is_connect
 from windowlog.spark.shipping import pickled
 from windowlog.spark.versions import (

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from connectors.files.filesystems.base import FileSystem
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.object_readers import CHANGED
-from connectors.files.reading.task_ranges import Opener, opener_for
+from connectors.files.filesystems.task_openers import Opener, opener_for
 from windowlog.spark.tasks import run_in_tasks
 from windowlog.spark.versions import count_slots
 

@@ -78,6 +78,7 @@ class Request:
         guesses: As in `TypedFormat`.
         widens_on_request: The schema is a guess, but from a version that did not widen it.
         follows: Files may lack columns. If none does, the rows are the same without it.
+        max_rejects: The most records that the window may set aside.
     """
 
     name: str
@@ -88,6 +89,7 @@ class Request:
     guesses: Guesses = field(default_factory=Guesses)
     widens_on_request: bool = False
     follows: bool = field(default=False, compare=False)
+    max_rejects: int = field(default=0, compare=False)
 
 
 class _Tables(NamedTuple):
@@ -375,8 +377,8 @@ class Reader:
             return _Tables(table, REJECTS.empty_table(), lines)
         problems = [each for each in table[PROBLEM].chunks if not each.null_count]
         bad = pyarrow.chunked_array(problems, pyarrow.string())
-        first = bad[: self._settings.max_rejects].to_pylist()
-        rejects = self._rejects(first, len(bad), reporter, checker)
+        first = bad[: request.max_rejects].to_pylist()
+        rejects = self._rejects(first, len(bad), request.max_rejects, reporter, checker)
         good = [batch for batch in batches if batch[PROBLEM].null_count]
         rows = pyarrow.Table.from_batches(good, table.schema).drop_columns(PROBLEM)
         return _Tables(rows, rejects, lines)
@@ -457,8 +459,10 @@ class Reader:
             if (explained := self.explain(error)) is None:
                 raise
             raise explained from None
-        first = bad.take(min(count, self._settings.max_rejects)) if count else []
-        self.rejects = self._rejects([row[0] for row in first], count, *self._lazy)
+        first = bad.take(min(count, request.max_rejects)) if count else []
+        self.rejects = self._rejects(
+            [row[0] for row in first], count, request.max_rejects, *self._lazy
+        )
         return frame.where(frame[PROBLEM].isNull()).drop(PROBLEM)
 
     def _task_ranges(self, pieces: Sequence[FileRange], checker: Checker) -> list[TaskRange]:
@@ -484,9 +488,8 @@ class Reader:
             return range_in(file, piece)._replace(encoding=self._encoding(piece, file))
 
     def _rejects(
-        self, first: Sequence[str], count: int, reporter: Reporter, checker: Checker
+        self, first: Sequence[str], count: int, limit: int, reporter: Reporter, checker: Checker
     ) -> pyarrow.Table:
-        limit = self._settings.max_rejects
         problems = [Problem(*json.loads(one)) for one in first]
         if count > limit:
             raise reporter.too_many(count, limit, problems, checker)

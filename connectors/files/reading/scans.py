@@ -18,16 +18,11 @@ from connectors.files.filesystems.base import Gone
 from connectors.files.filesystems.compression import Undecodable
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.locator import Locator
+from connectors.files.filesystems.task_openers import Opener, opener_for
 from connectors.files.formats._rows import Stopped
 from connectors.files.formats._typed import FileFault
 from connectors.files.planning.index import FileRange
-from connectors.files.reading.task_ranges import (
-    Opener,
-    TaskRange,
-    locate_ranges,
-    open_range,
-    opener_for,
-)
+from connectors.files.reading.task_ranges import TaskRange, locate_ranges, open_range
 from connectors.tasks import split_evenly
 from windowlog.spark.tasks import count_tasks, run_in_tasks
 

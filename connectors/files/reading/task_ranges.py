@@ -5,20 +5,17 @@ This also runs in Spark's tasks.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, contextmanager, suppress
-from functools import partial
-from typing import Any, NamedTuple
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import NamedTuple
 
 from connectors.files.filesystems.base import Gone, OpenFile
 from connectors.files.filesystems.compression import Decompressed, codec_of, with_size
-from connectors.files.filesystems.file_readers import Read, hdfs_file, local_file, tail_digest
+from connectors.files.filesystems.file_readers import Read, tail_digest
 from connectors.files.filesystems.locator import Locator
-from connectors.files.filesystems.object_readers import TaskObjects
+from connectors.files.filesystems.task_openers import Opener
 from connectors.files.planning.index import FileRange
 
-# Opens the file at an address, to be read up to an offset.
-Opener = Callable[[str, int], AbstractContextManager[Read]]
 # Spark passes only the text of a task's error to the driver, which looks for these words.
 REWRITTEN = "have changed since the window was planned"
 
@@ -81,13 +78,6 @@ def _range_at(address: str, piece: FileRange, compressed_size: int | None) -> Ta
         is_compressed=compressed_size is not None,
         stored_bytes=compressed_size or piece.end,
     )
-
-
-def opener_for(login: Mapping[str, Any] | None) -> Opener:
-    """Return the opener for a bucket, for HDFS, or without `login` for a local folder."""
-    if login is None:
-        return local_file
-    return TaskObjects(dict(login)).open if "bucket" in login else partial(hdfs_file, dict(login))
 
 
 @contextmanager

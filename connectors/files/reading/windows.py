@@ -41,6 +41,7 @@ from connectors.tasks import as_dataframe
 from windowlog.caller import words
 from windowlog.errors import SourceChanged
 from windowlog.values import Json, Plan, Skip
+from windowlog.width import allowed_rejects
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -113,7 +114,14 @@ class WindowReader:
     def build_request(self, plan: Plan, pieces: Sequence[FileRange], *, is_new: bool) -> Request:
         """Find the schema and time zone for these ranges. A plan `is_new` until it is logged."""
         if self.schemas is None:
-            return Request(self._name, pieces, self._settings.schema, skips=[], default_zone=None)
+            return Request(
+                self._name,
+                pieces,
+                self._settings.schema,
+                skips=[],
+                default_zone=None,
+                max_rejects=self._settings.max_rejects,
+            )
         schema = self.schemas.of(plan, pieces)
         zone = self._default_zone.of(plan, schema, is_new=is_new) if self._default_zone else None
         guesses = self.schemas.guesses(plan.end, schema)
@@ -126,6 +134,7 @@ class WindowReader:
             guesses=guesses,
             widens_on_request=bool(guesses.columns) and self.schemas.untyped(plan.end) is None,
             follows=self.schemas.follows(plan.end),
+            max_rejects=allowed_rejects(self._settings.max_rejects, plan),
         )
 
     def new_checker(self, pieces: Sequence[FileRange] = ()) -> Checker:

@@ -13,10 +13,9 @@ from windowlog.contracts import ExecutorNeeds
 from windowlog.spark.shipping import pickled
 
 
-def test_the_driver_stands_in_for_a_folder_but_not_for_a_package(tmp_path):
+def test_the_driver_stands_in_unless_executors_must_read(tmp_path):
     assert FileInput(tmp_path, format="avro").executor_needs() == [
-        ExecutorNeeds(packages=["pyarrow", "fastavro"]),
-        ExecutorNeeds(reads=[str(tmp_path)], has_fallback=True),
+        ExecutorNeeds(packages=["pyarrow", "fastavro"], reads=[str(tmp_path)], has_fallback=True),
     ]
     assert not FileInput(tmp_path, reader="executors").executor_needs()[-1].has_fallback
     assert FileInput(tmp_path, reader="driver").executor_needs() == []

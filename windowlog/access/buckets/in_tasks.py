@@ -50,9 +50,13 @@ def try_listing(login: Mapping[str, Any], prefix: str) -> None:
     from obstore.exceptions import BaseError
 
     try:
-        next(open_store(login, retries=0).list(prefix, chunk_size=1), None)
-    except (BaseError, FileNotFoundError) as error:
-        raise OSError(reason_of(error, login)) from None
+        next(open_store(login, retries=0).list(prefix or None, chunk_size=1), None)
+    except (BaseError, OSError) as error:
+        reason = reason_of(error, login)
+    else:
+        return
+    # Raised outside the handler, because the original may hold a secret.
+    raise OSError(reason)
 
 
 def reason_of(error: BaseException, login: Mapping[str, Any]) -> str:
