@@ -185,7 +185,7 @@ def _typed(values: Any, field: pyarrow.Field) -> Any:
     """Return what the driver gave in the field's type, or raise BadChanges."""
     try:
         if not isinstance(values, pyarrow.Array):
-            values = pyarrow.array([_plain(value, field.type) for value in values])
+            values = pyarrow.array(_plain(values, field.type))
         if arrow.is_date32(field.type) and arrow.is_integer(values.type):
             values = values.cast(pyarrow.int32())
         return values.cast(field.type)
@@ -194,8 +194,11 @@ def _typed(values: Any, field: pyarrow.Field) -> Any:
         raise BadChanges(finding, "Cast the frame's column to the table's type.") from None
 
 
-def _plain(value: Any, kind: pyarrow.DataType) -> Any:
+def _plain(values: Sequence[Any], kind: pyarrow.DataType) -> Sequence[Any]:
     # A database without arrays stores them as JSON, in which bytes are encoded.
-    if isinstance(value, str) and arrow.is_list(kind) and not is_bytes(kind.value_type):
-        return json.loads(value, parse_float=str, parse_int=str)
-    return bytes(value) if isinstance(value, memoryview) else value
+    if arrow.is_list(kind) and not is_bytes(kind.value_type):
+        parse = partial(json.loads, parse_float=str, parse_int=str)
+        values = [parse(value) if isinstance(value, str) else value for value in values]
+    if memoryview in set(map(type, values)):
+        return [bytes(value) if isinstance(value, memoryview) else value for value in values]
+    return values

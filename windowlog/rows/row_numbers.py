@@ -13,7 +13,7 @@ import pyarrow
 import pyarrow.compute as compute
 
 from windowlog.rows import spill
-from windowlog.rows.pieces import by_key, map_slices, piece_bytes, slices
+from windowlog.rows.pieces import by_key, gathered, map_slices, piece_bytes, slices
 
 # What a number costs in a Python list, and in Arrow's tables for hashing.
 _NUMBER_BYTES = 120
@@ -52,6 +52,11 @@ def taken(rows: pyarrow.Table, numbers: Any) -> pyarrow.Table:
 
     def parts(wanted: pyarrow.ChunkedArray) -> Iterator[pyarrow.Table]:
         """Take these rows, or each half of them if they exceed a piece."""
+        if compute.all(compute.less(wanted[:-1], wanted[1:])).as_py():
+            # No row is taken twice or out of order, so each batch can give its own rows.
+            in_order = _ascending(batches, starts, wanted.combine_chunks())
+            yield from map(pyarrow.Table.combine_chunks, gathered(map(pyarrow.table, in_order)))
+            return
         distinct, counts = compute.value_counts(wanted).flatten()
         room = piece_bytes() // compute.max(counts).as_py()
         if len(batches) == 1 and rows.nbytes <= room:

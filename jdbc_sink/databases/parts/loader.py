@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
@@ -46,8 +47,11 @@ class Loader:
         """Yield the columns of a result in pieces of `size` rows."""
         options = {"no_parameters": True, "stream_results": True}
         with connection.exec_driver_sql(query, execution_options=options) as result:
-            for rows in result.partitions(size):
-                yield list(zip(*rows, strict=True))
+            width = len(result.keys())
+            # Rows that stay alive make Python collect garbage, which takes as long as reading.
+            values = chain.from_iterable(result.yield_per(size))
+            while piece := list(islice(values, size * width)):
+                yield [piece[column::width] for column in range(width)]
 
     def split_rows(self, rows: pyarrow.Table, most: int) -> list[pyarrow.Table]:
         """Return the rows of each statement, in order. `most` is the sink's rows_per_statement."""
