@@ -108,3 +108,16 @@ class MergedInMemory(KitWarning):
             " may run out. To merge through Spark, start the session with Delta's jars, and pass"
             f" table={in_spark!r} in place of the path and the options for creating or reaching it."
         )
+
+
+class WrittenByDriver(KitWarning):
+    """Spark's executors cannot write a table's files, so the driver does."""
+
+    @classmethod
+    def of(cls, table: str, reason: str) -> WrittenByDriver:
+        """Build the warning for what a task has found."""
+        return cls(
+            f"{table}: the executors cannot write it ({reason}), so the driver does, which is"
+            " slower. Give every executor access to the table and the packages that docs/lake.md"
+            ' lists, or pass load="driver" to turn this warning off.'
+        )

@@ -107,6 +107,9 @@ class Owners:
         target = self.survey(table)
         if not self._mode.by:
             return Replacement(target)
+        if (counted := change.groups) is not None:
+            sizes = counted.arriving if target.counts_groups else None
+            return Replacement(target, sizes, lambda: counted.stored_count)
         if change.rows is None:  # Only Spark knows the groups.
             return Replacement(target, None, lambda: 0 if target.count_rows() == 0 else None)
         arriving = change.rows.select(table.mode.spelled_as_in(change.rows.schema).by)

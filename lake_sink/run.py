@@ -20,8 +20,10 @@ from typing import TYPE_CHECKING, Any, TypeVar
 import pyarrow
 
 from lake_sink.changes import Derived, derived_for
+from lake_sink.cluster.executors import Executors
+from lake_sink.cluster.writer import ClusterWriter, is_small
 from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableRolledBack, TableUnsuitable
-from lake_sink.ledger import Entry
+from lake_sink.ledger import BATCH_JOB, Entry
 from lake_sink.migrations import Due, change_of
 from lake_sink.owners import Owners
 from lake_sink.rows.columns import (
@@ -36,7 +38,7 @@ from lake_sink.rows.columns import (
 )
 from lake_sink.rows.widening import as_widened, widened, with_allowed_types
 from lake_sink.table import Change, Table
-from lake_sink.tasks import TaskError, write_in_tasks
+from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from windowlog.caller import words
 from windowlog.contracts import ProposedChange, SinkContext
 from windowlog.errors import (
@@ -61,6 +63,7 @@ from windowlog.rows.declared import tell_of_decimals_as_text
 from windowlog.rows.news import FrameNews, Migration, SinkNews
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
+from windowlog.spark.tasks import is_cluster
 from windowlog.wiring import Held, SinkIdentity, TargetColumns
 from windowlog.words import Fix
 
@@ -77,8 +80,6 @@ Claiming = Callable[[Table, Change], Claim | None]
 # Each lost race means that another writer has committed, so only a very busy table gets here.
 LOST_RACES_MAX = 50
 _JITTER_S = 0.05
-# The name of the plan in a window of a batch job.
-BATCH_JOB = "write_once"
 _FIT_COLUMNS = (
     "Select, rename or cast the columns {words.in_transform}, or alter the table. The sink adds"
     ' new columns itself with evolve="add_columns".'
@@ -112,7 +113,11 @@ class Run:
         options: Options,
         through_spark: Callable[[SinkContext, NeedsSpark], Table],
         owners: Owners,
+        executors: Executors,
     ) -> None:
+        self._executors = executors
+        # The session of the staged window, if that is a cluster's and the sink may choose.
+        self._cluster: Any = None
         self.owners = owners
         # The entry that `adopt` has last written, which in a start-over is its fence.
         self.adopted: Held | None = None
@@ -492,18 +497,23 @@ class Run:
     # ------------------------------------------------------------------------
     # Staging
 
-    def stage(self, window: Window, frame: Frame, *, in_driver: bool) -> None:
-        """Compute and check the window's rows. `in_driver` says who writes an append's files."""
+    def stage(self, window: Window, frame: Frame) -> None:
+        """Compute and check the window's rows."""
         self.abandon()
+        spark = self.table.context.spark if isinstance(frame, pyarrow.Table) else frame.sparkSession
+        self._cluster = spark if self._options.load == "auto" and is_cluster(spark) else None
+        if self._mode.merges and self._executors.keep_up and not is_small(window):
+            self.load()  # The tasks' work on an outdated version would be wasted.
         table = self.loaded()
         assert self._schema is not None, "prepare comes before stage"
         if table.layout != self._layout:
             self.prepare(self._schema)
         with self._naming(window):
-            change = self._change(frame, in_driver=in_driver)
+            change = self._change(window, frame)
+            self._unsent = change.files
             self._staged = self._as_overwrite(window, change)
 
-    def _change(self, frame: Frame, *, in_driver: bool) -> Change:
+    def _change(self, window: Window, frame: Frame) -> Change:
         table, columns = self.table, self.table.columns
         assert columns is not None
         assert self._schema is not None
@@ -514,20 +524,47 @@ class Run:
             return self._derived.staged(collected(frame), table.context.sink, self.owners)
         if table.writes_frames and not isinstance(frame, pyarrow.Table):
             return table.staged(frame, self._schema)
+        if table.mode.merges and self._cluster and self._is_for_tasks(window, frame):
+            return self._on_cluster().merge_frame(window, frame)
         waits = table.mode.merges or self._next_columns
         if (write := None if waits else self.patiently(table.file_writer)) is None:
+            self._executors.keep_up &= is_small(window)
+            return table.change_of_rows(collected(frame), self._next_columns or columns)
+        return self._written(window, frame, write)
+
+    def _written(self, window: Window, frame: Frame, write: FileWriter) -> Change:
+        """Write the files of an append, or of an overwrite of all rows."""
+        table = self.table
+
+        def in_tasks() -> Change:
+            files, row_count = write_in_tasks(frame, write, table.columns)
+            return Change(files, row_count=row_count)
+
+        def in_driver() -> Change:
             rows = collected(frame)
-            checked = table.mode.collected(rows, self._next_columns or columns)
-            return Change(rows=checked if len(rows) else None, row_count=len(rows))
-        results: Sequence[tuple[Sequence[Any], int]]
-        if in_driver or isinstance(frame, pyarrow.Table):
-            rows = collected(frame)
-            results = [(self.patiently(lambda: table.written(table.conformed(rows))), len(rows))]
-        else:
-            results = write_in_tasks(frame, write, columns)
-        self._unsent = files = [file for some, _ in results for file in some]
-        self.patiently(lambda: table.check_files(files))
-        return Change(files, row_count=sum(count for _, count in results))
+            files = self.patiently(lambda: table.written(table.conformed(rows)))
+            return Change(files, row_count=len(rows))
+
+        if not self._is_for_tasks(window, frame):
+            return self._with_checked_files(in_driver())
+        if self._cluster:
+            return self._on_cluster().append(in_tasks) or self._with_checked_files(in_driver())
+        change = self._with_checked_files(in_tasks())
+        self._executors.keep_up = True
+        return change
+
+    def _with_checked_files(self, change: Change) -> Change:
+        self._unsent = change.files
+        self.patiently(lambda: self.table.check_files(change.files))
+        return change
+
+    def _is_for_tasks(self, window: Window, frame: Frame) -> bool:
+        load = self._options.load
+        is_wanted = not is_small(window) if load == "auto" else load == "executors"
+        return is_wanted and not isinstance(frame, pyarrow.Table)
+
+    def _on_cluster(self) -> ClusterWriter:
+        return ClusterWriter(self._cluster, self.table, self._executors, self.patiently)
 
     def _as_overwrite(self, window: Window, change: Change) -> Change:
         """Refuse an overwrite without rows by the rule of JdbcSink."""
@@ -737,6 +774,8 @@ class Run:
         try:
             with self._refusing_changes():
                 derived = change.derive(self.table) if change.derive else change
+                if self._cluster:
+                    derived = self._on_cluster().merge_rows(derived)
                 self.table.next_claim = claiming(self.table, derived) if claiming else None
                 if change.files:
                     self._unsent = ()  # the commit may arrive at any time, so its files must stay
@@ -746,8 +785,9 @@ class Run:
         except KitError as error:
             return error
         except Exception as error:
-            if change.frame is not None:
-                raise  # the user's own code may have failed
+            is_of_spark = type(error).__module__.startswith(("pyspark", "py4j"))
+            if change.frame is not None or (is_of_spark and not self.table.writes_frames):
+                raise  # the user's own code or the cluster may have failed
             return self.table.explain(error)
         finally:
             self.table.next_claim = None

@@ -7,22 +7,26 @@ import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from importlib.util import find_spec
 from os import PathLike
 from typing import TYPE_CHECKING, Any, NoReturn
 
 import pyarrow
 
+from lake_sink.cluster.executors import Executors
 from lake_sink.errors import HistoryExpired, NeedsSpark, TableUnsuitable
+from lake_sink.ledger import BATCH_JOB
 from lake_sink.migrations import can_rewrite
 from lake_sink.owners import Owners
 from lake_sink.rows.modes import Mode
-from lake_sink.run import BATCH_JOB, Options, Run
+from lake_sink.run import Options, Run
 from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
 from windowlog.contracts import (
+    ExecutorNeeds,
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
@@ -32,6 +36,9 @@ from windowlog.contracts import (
     Sink,
     SinkContext,
     StartsOver,
+    TakesWideWindows,
+    UsesExecutors,
+    stages_as_given,
 )
 from windowlog.contracts.asking import written_folders
 from windowlog.contracts.sink_abilities import KnowsOwners
@@ -53,6 +60,7 @@ from windowlog.retry import check_seconds
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
+from windowlog.width import DRIVER_WINDOW_BYTES
 from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -63,10 +71,6 @@ logger = logging.getLogger(__name__)
 
 _PART = r"(?:[\w-]+|`(?:[^`]|``)+`)"
 LOADS = ("auto", "driver", "executors")
-# Up to this much input, starting Python in the tasks costs more than it saves, and the driver
-# writes one file instead of one for each task.
-DRIVER_BYTES_MAX = 16 * 2**20
-DRIVER_RECORDS_MAX = 50_000
 
 
 class LakeSink(
@@ -78,6 +82,8 @@ class LakeSink(
     StartsOver,
     KnowsOwners,
     PreviewsRows,
+    TakesWideWindows,
+    UsesExecutors,
 ):
     """A sink for one table. Subclasses say where it is, and open it in their format.
 
@@ -95,7 +101,7 @@ class LakeSink(
         if options.evolve is not None:
             check_choice("evolve", options.evolve, ("fail", "add_columns", "widen"))
         if load == "executors" and mode.merges:
-            allowed = f"mode={mode.name!r} merges the rows in the driver. Remove load="
+            allowed = f"mode={mode.name!r} chooses by itself when tasks merge. Remove load="
             raise BadArgument(argument="load", value=load, allowed=allowed)
         if every is not None and (type(every) is not int or every < 1):
             allowed = "Pass a number of windows, such as 100, or None"
@@ -105,6 +111,7 @@ class LakeSink(
         self._name, self._where = name, where
         self._mode = mode
         self._options = options
+        self._executors = Executors(where)
         self._run: Run | None = None
         self._warned_of: Held | None = None
 
@@ -113,7 +120,7 @@ class LakeSink(
         raise SinkUsedAlone(sink=repr(self))
 
     def __getstate__(self) -> dict[str, Any]:
-        return {**vars(self), "_run": None}
+        return {**vars(self), "_run": None, "_executors": Executors(self._where)}
 
     def _open_table(self, context: SinkContext) -> Table:
         raise NotImplementedError
@@ -149,7 +156,9 @@ class LakeSink(
             short_name, self._where, self.locate_target(), self.mode_of_table(None), answer
         )
         table = self._open_table(context)
-        self._run = Run(table, self._where, self._options, self._through_spark, owners)
+        self._run = Run(
+            table, self._where, self._options, self._through_spark, owners, self._executors
+        )
 
     def held(self) -> Held | None:
         """Return the ledger entry of the table's newest version."""
@@ -247,11 +256,30 @@ class LakeSink(
         run.either_way(lambda: run.prepare(schema))
 
     def stage(self, window: Window, frame: Frame) -> None:
-        """Write the data files of an append, or collect and check the rows of a merge."""
-        load = self._options.load
-        in_driver = load == "driver" or (load == "auto" and _is_small(window))
+        """Write the data files, or collect and check the rows of a merge in the driver."""
         run = self._opened()
-        run.either_way(lambda: run.stage(window, frame, in_driver=in_driver))
+        run.either_way(lambda: run.stage(window, frame))
+
+    def widest_window_bytes(self) -> int | None:
+        """Allow any size once it is known that the rows do not pass through the driver."""
+        if not stages_as_given(self):
+            return 0  # The subclass may hold the rows in memory.
+        if self._run is None:
+            return DRIVER_WINDOW_BYTES
+        table = self._run.table
+        if table.writes_frames:
+            return DRIVER_WINDOW_BYTES if self._mode.name in ("apply_changes", "history") else None
+        if self._executors.keep_up:
+            return None
+        return 0 if table.may_merge_in_memory() else DRIVER_WINDOW_BYTES
+
+    def executor_needs(self) -> Sequence[ExecutorNeeds]:
+        """Return the packages and the storage with which tasks write data files."""
+        run, load = self._opened(), self._options.load
+        table = run.either_way(run.loaded)
+        if load == "driver" or table.writes_frames:
+            return ()
+        return [replace(run.patiently(table.executor_needs), has_fallback=load == "auto")]
 
     def hold(self, window: Window) -> None:
         """Commit the staged rows together with the ledger."""
@@ -375,13 +403,3 @@ def text_properties(argument: str, given: object) -> dict[str, str]:
         allowed = "Pass a dict that maps names to text, numbers, True or False"
         raise BadArgument(argument=argument, value=type(given), allowed=allowed)
     return {str(k): str(v).lower() if isinstance(v, bool) else str(v) for k, v in items}
-
-
-def _is_small(window: Window) -> bool:
-    """Tell whether the input is known to be small. A stream's or batch job's size is unknown."""
-    plans = window.plans.values()
-    if any(plan.bytes is None and plan.records is None for plan in plans):
-        return False
-    records = sum(plan.records or 0 for plan in plans if plan.bytes is None)
-    size_bytes = sum(plan.bytes or 0 for plan in plans)
-    return size_bytes <= DRIVER_BYTES_MAX and records <= DRIVER_RECORDS_MAX

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, ClassVar
@@ -13,13 +13,26 @@ import pyarrow
 from lake_sink.ledger import Entry, ledger_key
 from lake_sink.rows.columns import conform
 from lake_sink.rows.modes import Mode
-from lake_sink.tasks import FileWriter, write_files
-from windowlog.contracts import SinkContext
+from lake_sink.tasks import FileAccess, FileWriter, TaskFile, write_files
+from windowlog.contracts import ExecutorNeeds, SinkContext
 from windowlog.errors import KitError
 from windowlog.ownership.claims import Claim, write_sole_claim
 from windowlog.rows.pieces import gathered, slices
 from windowlog.rows.spill import Spill
 from windowlog.wiring import Held
+
+
+@dataclass(frozen=True, slots=True)
+class ReplacedGroups:
+    """What tasks have counted in an overwrite of groups.
+
+    Attributes:
+        arriving: The result of `count_by_group` for the window.
+        stored_count: How many stored rows those groups have.
+    """
+
+    arriving: Mapping[str, int] | None
+    stored_count: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +48,8 @@ class Change:
             inserted in any mode.
         derive: Returns the change to commit in place of this one, given the table's newest rows.
         columns: With `replaces_all`, the table's columns from this commit on. See `can_retype`.
+        removed: Those of `Table.task_files` that a merge in tasks has replaced with `files`.
+        groups: The counts of such a merge, if it overwrites groups.
     """
 
     files: Sequence[Any] = ()
@@ -44,6 +59,8 @@ class Change:
     replaces_all: bool = False
     derive: Callable[[Table], Change] | None = None
     columns: pyarrow.Schema | None = None
+    removed: Sequence[Any] = ()
+    groups: ReplacedGroups | None = None
 
 
 class Table(ABC):
@@ -177,6 +194,35 @@ class Table(ABC):
     @abstractmethod
     def file_writer(self) -> FileWriter | None:
         """Return a writer that also works in Spark's tasks, or None if `commit` must get rows."""
+
+    def executor_needs(self) -> ExecutorNeeds:
+        """Return what tasks need to read and write data files. The table need not exist."""
+        raise NotImplementedError
+
+    def can_merge_in_tasks(self) -> bool:
+        """Tell whether the table's settings let a merge just replace data files."""
+        return False
+
+    def may_merge_in_memory(self) -> bool:
+        """Tell whether a merge may have to hold all of its rows in the driver's memory."""
+        return False
+
+    def task_files(self, keys: pyarrow.Table) -> Sequence[TaskFile] | None:
+        """Return the files that may have these keys, or None if tasks cannot replace one of them.
+
+        It needs `can_merge_in_tasks`. Except in `FileAccess.partition_by`, only a column's least
+        and greatest value count, and whether it has a NULL.
+        """
+        raise NotImplementedError
+
+    def file_access(self) -> FileAccess:
+        """Return the reader and writer for a merge. Needs `can_merge_in_tasks`."""
+        raise NotImplementedError
+
+    def change_of_rows(self, rows: pyarrow.Table, columns: pyarrow.Schema) -> Change:
+        """Check a window's rows, and return the change that has `commit` write them."""
+        checked = self.mode.collected(rows, columns)
+        return Change(rows=checked if len(rows) else None, row_count=len(rows))
 
     def written(self, pieces: Iterable[pyarrow.Table]) -> list[Any]:
         """Write files in the driver. After a failure, those already written are deleted."""

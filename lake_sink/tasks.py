@@ -9,37 +9,82 @@ from __future__ import annotations
 import pickle
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 
 import pyarrow
 
 from lake_sink.rows.columns import BadRowsError, BadTypeError, conform
+from windowlog.errors import ExecutorLost
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
-from windowlog.spark.sessions import without_jvm_logs
+from windowlog.spark.batches import LOST_BLOCK
+from windowlog.spark.casts import convertible
 from windowlog.spark.shipping import shipped
-from windowlog.spark.versions import for_python_tasks, with_offsets
+from windowlog.spark.versions import for_python_tasks, map_in_arrow, with_offsets
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
 # Writes rows that have the table's columns into new data files, and describes each file.
 FileWriter: TypeAlias = Callable[[pyarrow.Table], Sequence[Any]]
+_TaskFunction: TypeAlias = Callable[[Iterable[pyarrow.Table]], Iterator[pyarrow.RecordBatch]]
 # Rows of this decoded size go into one data file. A task holds them, and the driver spills.
 FILE_BYTES = 256 * 2**20
-# Spark returns a task's error only as text.
-_FAILURE = re.compile(r"<lake_sink (type|rows|module|files)>(.*?)</lake_sink>", re.DOTALL)
+
+
+class TaskFile(Protocol):
+    """A data file whose rows all count, as a task gets it."""
+
+    @property
+    def path(self) -> str:
+        """The file's name in the table's metadata."""
+
+    @property
+    def size(self) -> int:
+        """Its size in bytes."""
+
+
+@dataclass(frozen=True)
+class FileAccess:
+    """How tasks read and write the data files of a table. It contains credentials.
+
+    Attributes:
+        columns: The table's columns, with what `read` needs to find them.
+        read: Yields some columns of a `TaskFile` in pieces, and always in the same order.
+        partition_by: The columns for which `Table.task_files` needs each value, and not a range.
+    """
+
+    columns: pyarrow.Schema
+    read: Callable[[Any, pyarrow.Schema], Iterator[pyarrow.Table]]
+    write: FileWriter
+    partition_by: Sequence[str] = ()
+
+
+class TaskError(Exception):
+    """A task could not write its files. The cause has the kind and text of the task's error."""
+
+
+class UnreadableError(Exception):
+    """Arrow would not read a data file as Spark does."""
+
+
+class OtherCopyError(Exception):
+    """Rows on an executor are not those that the driver was told about."""
+
+
 _ERRORS: dict[str, type[Exception]] = {
     "type": BadTypeError,
     "rows": BadRowsError,
     "module": ImportError,
     "files": OSError,
+    "unreadable": UnreadableError,
+    "copy": OtherCopyError,
 }
-
-
-class TaskError(Exception):
-    """A task could not write its files. The cause has the kind and text of the task's error."""
+# Spark returns a task's error only as text.
+_FAILURE = re.compile(rf"<lake_sink ({'|'.join(_ERRORS)})>(.*?)</lake_sink>", re.DOTALL)
 
 
 def write_files(
@@ -58,18 +103,32 @@ def write_files(
 
 def write_in_tasks(
     frame: DataFrame, write: FileWriter, columns: pyarrow.Schema
-) -> list[tuple[Sequence[Any], int]]:
-    """Do what `write_files` does, in Spark's tasks. Errors of the frame itself pass unchanged."""
+) -> tuple[list[Any], int]:
+    """Do what `write_files` does, in Spark's tasks. Return the files and their count of rows."""
+    answers = map_tables(frame, partial(_write_partition, write, columns), "result binary")
+    with reading_task_errors():
+        results = [pickle.loads(row.result) for row in answers.collect()]
+    return [file for files, _ in results for file in files], sum(count for _, count in results)
+
+
+def map_tables(frame: DataFrame, function: _TaskFunction, columns: str) -> Any:
+    """Like `mapInArrow`, for a function of the kit whose errors `reading_task_errors` finds."""
     names = frame.columns
     # mapInArrow would take a name with a dot for a path.
     numbered = for_python_tasks(frame).toDF(*(f"c{number}" for number in range(len(names))))
-    task = shipped(partial(_task, write, names, columns))
-    with without_jvm_logs():  # the writer contains credentials
-        results = numbered.mapInArrow(task, "result binary")
+    return map_in_arrow(convertible(numbered), shipped(partial(_task, function, names)), columns)
+
+
+@contextmanager
+def reading_task_errors() -> Iterator[None]:
+    """Raise TaskError or ExecutorLost for a failed job. The frame's own errors pass unchanged."""
     try:
-        return [pickle.loads(row.result) for row in results.collect()]
+        yield
     except Exception as error:
-        if failure := marked_error(error):
+        failure = marked_error(error)
+        if isinstance(failure or error, OtherCopyError) or LOST_BLOCK.search(str(error)):
+            raise ExecutorLost(reason="they no longer have rows that they had stored") from error
+        if failure:
             raise TaskError from failure
         raise
 
@@ -87,23 +146,22 @@ def marked_error(error: Exception) -> Exception | None:
 
 
 def _task(
-    write: FileWriter,
-    names: Sequence[str],
-    columns: pyarrow.Schema,
-    batches: Iterable[pyarrow.RecordBatch],
+    function: _TaskFunction, names: Sequence[str], batches: Iterable[pyarrow.RecordBatch]
 ) -> Iterator[pyarrow.RecordBatch]:
     tables = (
         pyarrow.Table.from_batches([batch]).rename_columns(names)
-        for batch in map(with_offsets, batches)
+        for batch in map(with_offsets, filter(len, batches))
     )
-    pieces = (_reporting(conform, rows, columns) for rows in tables)
-    for result in write_files(partial(_reporting, write), pieces, Spill.add_last):
-        yield pyarrow.record_batch({"result": [pickle.dumps(result)]})
-
-
-def _reporting(step: Callable[..., Any], *arguments: object) -> Any:
     try:
-        return step(*arguments)
-    except (BadRowsError, ImportError, OSError) as error:
+        yield from function(tables)
+    except tuple(_ERRORS.values()) as error:
         kind = next(name for name, known in _ERRORS.items() if isinstance(error, known))
         raise RuntimeError(marked(kind, error)) from None
+
+
+def _write_partition(
+    write: FileWriter, columns: pyarrow.Schema, tables: Iterable[pyarrow.Table]
+) -> Iterator[pyarrow.RecordBatch]:
+    pieces = (conform(rows, columns) for rows in tables)
+    for result in write_files(write, pieces, Spill.add_last):
+        yield pyarrow.record_batch({"result": [pickle.dumps(result)]})

@@ -15,7 +15,7 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import IO, Any
+from typing import IO, Any, TypeVar
 
 import pyarrow
 import pyarrow.compute as compute
@@ -34,6 +34,7 @@ _INDEXED_CHARS = 32
 _DICTIONARY_BYTES = 2**16
 _FOLDER_CHARS_MAX = 100
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+_Answer = TypeVar("_Answer")
 
 
 def can_partition(kind: pyarrow.DataType) -> bool:
@@ -49,6 +50,30 @@ def partition_texts(values: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
     if types.is_timestamp(values.type) and values.type.tz:
         return compute.replace_substring(values.cast("string"), " ", "T")
     return values.cast("string")
+
+
+class TaskBucket:
+    """Stands in for an `ObjectPlace`, which cannot be sent to tasks."""
+
+    def __init__(self, key: str, login: Mapping[str, Any], *, retries: int = 3) -> None:
+        self.key = key
+        self._login = login
+        self._retries = retries
+        self._store: Any = None
+
+    def request(self, _doing: str, call: Callable[[Any], _Answer]) -> _Answer:
+        """Return `call(store)`, or raise an OSError without secrets."""
+        from obstore.exceptions import BaseError
+
+        try:
+            self._store = self._store or open_store(self._login, retries=self._retries)
+            return call(self._store)
+        except (BaseError, OSError) as error:
+            raise OSError(reason_of(error, self._login)) from None
+
+    def try_listing(self) -> None:
+        """Raise unless the table's folder can be listed. It may be empty."""
+        self.request("listing", lambda store: next(iter(store.list(self.key, chunk_size=1)), None))
 
 
 @dataclass(frozen=True)
@@ -105,17 +130,13 @@ class DeltaFiles:
             with open(full, "xb") as file:
                 fill(file)
                 return file.tell()
-        from obstore.exceptions import BaseError
-
         with tempfile.SpooledTemporaryFile(spill.MEMORY_BYTES) as data:
             fill(data)
             size = data.tell()
             data.seek(0)
-            try:
-                store = open_store(self.login, retries=self.retries)
-                store.put(f"{self.root}/{path}".lstrip("/"), data)
-            except (BaseError, OSError) as error:
-                raise OSError(reason_of(error, self.login)) from None
+            key = f"{self.root}/{path}".lstrip("/")
+            bucket = TaskBucket(self.root, self.login, retries=self.retries)
+            bucket.request("writing", lambda store: store.put(key, data))
         return size
 
 

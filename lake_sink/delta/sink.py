@@ -60,8 +60,8 @@ class DeltaSink(LakeSink, WritesFiles):
         allow_empty: For "overwrite", whether a frame without rows is accepted. Default: False.
         partition_by: The partition columns of a new table. Default: none.
         properties: The table properties of a new table. Default: a checkpoint every 20 commits.
-        load: Who writes the files of an append: "driver" or "executors". The default, "auto",
-            uses the driver if the window's input is known to be small.
+        load: Who writes the data files: "driver", or "executors" unless the mode merges. The
+            default, "auto", uses the driver for small windows, and for merges in a local session.
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
             Default: "fail", but a table that a copy has created follows its source.

@@ -20,10 +20,11 @@ from deltalake import DeltaTable
 from pyarrow import types
 from pyarrow.parquet import ParquetFile
 
-from lake_sink.delta.files import partition_texts
+from lake_sink.delta.files import TaskBucket, partition_texts
 from lake_sink.rows.fields import ByName
 from lake_sink.rows.merge import DataFiles
 from lake_sink.rows.text_lengths import is_padded
+from lake_sink.tasks import UnreadableError
 from windowlog.access.buckets.object_store import ObjectPlace
 from windowlog.rows import parquet
 
@@ -174,7 +175,7 @@ def moving_commit(
 class FileReader:
     """Reads the data files below a local folder or in a bucket."""
 
-    def __init__(self, url: str, bucket: ObjectPlace | None) -> None:
+    def __init__(self, url: str, bucket: ObjectPlace | TaskBucket | None) -> None:
         self._url, self._bucket = url, bucket
 
     def stream(self, file: StoredFile) -> Any:
@@ -193,18 +194,42 @@ class FileReader:
     def has_julian_values(self, file: StoredFile) -> bool:
         """Tell whether Spark reads a date or time of this file differently from deltalake."""
         with self.opened(file) as stored:
-            notes = stored.metadata.metadata or {}
-            is_old = notes.get(b"org.apache.spark.version", b"").startswith((b"2.", b"3.0."))
-            if not (is_old or any(name.startswith(b"org.apache.spark.legacy") for name in notes)):
-                return False
-            columns = (values for rows in parquet.read(stored) for values in rows.columns)
-            return any(_is_early(chunk) for values in columns for chunk in values.chunks)
+            return _has_julian_values(stored)
+
+    def checked_rows(self, file: StoredFile, columns: pyarrow.Schema) -> Iterator[pyarrow.Table]:
+        """Yield the rows of a file that the driver has not opened, or raise UnreadableError."""
+        with self.opened(file) as stored:
+            if any(map(has_times, columns.types)) and _has_julian_values(stored):
+                raise UnreadableError(f"{file.path} has values in Spark's legacy calendar")
+            yield from _rows(stored, file, columns)
+
+
+def _has_julian_values(stored: ParquetFile) -> bool:
+    notes = stored.metadata.metadata or {}
+    is_old = notes.get(b"org.apache.spark.version", b"").startswith((b"2.", b"3.0."))
+    if not (is_old or any(name.startswith(b"org.apache.spark.legacy") for name in notes)):
+        return False
+    columns = (values for rows in parquet.read(stored) for values in rows.columns)
+    return any(_is_early(chunk) for values in columns for chunk in values.chunks)
+
+
+def _rows(
+    stored: ParquetFile, file: StoredFile, columns: pyarrow.Schema
+) -> Iterator[pyarrow.Table]:
+    by_name = ByName(None)
+    given = stored.schema_arrow
+    for piece in parquet.read(stored, by_name.names(given, columns) or given.names[:1]):
+        rows = piece.combine_chunks()
+        for field in (field for field in columns if field.name in file.partition):
+            text = pyarrow.scalar(file.partition[field.name] or None, "string")
+            rows = rows.append_column(field, pyarrow.repeat(text.cast(field.type), len(rows)))
+        yield by_name.table(rows, columns)
 
 
 class _InBucket(io.RawIOBase):
     """Reads ranges of an object, under the bucket's retries and with its errors."""
 
-    def __init__(self, bucket: ObjectPlace, key: str, size: int) -> None:
+    def __init__(self, bucket: ObjectPlace | TaskBucket, key: str, size: int) -> None:
         self._bucket, self._key, self._size = bucket, key, size
         self._at = 0
 
@@ -234,17 +259,8 @@ class StoredRows(DataFiles):
 
     def rows(self, file: StoredFile, columns: pyarrow.Schema) -> Iterator[pyarrow.Table]:
         """Yield a file's rows with the partition values of the log."""
-        by_name = ByName(None)
         with self._reader.opened(file) as stored:
-            given = stored.schema_arrow
-            for piece in parquet.read(stored, by_name.names(given, columns) or given.names[:1]):
-                rows = piece.combine_chunks()
-                for field in (field for field in columns if field.name in file.partition):
-                    text = pyarrow.scalar(file.partition[field.name] or None, "string")
-                    rows = rows.append_column(
-                        field, pyarrow.repeat(text.cast(field.type), len(rows))
-                    )
-                yield by_name.table(rows, columns)
+            yield from _rows(stored, file, columns)
 
     def remove(self, file: StoredFile) -> None:
         """Note a file for the commit."""

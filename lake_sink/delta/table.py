@@ -31,7 +31,7 @@ from deltalake.transaction import AddAction, RemoveAction
 from lake_sink.delta import merge as delta_merge
 from lake_sink.delta import stored as delta_stored
 from lake_sink.delta.features import expressions, missing_features
-from lake_sink.delta.files import DeltaFiles, can_partition, check_partition_values
+from lake_sink.delta.files import DeltaFiles, TaskBucket, can_partition, check_partition_values
 from lake_sink.delta.ledger import DeltaLedger, after_restores, is_taken_over
 from lake_sink.delta.stored import (
     FileReader,
@@ -54,10 +54,10 @@ from lake_sink.rows.merge import merged
 from lake_sink.rows.modes import Mode
 from lake_sink.rows.text_lengths import fit_lengths, has_lengths, is_padded
 from lake_sink.table import Change, Table
-from lake_sink.tasks import FileWriter
+from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets.in_tasks import reason_of
 from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.contracts import SinkContext, Storage
+from windowlog.contracts import ExecutorNeeds, SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.rows import parquet
 from windowlog.rows.conversion import leaves
@@ -265,12 +265,15 @@ class Delta(Table):
             actions = delta_stored.within_reach(actions, pyarrow.table(keys.columns, schema=fields))
         return list(stored_files(actions, self.columns))
 
+    def _has_plain_features(self, table: DeltaTable) -> bool:
+        features = set(table.protocol().reader_features or ())
+        return features <= _PLAIN_FEATURES and not _NOT_PLAIN.search(str(self.layout))
+
     def _plain_files(
         self, table: DeltaTable, keys: pyarrow.Table | None
     ) -> list[StoredFile] | None:
         """Return the files that may have these keys, or None if Arrow cannot read their rows."""
-        features = set(table.protocol().reader_features or ())
-        if features - _PLAIN_FEATURES or _NOT_PLAIN.search(str(self.layout)):
+        if not self._has_plain_features(table):
             return None
         files = self._within_reach(table, keys)
         return None if any(file.has_deletes or file.is_outside for file in files) else files
@@ -389,12 +392,15 @@ class Delta(Table):
 
     def file_writer(self) -> FileWriter | None:
         """Return a writer of plain Parquet files, unless the table needs more than that."""
+        return self._files() if self._takes_plain_files() else None
+
+    def _takes_plain_files(self) -> bool:
         assert self._table is not None
         assert self.columns is not None
         partition_by = self._table.metadata().partition_columns
         kinds = [self.columns.field(name).type for name in partition_by]
         is_plain = all(can_partition(kind) or _has_exact_text(kind) for kind in kinds)
-        return self._files() if is_plain and not _NEEDS_LIBRARY.search(str(self.layout)) else None
+        return is_plain and not _NEEDS_LIBRARY.search(str(self.layout))
 
     def _files(self) -> DeltaFiles:
         assert self._table is not None
@@ -403,6 +409,48 @@ class Delta(Table):
             return DeltaFiles(self._place.url, partition_by, None)
         self._file_login |= bucket.login()
         return DeltaFiles(bucket.key, partition_by, self._file_login)
+
+    def executor_needs(self) -> ExecutorNeeds:
+        """Return the folder or the bucket. Tasks do not use deltalake."""
+        if (bucket := self._place.bucket) is None:
+            return ExecutorNeeds(packages=["pyarrow"], writes=[self._place.url])
+        return ExecutorNeeds(
+            packages=["pyarrow", "obstore"],
+            server=f"the bucket of {self._place.url}",
+            connect=TaskBucket(bucket.key, bucket.login(), retries=1).try_listing,
+        )
+
+    def can_merge_in_tasks(self) -> bool:
+        """Require plain files, no change feed, and a key whose trailing spaces are kept."""
+        assert self._table is not None
+        assert self.columns is not None
+        mode = self.mode.spelled_as_in(self.columns)
+        return (
+            self._takes_plain_files()
+            and self._has_plain_features(self._table)
+            and not _has_change_feed(self._table)
+            and not any(has_lengths(self.columns.field(name)) for name in mode.key or mode.by)
+        )
+
+    def may_merge_in_memory(self) -> bool:
+        """Tell whether the settings can lead to deltalake's own merge."""
+        if self._table is None or self.columns is None or not self.mode.merges:
+            return False
+        features = self._table.protocol().reader_features or ()
+        return "deletionVectors" in features or not self.can_merge_in_tasks()
+
+    def task_files(self, keys: pyarrow.Table) -> list[StoredFile] | None:
+        """Also leave it to the driver to rename the files that deltalake cannot remove."""
+        assert self._table is not None
+        files = self._plain_files(self._table, keys)
+        return files if all(file.has_stable_path for file in files or ()) else None
+
+    def file_access(self) -> FileAccess:
+        """Return a reader and a writer with the current credentials."""
+        write = self._files()
+        bucket = None if write.login is None else TaskBucket(write.root, write.login)
+        read = FileReader(self._place.url, bucket).checked_rows
+        return FileAccess(self.columns, read, write, write.partition_by)
 
     def check_files(self, files: Sequence[Any]) -> None:
         """Sync local files. A task on another machine may have written to its own disk."""
@@ -455,8 +503,9 @@ class Delta(Table):
         if change.columns is not None:
             self._allow_types(table, change.columns)
             self.columns, schema = change.columns, Schema.from_arrow(change.columns)
-        is_blind = not change.replaces_all and (change.rows is None or not self.mode.merges)
-        change, removed = self._as_files(table, change)
+        has_rows = change.rows is not None or bool(change.files or change.removed)
+        is_blind = not change.replaces_all and not (has_rows and self.mode.merges)
+        change = self._as_files(table, change)
         version = table.version() + 1
         entry = self.entry_for(held, version)
         hooks = PostCommitHookProperties(True, False if version % _CLEAN_UP_EVERY else None)
@@ -470,34 +519,33 @@ class Delta(Table):
             self._write_rows(table, change, save_mode, how)
         # A merge that changes no row commits nothing.
         if table.version() < version:
-            actions: Any = [*map(_removal, removed), *(AddAction(**f) for f in change.files)]
+            actions: Any = [*map(_removal, change.removed), *(AddAction(**f) for f in change.files)]
             partition_by = table.metadata().partition_columns
             table.create_write_transaction(actions, save_mode, schema, partition_by, **how)
         self._move_to(table, version)
         self.entry, self.rolled_back = entry, False
         self._ledger.sweep()
 
-    def _as_files(self, table: DeltaTable, change: Change) -> tuple[Change, list[StoredFile]]:
-        """Write a change's rows unless only deltalake can, and return the files they replace."""
+    def _as_files(self, table: DeltaTable, change: Change) -> Change:
+        """Write a change's rows unless only deltalake can, and note the files they replace."""
         assert self.columns is not None
         if change.rows is None or self.file_writer() is None:
-            return change, []
+            return change
         stored, pieces = StoredRows(self._reader), self.conformed(change.rows)
         if self.merges(change):
             mode = self.mode.spelled_as_in(self.columns)
             key = mode.key or mode.by
-            feed = table.metadata().configuration.get("delta.enableChangeDataFeed", "")
             files = self._plain_files(table, change.rows.select(key))
-            is_special = feed.lower() == "true" or any(
+            is_special = _has_change_feed(table) or any(
                 is_padded(self.columns.field(n)) for n in key
             )
             if files is None or (files and is_special):
-                return change, []
+                return change
             pieces = merged(stored, files, self.columns, mode, change.rows)
         self.check_files(added := self.written(pieces))
         self._rewritable -= {self._uri(table, file.path) for file in stored.removed}
         self._rewritable |= {self._uri(table, file["path"]) for file in added}
-        return replace(change, rows=None, files=added), stored.removed
+        return replace(change, rows=None, files=added, removed=stored.removed)
 
     def _uri(self, table: DeltaTable, path: str) -> str:
         root = table.table_uri.rstrip("/") if self._place.bucket else self._place.url
@@ -715,6 +763,10 @@ def _writer_properties(columns: pyarrow.Schema) -> WriterProperties:
     floats = [delta_stored.physical_name(f) for f in columns if pyarrow.types.is_floating(f.type)]
     unindexed = dict.fromkeys(floats, ColumnProperties(statistics_enabled="NONE"))
     return WriterProperties(compression="SNAPPY", column_properties=unindexed)
+
+
+def _has_change_feed(table: DeltaTable) -> bool:
+    return table.metadata().configuration.get("delta.enableChangeDataFeed", "").lower() == "true"
 
 
 def _protocol(table: DeltaTable) -> object:

@@ -19,16 +19,29 @@ from pyiceberg.table import Table
 from pyiceberg.table.delete_file_index import DeleteFileIndex
 
 from lake_sink.iceberg.files import FULL, plain
+from lake_sink.iceberg.reading import Decoder, StoredFile
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.rows.columns import conform
-from lake_sink.rows.fields import ById, id_of
+from lake_sink.rows.fields import id_of
 from lake_sink.rows.merge import DataFiles, merged
 from lake_sink.rows.modes import Mode, without
-from windowlog.rows import parquet
-from windowlog.rows.conversion import Changed
+from lake_sink.tasks import UnreadableError
 
 # From this size on, opening a file takes little time compared with reading it.
 _SMALL_BYTES = 16 * 2**20
+
+
+def columns_with_ids(table: Table) -> pyarrow.Schema:
+    """Return the table's columns with their field ids."""
+    return plain(schema_to_pyarrow(table.schema()))
+
+
+def decoder_for(table: Table) -> Decoder:
+    """Return the decoder for the table's current schema."""
+    schema = table.schema()
+    mapping = table.name_mapping()
+    defaults = {number: schema.find_field(number).initial_default for number in schema.field_ids}
+    return Decoder(None if mapping is None else mapping.root, defaults)
 
 
 class StoredRows(DataFiles):
@@ -36,10 +49,9 @@ class StoredRows(DataFiles):
 
     def __init__(self, table: Table, snapshot: NextSnapshot) -> None:
         self._table, self._snapshot = table, snapshot
-        schema = table.schema()
-        self._columns = plain(schema_to_pyarrow(schema))
-        self._defaults = {n: schema.find_field(n).initial_default for n in schema.field_ids}
-        self._mapping, self._specs = table.name_mapping(), table.specs()
+        self._columns = columns_with_ids(table)
+        self._decoder = decoder_for(table)
+        self._specs = table.specs()
         self._files: list[ManifestEntry] = []
         self._deletes = DeleteFileIndex()
         self._positions: dict[str, pyarrow.Table] = {}
@@ -70,6 +82,13 @@ class StoredRows(DataFiles):
         if mode.only_inserts(rows.column_names):
             self._refuse_equality_deletes(files)  # A deleted key would keep its new row out.
         return merged(self, files, self._columns, mode, rows)
+
+    def task_files(self, keys: pyarrow.Table) -> list[StoredFile] | None:
+        """Return the files that may have these keys, if all are Parquet and have no deletes."""
+        entries = self._within_reach(keys)
+        if not all(map(self._is_plain, entries)):
+            return None
+        return [self._described(entry.data_file) for entry in entries]
 
     def _within_reach(self, keys: pyarrow.Table | None) -> Sequence[ManifestEntry]:
         """Compare the range of the keys with each file's bounds."""
@@ -143,10 +162,9 @@ class StoredRows(DataFiles):
         file = entry.data_file
         return (
             file.spec_id == self._table.metadata.default_spec_id
-            and file.file_format == FileFormat.PARQUET
             and file.file_size_in_bytes < _SMALL_BYTES
             and not file.file_path.endswith(FULL)
-            and not (self._delete_files(entry) or self._has_equality_deletes(entry))
+            and self._is_plain(entry)
         )
 
     def taken(self, entries: Sequence[ManifestEntry]) -> Iterator[pyarrow.Table]:
@@ -163,23 +181,19 @@ class StoredRows(DataFiles):
         file = entry.data_file
         deleted = pyarrow.chunked_array(list(self._deleted_positions(entry)), pyarrow.int64())
         with self._open(file) as stream:
-            reader = parquet.opened(stream, file.file_size_in_bytes)
-            given, mapping = reader.schema_arrow, None
-            if all(id_of(field) is None for field in given):
-                if self._mapping is None:
-                    reason = f"{file.file_path} has neither field ids nor a name mapping"
-                    raise needs_spark(self._table, reason)
-                mapping = self._mapping.root
-            by_id = ById(mapping, self._constants(file), self._defaults)
-            names = by_id.names(given, columns) or given.names[:1]
-            for stored in parquet.read(reader, names):
-                try:
-                    rows = by_id.table(stored.combine_chunks(), columns)
-                except Changed as value:
-                    reason = f"has {value}, which does not fit the type of its column"
-                    raise needs_spark(self._table, f"{file.file_path} {reason}") from None
-                yield without(rows, deleted) if len(deleted) else rows
-                deleted = compute.subtract(deleted, len(rows))
+            try:
+                for rows in self._decoder.rows(stream, self._described(file), columns):
+                    yield without(rows, deleted) if len(deleted) else rows
+                    deleted = compute.subtract(deleted, len(rows))
+            except UnreadableError as error:
+                raise needs_spark(self._table, str(error)) from None
+
+    def _described(self, file: DataFile) -> StoredFile:
+        return StoredFile(file.file_path, file.file_size_in_bytes, self._constants(file))
+
+    def _is_plain(self, entry: ManifestEntry) -> bool:
+        has_deletes = self._delete_files(entry) or self._has_equality_deletes(entry)
+        return entry.data_file.file_format == FileFormat.PARQUET and not has_deletes
 
     def _constants(self, file: DataFile) -> dict[Any, Any]:
         """Return the values of identity partitions, which imported files do not contain."""

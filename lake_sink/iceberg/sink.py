@@ -65,8 +65,8 @@ class IcebergSink(LakeSink, WritesFiles):
         partition_by: The partitioning of a new table, as columns or transforms such as "day(at)"
             and "bucket(16, id)". Default: none.
         properties: The table properties of a new table. Default: delete old metadata files.
-        load: Who writes the files of an append: "driver" or "executors". The default, "auto",
-            uses the driver if the window's input is known to be small.
+        load: Who writes the data files: "driver", or "executors" unless the mode merges. The
+            default, "auto", uses the driver for small windows, and for merges in a local session.
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
             Default: "fail", but a table that a copy has created follows its source.

@@ -72,6 +72,12 @@ class NextSnapshot:
         """Remove a data file that `entries` has yielded."""
         self._removed[file.file_path] = file
 
+    def remove_paths(self, paths: set[str]) -> None:
+        """Remove the data files that have these paths."""
+        for entry in self.entries():
+            if entry.data_file.file_path in paths:
+                self.remove(entry.data_file)
+
     def remove_all(self) -> None:
         """Remove all rows. Delete files may stay, because they apply to no later data file."""
         for entry in self.entries():

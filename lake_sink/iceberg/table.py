@@ -30,15 +30,16 @@ from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUns
 from lake_sink.iceberg import history
 from lake_sink.iceberg.catalog import undoing_failed_commits
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
-from lake_sink.iceberg.rows import StoredRows
+from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
+from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Table
-from lake_sink.tasks import FileWriter
+from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets import object_store
-from windowlog.contracts import SinkContext
+from windowlog.contracts import ExecutorNeeds, SinkContext
 from windowlog.errors import KitError, warn
 from windowlog.redaction import redacted
 from windowlog.rows.conversion import inner_types
@@ -113,6 +114,8 @@ class Iceberg(Table):
         self._owns_catalog = owns_catalog
         self._catalog: Catalog | None = None
         self._table: pyiceberg.table.Table | None = None
+        # `task_files` leaves the manifests that it has read to the commit of the same version.
+        self._listed: NextSnapshot | None = None
         # All file writers share these properties, so that a repeated write has the renewed keys.
         self._io_properties: dict[str, Any] = {}
         self._login: dict[str, Any] = {}
@@ -198,6 +201,7 @@ class Iceberg(Table):
     def _use(self, table: pyiceberg.table.Table) -> None:
         metadata, self._seen_at = table.metadata, time.monotonic()
         self._table, self.version = table, table.metadata_location
+        self._listed = None
         self.by_copy = BY_COPY in metadata.properties
         text = metadata.properties.get(self.key)
         stored = None if text is None else Entry.decode(text)
@@ -335,10 +339,49 @@ class Iceberg(Table):
         metadata = table.metadata.model_copy(update=present)
         return IcebergFiles(metadata.model_dump_json(), self._io_properties)
 
+    def executor_needs(self) -> ExecutorNeeds:
+        """Return the table's storage, or the warehouse until there is a table."""
+        table = self._table
+        if table is None or self.columns is None:
+            partitioning = [how for how, _ in self._settings.partition_by]
+        else:
+            partitioning = [str(field.transform) for field in table.spec().fields]
+        packages = ["pyarrow", "pyiceberg"]
+        if any(how.startswith(("bucket", "truncate")) for how in partitioning):
+            packages.append("pyiceberg_core")
+        if table is not None:
+            location = table.location()
+        elif isinstance(self._catalog, MetastoreCatalog) and "warehouse" in self._io_properties:
+            location = self._io_properties["warehouse"]
+        else:
+            return ExecutorNeeds(packages=packages)  # The catalog will choose the location.
+        if _is_local(location):
+            return ExecutorNeeds(packages=packages, writes=[re.sub("^file:(//)?", "", location)])
+        file = table.metadata_location if table else f"{location.rstrip('/')}/metadata.json"
+        return ExecutorNeeds(
+            packages=packages,
+            server=f"the storage of {redacted(location)}",
+            connect=StorageProbe(file, self._io_properties),
+        )
+
+    def can_merge_in_tasks(self) -> bool:
+        """Return True, because only single files can be in the way."""
+        return True
+
+    def task_files(self, keys: pyarrow.Table) -> list[StoredFile] | None:
+        """Read the manifests of the current snapshot."""
+        self._listed = self._listed or NextSnapshot(self._loaded)
+        return StoredRows(self._loaded, self._listed).task_files(keys)
+
+    def file_access(self) -> FileAccess:
+        """Return a reader and a writer for the table's current schema and partitioning."""
+        read = TaskReader(decoder_for(self._loaded), self._io_properties)
+        return FileAccess(columns_with_ids(self._loaded), read, self.file_writer())
+
     def check_files(self, files: Sequence[Any]) -> None:
         """Look for local files. A task on another machine may have written to its own disk."""
         for path in (file.file_path for file in files):
-            if re.match("file:|/", path) and not self._loaded.io.new_input(path).exists():
+            if _is_local(path) and not self._loaded.io.new_input(path).exists():
                 reason = f"a task wrote {path}, but the driver does not see that file"
                 remedy = 'Use a warehouse that all machines share, or pass load="driver".'
                 raise TableUnsuitable(table=self._name, reason=reason, remedy=remedy)
@@ -368,8 +411,12 @@ class Iceberg(Table):
         self._publish(snapshot, *retyping, update.SetPropertiesUpdate(updates=ledger))
 
     def _snapshot(self, change: Change) -> NextSnapshot:
-        snapshot = NextSnapshot(self._loaded)
+        listed = self._listed if change.columns is None else None
+        self._listed = None
+        snapshot = listed or NextSnapshot(self._loaded)
         snapshot.added += change.files
+        if change.removed:
+            snapshot.remove_paths({file.path for file in change.removed})
         if change.replaces_all:
             snapshot.remove_all()
         if change.rows is not None and change.replaces_all:
@@ -453,6 +500,11 @@ class _Unchanged(update.AssertTableUUID):
         for name in ("refs", "properties", "format_version", "location"):
             if getattr(base_metadata, name) != getattr(self._seen, name):
                 raise exceptions.CommitFailedException(f"Another writer changed the table's {name}")
+
+
+def _is_local(location: str) -> bool:
+    """A catalog that the user has loaded may have a relative path as its warehouse."""
+    return location.startswith("file:") or "://" not in location
 
 
 def _conditions(metadata: TableMetadata) -> tuple[Any, ...]:

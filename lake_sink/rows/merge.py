@@ -24,7 +24,7 @@ from windowlog.rows.pieces import ROW_BYTES, by_key, distinct, gathered, piece_b
 from windowlog.rows.row_numbers import positions, sorted_by
 from windowlog.rows.spill import Spill
 
-_PLACE = "_windowed_place"
+PLACE = "_windowed_place"
 
 
 class DataFiles(ABC):
@@ -53,24 +53,40 @@ def merged(
     """Remove the files that the result of `Mode.collected` changes, and yield the rows to add."""
     key = list(mode.key or mode.by)
     new = distinct(rows.select(key)) if mode.by else rows
-    compared = [columns.field(name).with_nullable(True) for name in (*key, *mode.order_by)]
+    compared = compared_columns(columns, mode)
     ends = [0]
-    keys = _placed((stored.keys(file, pyarrow.schema(compared), mode) for file in files), ends)
+    keys = _placed((stored.keys(file, compared, mode) for file in files), ends)
     old, hits = Spill(with_keys(keys, new.select(key), is_exact=False)), Spill()
-    added = _unmatched(mode, old.table(), new, hits) if old.row_count else slices(new)
-    for some in added:
-        if mode.key:
-            yield conform(mode.inserted(some), columns)
+    yield from added_rows(mode, columns, old.table() if old.row_count else None, new, hits)
     if hits.row_count:
-        changes = sorted_by(hits.table(), [_PLACE])
+        changes = sorted_by(hits.table(), [PLACE])
         del old, hits  # frees their files
         for file, (start, end) in zip(files, pairwise(ends), strict=True):
             if count := len(_between(changes, start, end)):
                 stored.remove(file)
                 if mode.key or count < end - start:
-                    yield from _changed(mode, stored.rows(file, columns), changes, start)
+                    yield from changed_rows(mode, stored.rows(file, columns), changes, start)
     if mode.by:
         yield from (conform(some, columns) for some in slices(rows))
+
+
+def compared_columns(columns: pyarrow.Schema, mode: Mode) -> pyarrow.Schema:
+    """Return the columns that decide whether the mode changes a stored row."""
+    names = (*(mode.key or mode.by), *mode.order_by)
+    return pyarrow.schema(columns.field(name).with_nullable(True) for name in names)
+
+
+def added_rows(
+    mode: Mode,
+    columns: pyarrow.Schema,
+    stored: pyarrow.Table | None,
+    rows: pyarrow.Table,
+    hits: Spill,
+) -> Iterator[pyarrow.Table]:
+    """Compare rows with the stored keys. Yield those to insert, and add the changes to `hits`."""
+    for some in slices(rows) if stored is None else _unmatched(mode, stored, rows, hits):
+        if mode.key:
+            yield conform(mode.inserted(some), columns)
 
 
 def _placed(files: Iterable[Iterable[pyarrow.Table]], ends: list[int]) -> Iterator[pyarrow.Table]:
@@ -78,7 +94,7 @@ def _placed(files: Iterable[Iterable[pyarrow.Table]], ends: list[int]) -> Iterat
     for pieces in files:
         ends.append(ends[-1])
         for rows in pieces:
-            yield rows.append_column(_PLACE, positions(len(rows), ends[-1]))
+            yield rows.append_column(PLACE, positions(len(rows), ends[-1]))
             ends[-1] += len(rows)
 
 
@@ -97,26 +113,24 @@ def _unmatched(
             for name in mode.order_by:
                 older = compute.less(new[name].take(pairs["new"]), old[name].take(pairs["stored"]))
                 pairs = pairs.filter(compute.invert(older.fill_null(False)))
-            hits.add(
-                new.take(pairs["new"]).append_column(_PLACE, old[_PLACE].take(pairs["stored"]))
-            )
+            hits.add(new.take(pairs["new"]).append_column(PLACE, old[PLACE].take(pairs["stored"])))
         yield without(new, pyarrow.chunked_array(matched))
 
 
-def _changed(
+def changed_rows(
     mode: Mode, pieces: Iterable[pyarrow.Table], changes: pyarrow.Table, start: int
 ) -> Iterator[pyarrow.Table]:
     """Apply changes to the stored rows whose places begin at `start`."""
     for old in pieces:
         own = _between(changes, start, start + len(old))
-        yield without(old, compute.subtract(own[_PLACE], start)) if len(own) else old
+        yield without(old, compute.subtract(own[PLACE], start)) if len(own) else old
         for new in slices(own) if mode.key and len(own) else ():
-            yield mode.updated(old.take(compute.subtract(new[_PLACE], start)), new)
+            yield mode.updated(old.take(compute.subtract(new[PLACE], start)), new)
         start += len(old)
 
 
 def _between(rows: pyarrow.Table, start: int, end: int) -> pyarrow.Table:
-    first, last = (bisect_left(rows[_PLACE], at, key=lambda n: n.as_py()) for at in (start, end))
+    first, last = (bisect_left(rows[PLACE], at, key=lambda n: n.as_py()) for at in (start, end))
     return rows[first:last]
 
 

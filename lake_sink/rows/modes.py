@@ -149,11 +149,15 @@ class Mode:
         Columns that the frame lacks are left out. With `delete`, that column comes last and is
         never NULL, and a row that deletes has values only in its key and `order_by`.
         """
-        mode, stored = self.spelled_as_in(columns), self.stored(rows.schema)
+        return self.spelled_as_in(columns).reduce(self.converted(rows, columns))
+
+    def converted(self, rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
+        """Do the part of `collected` that needs no other rows of the same key."""
+        stored = self.stored(rows.schema)
         given = pyarrow.schema(field for field in columns if find_field(stored, field.name))
         if not self.delete:
-            return mode.reduce(conformed(rows, given))
-        return mode.reduce(map_slices(partial(self._with_plain_deletes, given), rows))
+            return conformed(rows, given)
+        return map_slices(partial(self._with_plain_deletes, given), rows)
 
     def _with_plain_deletes(self, given: pyarrow.Schema, rows: pyarrow.Table) -> pyarrow.Table:
         ours = self.spelled_as_in(rows.schema)
@@ -173,8 +177,7 @@ class Mode:
     def reduce(self, rows: pyarrow.Table) -> pyarrow.Table:
         """Return one row for each key. Raises BadRowsError for NULL keys and conflicting rows."""
         for name in (*self.key, *self.order_by):
-            if nulls := rows[name].null_count:
-                raise BadRowsError(f"column {name!r} is NULL in {nulls:,} row(s)")
+            refuse_nulls(name, rows[name].null_count)
             if types.is_floating(rows[name].type) and compute.any(rows[name].is_nan()).as_py():
                 raise BadRowsError(f"column {name!r} has a NaN, which is neither older nor newer")
         if not self.key:
@@ -244,6 +247,12 @@ class Mode:
         for name in self.delete:
             rows = rows.filter(compute.invert(rows[name])).drop_columns(name)
         return rows
+
+
+def refuse_nulls(name: str, count: int) -> None:
+    """Raise BadRowsError if a column that identifies or orders rows has any NULL."""
+    if count:
+        raise BadRowsError(f"column {name!r} is NULL in {count:,} row(s)")
 
 
 def matches(key: Sequence[str], stored: pyarrow.Table, rows: pyarrow.Table) -> pyarrow.Table:

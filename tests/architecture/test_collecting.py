@@ -24,6 +24,7 @@ ALLOWED = {
     "connectors/kafka/reading/in_tasks.py": 3,
     "jdbc_sink/loads/staging_tables.py": 1,
     "file_sink/writing/uploading.py": 3,  # a row for each file, a header, and no rows
+    "lake_sink/cluster/scattered.py": 1,
     "lake_sink/tasks.py": 1,
     "windowlog/spark/tasks.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.

@@ -68,6 +68,9 @@ class DeltaLake(Lake):
         rows = pyarrow.schema({name: "int64"}).empty_table()
         write_deltalake(self.url, rows, mode="append", schema_mode="merge")
 
+    def live_files(self):
+        return set(DeltaTable(self.url, None, {"allow_http": "true"}).file_uris())
+
     def file_count(self):
         return len(DeltaTable(self.url).file_uris())
 
@@ -125,6 +128,10 @@ class IcebergLake(Lake):
     def add_column(self, name):
         with self.table() as table:
             table.update_schema().union_by_name(pyarrow.schema({name: "int64"})).commit()
+
+    def live_files(self):
+        with self.table() as table:
+            return {task.file.file_path for task in table.scan().plan_files()}
 
     def file_count(self):
         with self.table() as table:

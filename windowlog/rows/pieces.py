@@ -125,6 +125,11 @@ def by_key(
             yield pieces
 
 
+def split_at(bounds: pyarrow.Table, rows: pyarrow.Table) -> Iterator[pyarrow.Table]:
+    """Yield the rows up to each of these ascending keys, and then the rest, as `by_key` does."""
+    return _ranges(rows, bounds.column_names, _keys(bounds, bounds.column_names))
+
+
 def in_key_order(key: Sequence[str], rows: pyarrow.Table) -> pyarrow.Table:
     """Sort the rows by those columns of the key that Arrow can sort."""
     key = [name for name in key if _is_sortable(rows.schema.field(name).type)]
