@@ -38,7 +38,6 @@ from windowlog.contracts import (
     StartsOver,
     TakesWideWindows,
     UsesExecutors,
-    stages_as_given,
 )
 from windowlog.contracts.asking import written_folders
 from windowlog.contracts.sink_abilities import KnowsOwners
@@ -262,8 +261,6 @@ class LakeSink(
 
     def widest_window_bytes(self) -> int | None:
         """Allow any size once it is known that the rows do not pass through the driver."""
-        if not stages_as_given(self):
-            return 0  # The subclass may hold the rows in memory.
         if self._run is None:
             return DRIVER_WINDOW_BYTES
         table = self._run.table

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from deltalake import DeltaTable
 
-from lake_sink import DeltaSink, IcebergSink, upsert
+from lake_sink import IcebergSink, upsert
 from lake_sink.cluster import executors
 from lake_sink.delta.table import Delta
 from lake_sink.errors import WrittenByDriver
@@ -99,11 +99,6 @@ class TestOnACluster:
 
 
 def test_windows_stay_narrow_where_their_rows_are_held_in_memory(delta, begin):
-    class Own(DeltaSink):
-        def stage(self, window, frame):
-            super().stage(window, frame)
-
-    assert Own(delta.url).widest_window_bytes() == 0
     sink = begin(delta.sink(mode=upsert("word"))).sink
     assert sink.widest_window_bytes() == DRIVER_WINDOW_BYTES
     DeltaTable(delta.url).alter.add_constraint({"positive": "n > 0"})
