@@ -10,6 +10,8 @@ import pyarrow
 import pytest
 from deltalake import DeltaTable, convert_to_deltalake, write_deltalake
 from pyarrow import parquet
+from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
+from pyiceberg.typedef import Record
 
 from lake_sink import accumulate, apply_changes, overwrite, upsert
 from lake_sink.cluster import merge, writer
@@ -19,7 +21,6 @@ from tests.lake_sink.test_spark import COLUMNS, REST
 from windowed import Pipeline, Protection, write_once
 from windowed.testing import RowsInput
 from windowed.testing.sink_story import frame
-from windowlog.errors import WouldDelete
 from windowlog.spark.versions import to_dataframe
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("all_large")]
@@ -160,7 +161,7 @@ def test_tasks_merge_any_type_in_a_bucket_and_leave_other_files(spark, lake_on_s
 
 @pytest.mark.parametrize(
     ("lake", "word", "merges"),
-    [("delta", "b", 2), ("iceberg", "z", 1), soak("delta", "z", 1), soak("iceberg", "b", 2)],
+    [soak("delta", "b", 2), soak("iceberg", "z", 1), ("delta", "z", 1), ("iceberg", "b", 2)],
     indirect=["lake"],
 )
 def test_another_commit_repeats_the_merge_only_within_reach_and_never_the_transform(
@@ -209,7 +210,9 @@ def test_tasks_rewrite_many_files_for_a_few_changes(spark, lake, monkeypatch, dr
     assert (lake.rows(), driver_writes) == ([(1, 0), (2, 7), (3, 0), (4, 0)], [])
 
 
-def test_an_overwrite_of_groups_protects_the_rows_of_others(spark, delta, tmp_path):
+def test_an_overwrite_of_groups_counts_the_rows_of_others(
+    spark, delta, tmp_path, driver_writes, caplog
+):
     def run(session, *windows):
         Pipeline(
             "job",
@@ -222,9 +225,11 @@ def test_an_overwrite_of_groups_protects_the_rows_of_others(spark, delta, tmp_pa
 
     run(None, first := [("a", 1), ("a", 2), ("b", 3)])
     delta.append(frame(*[("a", 4)] * 5))
-    with pytest.raises(WouldDelete, match="5 rows"):
+    driver_writes.clear()
+    with caplog.at_level("INFO", "windowlog"):
         run(spark, first, [("a", 9)])
-    assert len(delta.data_files()) == 2
+    assert "Deleted 5 rows" in caplog.text
+    assert (delta.rows(), driver_writes) == ([("a", 9), ("b", 3)], [])
 
 
 def test_a_change_feed_and_a_constraint_are_left_to_deltalake(spark, delta):
@@ -239,6 +244,34 @@ def test_a_change_feed_and_a_constraint_are_left_to_deltalake(spark, delta):
     with pytest.raises(RowsUnsuitable):
         delta.write(to_dataframe(spark, frame(("a", -5))), mode=SUMS)
     assert delta.rows() == [("a", 3)]
+
+
+def test_the_driver_merges_into_a_file_that_got_deletes_meanwhile(spark, iceberg, begin, tmp_path):
+    story = begin(iceberg.sink(mode=SUMS))
+    story.sink.stage(window := story.window(), to_dataframe(spark, frame(("a", 2))))
+    path = tmp_path / "deletes.parquet"
+    parquet.write_table(pyarrow.table({"file_path": [*iceberg.live_files()], "pos": [0]}), path)
+    deletes = DataFile.from_args(
+        content=DataFileContent.POSITION_DELETES,
+        file_path=str(path),
+        file_format=FileFormat.PARQUET,
+        partition=Record(),
+        record_count=1,
+        file_size_in_bytes=path.stat().st_size,
+    )
+    deletes.spec_id = 0
+    with iceberg.table() as table, table.transaction() as transaction:
+        transaction.update_snapshot().fast_append().append_data_file(deletes).commit()
+    assert iceberg.rows() == []
+    story.sink.hold(window)
+    assert iceberg.rows() == [("a", 2)]
+
+
+def test_a_partition_between_the_least_and_the_greatest_key_is_merged(spark, delta):
+    rows = frame(("a", 1), ("b", 1), ("c", 1))
+    delta.write(rows, mode=SUMS, partition_by="word")
+    delta.write(to_dataframe(spark, rows).coalesce(1), mode=SUMS)
+    assert delta.rows() == [("a", 2), ("b", 2), ("c", 2)]
 
 
 def test_dates_of_the_legacy_calendar_are_not_rewritten(spark, delta):
