@@ -192,6 +192,11 @@ class MessageDecoder(JsonDecoder):
     def __reduce__(self) -> tuple[object, ...]:
         return _rebuild, (*self._given, self._is_key, self._is_inferred, self._watch)
 
+    def for_schema(self, schema: Any) -> MessageDecoder:
+        """Return a new decoder with the same settings, for another type."""
+        _, pairs, options = self._given
+        return _rebuild(schema, pairs, options, self._is_key, self._is_inferred, self._watch)
+
     def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
         """Decode a batch, with null for each record that needs `__call__`. See `Parse`."""
         if self._survey is not None and not self._is_sampled:

@@ -48,6 +48,8 @@ from windowlog.wiring import TargetColumns
 # So many of a window's bad records are tried alone for a wider type. Each takes milliseconds.
 _RECORDS_TRIED = 500
 _JSON = {b"type": b"json"}
+# The type that records have declared, the guessed one, and those that single bad records need.
+Evidence = tuple[Any, Any, list[Any]]
 
 
 def kind_to_ddl(kind: Any) -> str:
@@ -233,6 +235,17 @@ class MessageTypes:
                 self._tried += 1
                 if (kind := _kind(alone.type_of([value]))) not in self._needed:
                     self._needed.append(kind)
+
+    def evidence(self) -> Evidence:
+        """Return what the records have shown, as plain values for `add_evidence`."""
+        return self._declared, self._guessed, self._needed
+
+    def add_evidence(self, evidence: Evidence) -> None:
+        """Take what a copy of this object has seen in another part of the window."""
+        declared, guessed, needed = evidence
+        self._declared = _merged(self._declared, declared, self._holding, _all)
+        self._guessed = _merged(self._guessed, guessed, self._holding, _all)
+        self._needed += [kind for kind in needed if kind not in self._needed]
 
     def _values(self, records: pyarrow.Array) -> Sequence[Any]:
         """Return what the records without a schema have. The others' schemas are taken."""

@@ -14,7 +14,6 @@ from connectors.decoding.messages import (
     AVRO,
     BYTES,
     JSON,
-    MAX_BYTES_PER_WINDOW,
     MAX_REJECTS,
     checked_json_options,
 )
@@ -60,16 +59,31 @@ from connectors.kafka.keyed.settings import Keyed, adapt_to_changes, checked_key
 from connectors.kafka.keyed.windows import TopicWindows, frames_at, rewind_unready_ranges
 from connectors.kafka.reading.columns import TopicColumns
 from connectors.kafka.reading.decoded import Decoded
+from connectors.kafka.reading.executor_needs import needs_of_tasks
 from connectors.kafka.reading.failures import explain_read_error
-from connectors.kafka.reading.readers import Measurer, Reading, check_options, explain_stall
+from connectors.kafka.reading.in_tasks import have_pyarrow
+from connectors.kafka.reading.readers import (
+    DRIVER_BYTES_MAX,
+    Measurer,
+    Reading,
+    check_options,
+    explain_stall,
+)
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
+from connectors.kafka.reading.widths import (
+    allowed_rejects,
+    count_usual_windows,
+    usual_limits,
+    widest_limits,
+)
 from windowlog.arguments import known_arguments
 from windowlog.caller import words
 from windowlog.contracts import (
     REJECTS,
     ChecksOtherInputs,
     ChecksReplays,
+    ExecutorNeeds,
     ExplainsErrors,
     HandsOverRows,
     InfersColumns,
@@ -80,18 +94,22 @@ from windowlog.contracts import (
     RecordCounts,
     SetsAside,
     SkipsPieces,
+    UsesExecutors,
     WatchesSource,
 )
 from windowlog.errors import BadArgument, tell
+from windowlog.spark.tasks import is_cluster
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
     import pyarrow
+    from pyspark.sql import SparkSession
     from pyspark.sql.types import StructType
 
     from connectors.kafka.cluster.offsets import OffsetRange
+    from connectors.kafka.reading.learning import InTasks
     from windowlog.contracts import Batches, Frame, InputContext
 
 logger = logging.getLogger(__name__)
@@ -100,6 +118,8 @@ logger = logging.getLogger(__name__)
 RECHECK_PAUSE_S = 0.2
 # The version of the rules by which JSON and Avro are decoded. Older plans have none.
 _RULES = 3
+# The driver infers the columns of this many records in about the time that a job needs to start.
+_INFERRED_IN_DRIVER_MAX = 100_000
 
 
 def _checked_formats(
@@ -131,6 +151,7 @@ class KafkaInput(
     ChecksReplays,
     SkipsPieces,
     ReadsTopics,
+    UsesExecutors,
 ):
     """Read Kafka topics, each record exactly once.
 
@@ -161,6 +182,7 @@ class KafkaInput(
             Default: no end.
         max_records_per_window: The most offsets in a window, shared among the partitions in
             proportion to their lag. Default: 1,000,000, or 100,000 for "debezium".
+            If you set neither limit, windows grow with a cluster, except for "debezium".
         group_id: A consumer group to which the position is committed, for lag monitoring. Recovery
             never reads it. Default: no group.
         reader: "driver" or "executors" (where kafka-python runs), "spark" (Spark's Kafka source,
@@ -175,9 +197,10 @@ class KafkaInput(
             For "avro": the latest version of subject TOPIC-value when the first window is planned.
         on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
             window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
-        max_rejects: The most records that one window may set aside. Default: 100.
+        max_rejects: The most records that one window may set aside. A window that has grown with
+            a cluster may set aside proportionally more. Default: 100.
         max_bytes_per_window: The most uncompressed bytes in a window, as estimated from samples.
-            Default: 256 MiB.
+            Default: 256 MiB, or more on a cluster.
         unwrap: The key or dotted path of the object that `schema` describes, such as "payload".
             Default: the whole record.
         epoch_unit: "s", "ms", "us" or "ns", for timestamps sent as numbers. Default: refuse them.
@@ -234,7 +257,7 @@ class KafkaInput(
         schema: StructType | pyarrow.Schema | str | Mapping[str, Any] | None = None,
         on_bad_record: str = "fail",
         max_rejects: int = MAX_REJECTS,
-        max_bytes_per_window: int = MAX_BYTES_PER_WINDOW,
+        max_bytes_per_window: int | None = None,
         unwrap: str | None = None,
         epoch_unit: str | None = None,
         time_zone: str | None = None,
@@ -308,6 +331,10 @@ class KafkaInput(
     def _name(self) -> str:
         return self._context.name if self._context is not None else "(not open)"
 
+    @property
+    def _spark(self) -> SparkSession | None:
+        return self._context.spark if self._context is not None else None
+
     def identity(self) -> InputIdentity:
         """Identify the input by its topics. Addresses may change; the position holds the ids."""
         return InputIdentity("kafka", self._settings.place)
@@ -340,6 +367,10 @@ class KafkaInput(
         self._context = context
         self._reset_state()
 
+    def executor_needs(self) -> list[ExecutorNeeds]:
+        """Return the packages and servers that the tasks of a large window would use."""
+        return [] if self._spark is None else needs_of_tasks(self._spark, self._connection)
+
     def bounds(self) -> Bounds:
         """Return the current offsets of all partitions, and warn about long open transactions."""
         snapshot = look_at_one_time(self._connection, self._client)
@@ -370,9 +401,7 @@ class KafkaInput(
         position = self._checked_position(after, snapshot)
         self._position = position
         self._warnings.nothing_matches(position, snapshot)
-        pieces, end, size = plan_within_bytes(
-            self._connection, position, snapshot, self._measurer.measure
-        )
+        pieces, end, size = self._plan_ranges(position, snapshot)
         if self._changes is not None:
             return self._changes.plan(after, position, snapshot, pieces)
         self._warnings.partitions_added(position, end)
@@ -390,8 +419,9 @@ class KafkaInput(
             return Plan((), after, records=0)
         count = sum(piece.length for piece in pieces)
         plan = Plan(tuple(map(to_part, pieces)), None, bytes=size, records=count)
+        in_tasks = self._tasks_for_inference(plan)
         state = self._columns.plan(
-            after, pieces, snapshot, lambda: self._reading(plan, ()).batches()
+            after, pieces, snapshot, lambda: self._reading(plan, ()).batches(), in_tasks
         )
         if state is None and after is None:
             self._refuse_moving_start(position)
@@ -399,6 +429,41 @@ class KafkaInput(
         if state is None:
             return Plan((), after, records=0)
         return replace(plan, end=self._end(end if pieces else position, state))
+
+    def _plan_ranges(
+        self, position: Position, snapshot: Snapshot
+    ) -> tuple[list[OffsetRange], Position, int | None]:
+        """Return the next ranges, the position after them, and their estimated bytes if known."""
+        measure = self._measurer.measure
+        plan_within = partial(plan_within_bytes, self._connection, position, snapshot, measure)
+        usual = usual_limits(self._settings)
+        widest = widest_limits(self._settings)
+        if self._context is None or widest == usual:
+            return plan_within(usual)
+        pieces, end, size = plan_within(self._context.widen(usual, widest))
+        count = sum(piece.length for piece in pieces)
+        is_widened = count_usual_windows(self._settings, count, size) > 1
+        # A window of unknown size could exceed a sink's bound.
+        if is_widened and (size is None or self._falls_back_to_driver()):
+            return plan_within(usual)
+        return pieces, end, size
+
+    def _falls_back_to_driver(self) -> bool:
+        """Tell whether tasks should decode but cannot. The first answer costs a Spark job."""
+        if self._spark is None or self._settings.reads_in_driver:
+            return False
+        return bool(self._settings.decoding.roles(JSON, AVRO)) and not have_pyarrow(self._spark)
+
+    def _tasks_for_inference(self, plan: Plan) -> InTasks | None:
+        """Return how tasks look at a large window on a cluster, or None if the driver does."""
+        spark = self._spark
+        if spark is None or self._settings.reads_in_driver or not self._columns.learns:
+            return None
+        has_many_records = (plan.records or 0) > _INFERRED_IN_DRIVER_MAX
+        is_large = has_many_records or (plan.bytes or 0) > DRIVER_BYTES_MAX
+        if not (is_large and is_cluster(spark) and have_pyarrow(spark)):
+            return None
+        return partial(self._reading(plan, ()).summarise_in_tasks, spark)
 
     def _refuse_moving_start(self, position: Position) -> None:
         """Without columns no window is logged, so "latest" would skip what comes until then."""
@@ -512,7 +577,8 @@ class KafkaInput(
         self, windows: TopicWindows, plan: Plan, skips: Sequence[Skip]
     ) -> tuple[dict[Any, Frame], Frame]:
         self._ranges = self._pieces(plan, skips)
-        return windows.frames(plan.end, self._ranges, self._window_in_flight())
+        allowed = allowed_rejects(self._settings, plan)
+        return windows.frames(plan.end, self._ranges, self._window_in_flight(), allowed)
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
         """Return the decoded records, and the undecodable ones unchanged with a reason.
@@ -522,10 +588,10 @@ class KafkaInput(
         if self._windows is not None:
             frames, rejects = self._read_topics(self._windows, plan, skips)
             return frames[None], rejects
-        spark = self._context.spark if self._context is not None else None
+        allowed = allowed_rejects(self._settings, plan)
         reading = self._reading(plan, skips)
         return self._decoded.frames(
-            reading, self._ranges, spark, self._window_in_flight(), plan.end
+            reading, self._ranges, self._spark, self._window_in_flight(), plan.end, allowed
         )
 
     def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:

@@ -345,7 +345,7 @@ _IN_DRIVER = ("auto", "driver")
 # Debezium's changes take a kilobyte or more each there.
 _DEBEZIUM_RECORDS = 100_000
 # This gives a plan of about 700 ranges, far below the log's limit.
-_WINDOW_RECORDS_MAX = 64 * 2**20
+WINDOW_RECORDS_MAX = 64 * 2**20
 _WINDOW_BYTES_MAX = 2**50
 STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX = 1.0, 3600.0
 _STALL_TIMEOUTS_S = STALL_TIMEOUT_S_MIN, STALL_TIMEOUT_S_MAX
@@ -374,6 +374,13 @@ class Settings:
     decoding: Decoding = field(default_factory=Decoding)
     cuts_by_time: bool = False
     by_topic: bool = False
+    has_users_limit: bool = False
+
+    @property
+    def reads_in_driver(self) -> bool:
+        """Whether the driver reads every window, whatever its size."""
+        has_changes = self.cuts_by_time or self.decoding.value == DEBEZIUM
+        return has_changes or self.by_topic or self.reader == "driver"
 
     @property
     def place(self) -> str:
@@ -426,7 +433,7 @@ def checked_settings(
     stall_timeout_s: Any,
     client: Any,
     decoding: Decoding,
-    max_bytes_per_window: Any = MAX_BYTES_PER_WINDOW,
+    max_bytes_per_window: Any = None,
     max_rows_per_window: Any = None,
     *,
     is_keyed: bool = False,
@@ -444,7 +451,8 @@ def checked_settings(
     group, reads_by = _group(group_id), check_choice("reader", reader, readers)
     for argument, value in (("start", start), ("stop_at", stop_at)):
         _check_names(argument, value, names, compiled)
-    records = max_records_per_window, max_rows_per_window, usual, _WINDOW_RECORDS_MAX
+    records = max_records_per_window, max_rows_per_window, usual, WINDOW_RECORDS_MAX
+    limits = max_records_per_window, max_rows_per_window, max_bytes_per_window
     servers, protocols = check_servers(bootstrap_servers)
     return Settings(
         servers=servers,
@@ -459,6 +467,7 @@ def checked_settings(
         stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *_STALL_TIMEOUTS_S),
         client=_client(client, reads_by, protocols),
         decoding=decoding, cuts_by_time=is_keyed, by_topic=by_topic,
+        has_users_limit=any(limit is not None for limit in limits),
     )  # fmt: skip
 
 
@@ -482,6 +491,8 @@ def _check_subjects(decoding: Decoding, topics: tuple[str, ...]) -> None:
 
 
 def _bytes_limit(value: Any) -> int:
+    if value is None:
+        return MAX_BYTES_PER_WINDOW
     return check_count("max_bytes_per_window", value, _WINDOW_BYTES_MAX)
 
 

@@ -172,7 +172,7 @@ class TopicWindows:
     # Reading
 
     def frames(
-        self, end: Any, pieces: Sequence[OffsetRange], window_id: str
+        self, end: Any, pieces: Sequence[OffsetRange], window_id: str, allowed_rejects: int
     ) -> tuple[dict[Any, Frame], Frame]:
         """Return the frames and the rejects. Raises BadRecord, DeleteFound or TooManySetAside."""
         collected_rejects = InOrder(pieces, REJECTS_WITH_FLAW)
@@ -191,9 +191,8 @@ class TopicWindows:
         decoding = self._settings.decoding
         rejects = collected_rejects.table()
         self.reject_count = len(rejects)
-        allowed_count = decoding.max_rejects if decoding.sets_aside else 0
-        if self.reject_count > allowed_count:
-            raise self._error_for_rejects(rejects, window_id)
+        if self.reject_count > allowed_rejects:
+            raise self._error_for_rejects(rejects, allowed_rejects, window_id)
         frames = {topic: self._frame_for_transform(rows) for topic, rows in tables.items()}
         rejects = rejects.select(REJECTS.names)
         if decoding.sets_aside:
@@ -209,7 +208,7 @@ class TopicWindows:
         handover = self._handovers.setdefault(id(frame), Handover())
         return handover.keep(frame, rows)
 
-    def _error_for_rejects(self, rejects: pyarrow.Table, window_id: str) -> KitError:
+    def _error_for_rejects(self, rejects: pyarrow.Table, limit: int, window_id: str) -> KitError:
         """Return the error for a window that has more bad records than it may set aside."""
         name = self._connection.name
         decoding = self._settings.decoding
@@ -218,7 +217,7 @@ class TopicWindows:
         if self._keyed is not None and first["flaw"] in (Flaw.NULL_VALUE, Flaw.DELETED_FLAG):
             return self._unexpected_delete_error(first, window_id)
         if decoding.sets_aside:
-            return too_many_rejects(len(rejects), examples, decoding.max_rejects, name, window_id)
+            return too_many_rejects(len(rejects), examples, limit, name, window_id)
         error = first_bad_record(rejects, name, window_id)
         if self._keyed is not None and first["value"] is None:
             # This is a tombstone with a bad key. An ignored delete would not need its key.

@@ -10,6 +10,7 @@ and a replay has the same columns. Besides the schema ids of `avro_input`, such 
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Collection, Generator, Sequence
 from contextlib import closing, nullcontext
 from dataclasses import replace
@@ -31,10 +32,8 @@ from connectors.decoding.message_types import (
     with_json_marks,
 )
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
-from connectors.decoding.reason_arrays import has_role
-from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.shaping import Shape
-from connectors.decoding.survey import OTHER, SEEN, fields_in
+from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.cluster.ranges import BATCHES_HELD, Chunks
@@ -48,9 +47,10 @@ from connectors.kafka.errors import (
 from connectors.kafka.reading.avro_input import AVRO_STATE, AvroInput
 from connectors.kafka.reading.decode import BatchDecoder, Parsed
 from connectors.kafka.reading.field_reports import FieldReports
+from connectors.kafka.reading.learning import InTasks, Learner
 from connectors.kafka.reading.readers import Reading
 from windowlog.access.threads import ThreadPool
-from windowlog.errors import SourceChanged
+from windowlog.errors import KitError, SourceChanged, tell
 from windowlog.ownership.guesses import refuse_unrelated_columns
 from windowlog.rows.spill import Spill
 from windowlog.wiring import TargetColumns
@@ -60,12 +60,10 @@ if TYPE_CHECKING:
     from connectors.kafka.reading.avro_values import Columns
     from windowlog.values import Json
 
+logger = logging.getLogger(__name__)
+
 _LOGGED = {"value": "schema", "key": "key_schema"}
 _NEW_COPY = "new_copy"
-# The first guess is made from this many records. The others are looked at only if they do not fit.
-_SAMPLE_RECORDS = 1000
-# After so many values that are no JSON objects, the rest of the topic is not searched.
-_USELESS_MAX = 10_000
 UNREADABLE = (BadRecord, HeaderUnreadable, RecordsDamaged, SourceChanged)
 
 State = dict[str, Any]
@@ -137,6 +135,12 @@ class TopicColumns:
         # The last read's decoder until it is reported, and whether its window must have a match.
         self._unreported: BatchDecoder | None = None
         self._is_strict = False
+        self._has_told_of_failed_tasks = False
+
+    @property
+    def learns(self) -> bool:
+        """Whether planning must look at every record."""
+        return bool(self._learned)
 
     @cached_property
     def _target(self) -> TargetColumns:
@@ -150,10 +154,16 @@ class TopicColumns:
     # Planning
 
     def plan(
-        self, before: Json, pieces: Sequence[OffsetRange], snapshot: Snapshot, records: Records
+        self,
+        before: Json,
+        pieces: Sequence[OffsetRange],
+        snapshot: Snapshot,
+        records: Records,
+        in_tasks: InTasks | None = None,
     ) -> State | None:
         """Return the state to log with these ranges, or None if nothing gives the columns yet.
 
+        With `in_tasks`, the driver reads `records` only for a first guess, or after a fault.
         Raises BadArgument, ColumnsUnknown or TableUnknown rather than return unusable columns.
         """
         self._kept = None
@@ -170,7 +180,7 @@ class TopicColumns:
             widens = before is None and self._is_copy and self.avro.derives and self._target.follows
             state |= self.avro.pinned(state, widens=widens)
         if self._learned:
-            learned = self._learn(state, pieces, snapshot, records, is_planning=True)
+            learned = self._learn(state, pieces, snapshot, records, in_tasks, is_planning=True)
             if learned is None:
                 self._reports.waiting("no record has a value to take them from")
                 return None
@@ -202,13 +212,16 @@ class TopicColumns:
         pieces: Sequence[OffsetRange],
         snapshot: Snapshot,
         records: Records,
+        in_tasks: InTasks | None = None,
         *,
         is_planning: bool = False,
     ) -> State | None:
         types = self._types(state)
-        learner = _Learner(types, lambda kinds: self._decoder(state, kinds))
+        kept = None if in_tasks else Spill()
+        learner = Learner(types, lambda kinds: self._decoder(state, kinds), kept)
         try:
-            if pieces:
+            is_learned = in_tasks and self._learn_in_tasks(state, learner, records, in_tasks)
+            if pieces and not is_learned:
                 with closing(self._decoded(learner.take, records())) as steps:
                     any(learner.gives_up for _ in steps)
         except UNREADABLE:
@@ -234,7 +247,35 @@ class TopicColumns:
             self._kept = _Kept(found, tuple(pieces), learner.decoder, learner.kept)
         return found
 
-    def _refuse_if_unrelated(self, state: State, learner: _Learner) -> None:
+    def _learn_in_tasks(
+        self, state: State, learner: Learner, records: Records, in_tasks: InTasks
+    ) -> bool:
+        """Return False if the driver must look at the window, so that it explains any fault."""
+        if learner.decoder is None:
+            with closing(records()) as batches:
+                any(learner.begin(batch) or learner.gives_up for batch in batches)
+        if learner.decoder is None:
+            return True
+        decoder = self._decoder(state, learner.kinds, in_tasks=True)
+        try:
+            return learner.take_in_tasks(in_tasks, decoder)
+        except KitError:
+            raise
+        except Exception as error:  # noqa: BLE001 (classic and Connect raise different classes)
+            self._tell_of_failed_tasks(error)
+            return False
+
+    def _tell_of_failed_tasks(self, error: Exception) -> None:
+        if not self._has_told_of_failed_tasks:
+            text = (
+                f"Input {self._connection.name}: the tasks that infer the columns failed with"
+                f" {type(error).__name__}, so the driver infers them, which is slower. Spark's UI"
+                " shows the cause."
+            )
+            tell(text, logger, logging.WARNING)
+            self._has_told_of_failed_tasks = True
+
+    def _refuse_if_unrelated(self, state: State, learner: Learner) -> None:
         """Compare the window's fields with the target's columns, if all of them are new."""
         decoding = self._decoding
         kind = learner.kinds["value"]
@@ -445,99 +486,3 @@ class TopicColumns:
     def release(self) -> None:
         """Forget the window that was decoded for its plan."""
         self._kept = None
-
-
-class _Learner:
-    """Decodes a window's batches, and changes its types whenever a batch needs that.
-
-    Attributes:
-        kinds: The types so far.
-        decoder: None until a record has given the types.
-        kept: The decoded batches, or None if the types have changed since the first.
-        reason: Why a record gave no types.
-        seen: The outermost fields that the window's values have had.
-    """
-
-    def __init__(
-        self, types: dict[str, MessageTypes], decoder_for: Callable[[dict[str, Any]], BatchDecoder]
-    ) -> None:
-        self._types, self._decoder_for = types, decoder_for
-        self.kinds = {role: one.known for role, one in types.items()}
-        self.decoder = decoder_for(self.kinds) if all(self.kinds.values()) else None
-        self.kept: Spill | None = Spill()
-        self.reason: str | None = None
-        self._heeded: set[Note] = set()
-        self._useless = 0
-        self.seen: set[str] = set()
-
-    @property
-    def gives_up(self) -> bool:
-        """Whether the topic plainly has another format."""
-        return self.decoder is None and bool(self.reason) and self._useless >= _USELESS_MAX
-
-    def begin(self, batch: pyarrow.RecordBatch) -> bool:
-        """Guess the unknown types from a batch. Return whether there is a decoder now."""
-        for role, types in self._types.items():
-            records = batch[role].drop_null()
-            for start in range(0, len(records), _SAMPLE_RECORDS):
-                if types.kind() is None:
-                    types.see(records.slice(start, _SAMPLE_RECORDS))
-            if role == "value" and len(records) and types.kind() is None:
-                self._useless += len(records)
-                self.reason = self.reason or _why_no_columns(records[0].as_py(), types.options)
-        if batch["value"].null_count < len(batch) or "value" not in self._types:
-            self._rebuild()
-        return self.decoder is not None
-
-    def take(self, batch: pyarrow.RecordBatch) -> None:
-        """Look at the next batch of the window."""
-        if self.decoder is None and not self.begin(batch):
-            self.kept = None
-            return
-        while True:
-            assert self.decoder is not None, "the types are known"
-            parsed = self.decoder.parse(batch)
-            for role, types in self._types.items():
-                self._see(types, role, parsed)
-            if not self._rebuild():
-                break
-            if self.kept is not None and self.kept.row_count:
-                self.kept = None
-        if self.kept is not None:
-            self.kept.add(parsed.packed())
-
-    def _see(self, types: MessageTypes, role: str, parsed: Parsed) -> None:
-        assert self.decoder is not None, "the types are known"
-        parser = self.decoder.parsers[role]
-        assert isinstance(parser, MessageDecoder), "the role is JSON"
-        types.see_schemas(parser.schemas)
-        if role == "value":
-            self.seen.update(note[1] for note in parser.notes if note[0] == SEEN)
-        others = {(role, *note) for note in parser.notes if note[0] == OTHER} - self._heeded
-        if others and (types.adds or types.known is None) and types.kind() == self.kinds[role]:
-            self._heeded |= others
-            types.see(parsed.records[role])
-        if parsed.reasons.null_count < len(parsed.reasons):
-            is_bad = has_role(parsed.reasons, role)
-            types.see(parsed.records[role].filter(is_bad), are_bad=True)
-
-    def _rebuild(self) -> bool:
-        kinds = {role: types.kind() for role, types in self._types.items()}
-        if "key" in kinds:
-            kinds["key"] = kinds["key"] or "string"
-        if not all(kinds.values()) or (kinds == self.kinds and self.decoder is not None):
-            return False
-        self.kinds, self.decoder = kinds, self._decoder_for(kinds)
-        return True
-
-
-def _why_no_columns(data: bytes, options: JsonOptions) -> str | None:
-    """Return None for a record that only lacks values."""
-    kind = {"type": "struct", "fields": [{"name": "_", "type": "json", "nullable": True}]}
-    _, reason = MessageDecoder(kind, pairs=True, options=options, is_inferred=True)(data)
-    if reason is None:
-        return None
-    text = f"no record is a JSON object, and the first value{reason}"
-    if Reason.of(reason).kind == Flaw.REGISTRY_HEADER:
-        text += ". For Avro, give the registry's address as schema_registry"
-    return text

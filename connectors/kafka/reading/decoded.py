@@ -70,6 +70,7 @@ class Decoded:
         self._cached: DataFrame | None = None
         self.handover = Handover()
         self._count = 0
+        self._allowed_rejects = 0
         # Whether tasks decode the last read, and have not been asked for their notes yet.
         self._runs_in_tasks = False
 
@@ -86,8 +87,10 @@ class Decoded:
         spark: SparkSession | None,
         window_id: str,
         end: Json,
+        allowed_rejects: int,
     ) -> tuple[Frame, Frame]:
         """Return the rows and the rejects. Only the driver's bad records raise an error here."""
+        self._allowed_rejects = allowed_rejects
         end = self._columns.for_replay(end, pieces, reading.batches)
         bytes_max, decoder = reading.driver_bytes_max(spark), self._begin(end)
 
@@ -160,7 +163,7 @@ class Decoded:
         A window that must fail is read to its end, so that the error names the same records
         whichever partition arrives first.
         """
-        limit = self._decoding.max_rejects if self._decoding.sets_aside else 0
+        limit = self._allowed_rejects
         with closing(parsed):
             for batch in parsed:
                 place, (good, bad) = place_of(batch.records, 0)[:2], decoder.split(batch)
@@ -216,7 +219,7 @@ class Decoded:
     def reject_count(self, window_id: str) -> int:
         """Count the rejects of the last read. Raises TooManySetAside if tasks found too many."""
         if self._cached is not None and self._decoding.sets_aside:
-            limit = self._decoding.max_rejects
+            limit = self._allowed_rejects
             self._count = in_tasks.rejected_rows(self._cached).count()
             if self._count > limit:
                 first = in_tasks.first_rejects(self._cached, SHOWN)

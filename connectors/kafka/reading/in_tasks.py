@@ -9,11 +9,12 @@ from __future__ import annotations
 import json
 import pickle
 import secrets
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any, cast
+from itertools import chain
+from typing import TYPE_CHECKING, Any, TypeVar, cast
 from weakref import WeakKeyDictionary
 
 import pyarrow
@@ -24,12 +25,14 @@ from connectors.decoding.messages import NOT_UTF8, UTF8
 from connectors.decoding.reasons import Flaw
 from connectors.decoding.spark_types import spark_columns
 from connectors.kafka.cluster.fetch import SCHEMA
+from connectors.kafka.cluster.ranges import place_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.reading.decode import REJECTS_WITH_FLAW, BatchDecoder
 from connectors.kafka.reading.failures import error_marks, task_error_text
 from windowlog.errors import tell
 from windowlog.rows.schema import schema_of
-from windowlog.spark.shipping import pickled
+from windowlog.spark.sessions import without_jvm_logs
+from windowlog.spark.shipping import pickled, shipped
 from windowlog.spark.versions import is_valid_utf8, map_in_arrow, with_offsets
 
 if TYPE_CHECKING:
@@ -41,6 +44,7 @@ _REJECT = "reject"
 # A decoder's note as JSON. Only on Spark Connect, which returns no accumulators to its client.
 _NOTE = "note"
 _Batches = Iterable[pyarrow.RecordBatch]
+_Summary = TypeVar("_Summary")
 _have_pyarrow: WeakKeyDictionary[SparkSession, bool] = WeakKeyDictionary()
 _NO_PYARROW = (
     "The Python of Spark's executors has no pyarrow, so the driver reads and decodes the topics."
@@ -59,9 +63,8 @@ def _decode(
     """Yield the batches of the frame. Notes go to the accumulator `report`, if there is one."""
     accumulator = None if report is None else _accumulator(report)
     sent: set[tuple[str, ...]] = set()
-    for records in map(with_offsets, batches):
-        # Spark's timestamps arrive in the session's zone, and its strings may be large ones.
-        rows, rejects = decoder(records if records.schema == SCHEMA else records.cast(SCHEMA))
+    for records in map(_as_fetched, batches):
+        rows, rejects = decoder(records)
         if rejects is not None:
             if not decoder.decoding.sets_aside:
                 first = rejects.slice(0, 1).to_pylist()[0]
@@ -76,6 +79,22 @@ def _decode(
                 accumulator.add(tuple(new))
             else:
                 yield _only(schema, _NOTE, pyarrow.array(new))
+
+
+def _as_fetched(batch: pyarrow.RecordBatch) -> pyarrow.RecordBatch:
+    """Spark's timestamps arrive in the session's zone, and its strings may be large ones."""
+    records = with_offsets(batch)
+    return records if records.schema == SCHEMA else records.cast(SCHEMA)
+
+
+def _summarise(
+    summarise: Callable[[_Batches], object], batches: _Batches
+) -> Iterator[pyarrow.RecordBatch]:
+    """Yield one row with the place of the task's first record and its summary, if it has any."""
+    records = (_as_fetched(batch) for batch in batches if len(batch))
+    if (first := next(records, None)) is not None:
+        answer = place_of(first, 0), summarise(chain([first], records))
+        yield pyarrow.record_batch({"answer": [pickle.dumps(answer)]})
 
 
 def _only(schema: pyarrow.Schema, name: str, values: pyarrow.Array) -> pyarrow.RecordBatch:
@@ -112,6 +131,16 @@ def have_pyarrow(spark: SparkSession) -> bool:
         if not _have_pyarrow[spark]:
             tell(_NO_PYARROW)
     return _have_pyarrow[spark]
+
+
+def summarise_partitions(
+    records: DataFrame, summarise: Callable[[_Batches], _Summary]
+) -> list[_Summary]:
+    """Return a summary of each task's records. It must be as a result of `run_in_tasks`."""
+    frame = map_in_arrow(records, shipped(partial(_summarise, summarise)), "answer binary")
+    with without_jvm_logs():
+        summaries = dict(pickle.loads(row.answer) for row in frame.collect())
+    return [summaries[place] for place in sorted(summaries)]
 
 
 @dataclass(frozen=True, slots=True)

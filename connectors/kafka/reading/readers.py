@@ -6,11 +6,11 @@ import json
 import logging
 import math
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import cached_property, reduce
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
 
@@ -28,33 +28,32 @@ from connectors.kafka.cluster.fetch import (
     size_of_rows,
 )
 from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.ranges import Chunks, place_of, unread
+from connectors.kafka.cluster.ranges import Chunks, place_of, read_task, unread
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import BrokerUnavailable, ReadStalled
 from connectors.kafka.reading.failures import explain_read_error
+from connectors.kafka.reading.in_tasks import TaskDecoder, summarise_partitions
 from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
+from connectors.kafka.reading.widths import divide_equally, widest_limits
 from connectors.local_copy import COPY_BYTES_MAX, can_copy
-from connectors.tasks import split_evenly
 from windowlog.errors import BadArgument, KitError, tell
 from windowlog.spark.sessions import is_connect, without_jvm_logs
-from windowlog.spark.tasks import local_cores
-from windowlog.spark.versions import scala_module
+from windowlog.spark.tasks import count_tasks, local_cores, run_in_tasks
+from windowlog.spark.versions import count_slots, scala_module
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession
 
-    from connectors.kafka.reading.in_tasks import TaskDecoder
-
 logger = logging.getLogger(__name__)
+_Summary = TypeVar("_Summary")
 
 
 # ----------------------------------------------------------------------------
 # Reading in the driver, and grouping ranges
 
-# Ranges share a task up to about this size. A core reads 300,000 records a second, and a task costs
-# 0.1 s.
-TASK_RECORDS = 100_000
-TASK_BYTES = 2**26
+
+# What a row has besides its record's bytes: the topic, the offset, the timestamp and so on.
+_ROW_BYTES = 48
 
 
 class TooLarge(Exception):
@@ -81,12 +80,8 @@ def in_order(chunks: Iterable[pyarrow.RecordBatch], pieces: Sequence[OffsetRange
     return pyarrow.Table.from_batches([one for own in found.values() for one in own], SCHEMA)
 
 
-def group_for_tasks(
-    pieces: Sequence[OffsetRange], length: int = TASK_RECORDS
-) -> list[list[OffsetRange]]:
-    """Group consecutive ranges into tasks of similar size, near `length` offsets or half of it."""
-    total = sum(piece.length for piece in pieces)
-    return split_evenly(pieces, -(-total // length))
+def _count_tasks(spark: SparkSession, record_count: int, record_bytes: float) -> int:
+    return count_tasks(spark, round(record_count * (record_bytes + _ROW_BYTES)))
 
 
 def join_ranges(pieces: Sequence[OffsetRange]) -> list[OffsetRange]:
@@ -232,6 +227,9 @@ _NOT_FOUND = re.compile("Failed to find (?:the )?data source")
 # of 100 bytes in 2.53 s (1.62 s of CPU), with 5,000 in 1.92 s (1.40), and with 50,000 in 1.81 s
 # (1.28). Measured on two cores, median of five.
 _POLL_RECORDS = 10_000
+# Spark rounds each partition's number of splits, so it would make 33 tasks of three partitions for
+# 32 slots, and the last would run alone. Finer splits can be joined into tasks of nearly one size.
+_SPLITS_PER_TASK = 8
 
 # Options that the Java client has under the same name, with dots for underscores.
 _SHARED = (
@@ -271,6 +269,14 @@ def unsupported_options(settings: Settings) -> list[str]:
 def can_use_spark(spark: SparkSession, settings: Settings) -> bool:
     """Tell whether Spark's source works with this session and these options."""
     return not unsupported_options(settings) and _refusal(spark, settings) is None
+
+
+def chooses_spark(spark: SparkSession, settings: Settings) -> bool:
+    """Tell whether tasks use Spark's source. Raises BadArgument if they must but cannot."""
+    if settings.reader == "spark":
+        check_can_use_spark(spark, settings)
+        return True
+    return settings.reader == "auto" and can_use_spark(spark, settings)
 
 
 def check_can_use_spark(spark: SparkSession, settings: Settings) -> None:
@@ -321,19 +327,23 @@ def check_options(settings: Settings) -> None:
 def read_in_spark(
     spark: SparkSession, settings: Settings, pieces: Sequence[OffsetRange], record_bytes: float = 1
 ) -> DataFrame:
-    """Return a lazy frame of the ranges, with a task for each. Requires `can_use_spark`."""
+    """Return a lazy frame of the ranges, in tasks of similar size. Requires `can_use_spark`."""
     whole = join_ranges(pieces)
+    count = sum(piece.length for piece in whole)
+    # Each partition needs a consumer of its own, so idle slots may as well connect side by side.
+    side_by_side = min(len(whole), count_slots(spark) or len(whole))
+    task_count = max(side_by_side, _count_tasks(spark, count, record_bytes))
+    split_count = _SPLITS_PER_TASK * max(task_count, len(whole))
+    frames = []
     with without_jvm_logs():
         # The Java client decompresses all records of a poll into the heap.
         at_once = min(_POLL_RECORDS, math.ceil(BYTES_AT_ONCE / record_bytes))
         reader = _reader(spark, settings).option("kafka.max.poll.records", str(at_once))
-        frames = [
-            _between(reader, [whole[number] for number in numbers])
-            .option("minPartitions", str(len(pieces)))
-            .load()
-            for numbers in in_rounds(whole)
-        ]
-    return reduce(lambda one, other: one.unionAll(other), frames)
+        for numbers in in_rounds(whole):
+            ranges = [whole[number] for number in numbers]
+            splits = math.ceil(split_count * sum(piece.length for piece in ranges) / count)
+            frames.append(_between(reader, ranges).option("minPartitions", str(splits)).load())
+    return reduce(lambda one, other: one.unionAll(other), frames).coalesce(task_count)
 
 
 def _reader(spark: SparkSession, settings: Settings) -> DataFrameReader:
@@ -558,7 +568,13 @@ class Reading:
 
     def _record_bytes(self) -> float:
         size = self._size if self._size is not None else estimate_bytes(self._pieces, self.samples)
-        return _UNKNOWN_RECORD_BYTES if size is None else size / self._count
+        estimate = _UNKNOWN_RECORD_BYTES if size is None else size / self._count
+        return max(self._seen_record_bytes, estimate, 1)
+
+    def _ranges_of_tasks(self, spark: SparkSession) -> list[list[Range]]:
+        task_count = _count_tasks(spark, self._count, self._record_bytes())
+        groups = divide_equally(join_ranges(self._pieces), task_count)
+        return [[as_range(piece) for piece in group] for group in groups]
 
     def in_tasks(self, spark: SparkSession, decoder: TaskDecoder | None = None) -> DataFrame:
         """Return a lazy frame of all records, or of what `decoder` makes of them.
@@ -566,25 +582,37 @@ class Reading:
         Records that are already deleted are reported here.
         """
         self._check_losses(self._connection)
-        record_bytes = max(self._seen_record_bytes, self._record_bytes(), 1)
         settings = self._connection.settings
-        length = min(TASK_RECORDS, math.ceil(TASK_BYTES / record_bytes))
-        pieces = [one for piece in self._pieces for one in offsets.cut_range(piece, length)]
-        if settings.reader == "spark":
-            check_can_use_spark(spark, settings)
-        if settings.reader == "spark" or (
-            settings.reader == "auto" and can_use_spark(spark, settings)
-        ):
+        if chooses_spark(spark, settings):
             self._log("spark")
-            records = read_in_spark(spark, settings, pieces, record_bytes)
+            records = read_in_spark(spark, settings, self._pieces, self._record_bytes())
             return decoder.after(records) if decoder else records
         from connectors.kafka.reading import executors_source
 
         self._log("executors")
         options = consumer_options(settings)
         source = executors_source.source_with(options, settings.stall_timeout_s, decoder)
-        tasks = [[as_range(one) for one in group] for group in group_for_tasks(pieces, length)]
-        return executors_source.load(spark, tasks, source, decoder)
+        return executors_source.load(spark, self._ranges_of_tasks(spark), source, decoder)
+
+    def summarise_in_tasks(
+        self, spark: SparkSession, summarise: Callable[[Iterable[pyarrow.RecordBatch]], _Summary]
+    ) -> list[_Summary]:
+        """Give each task's records to the function, and return its results in the ranges' order.
+
+        The reader is that of `in_tasks`, so executors need no other client.
+        """
+        settings = self._connection.settings
+        if chooses_spark(spark, settings):
+            records = read_in_spark(spark, settings, self._pieces, self._record_bytes())
+            return summarise_partitions(records, summarise)
+        options = consumer_options(settings)
+        timeout_s = settings.stall_timeout_s
+
+        def summarise_ranges(ranges: Sequence[Range]) -> _Summary:
+            with closing(read_task(options, ranges, timeout_s)) as batches:
+                return summarise(batches)
+
+        return run_in_tasks(spark, summarise_ranges, self._ranges_of_tasks(spark))
 
     def _log(self, reader: str) -> None:
         count = offsets.records_text(self._count)
@@ -592,7 +620,7 @@ class Reading:
 
     def warn_if_oversized(self, size: int) -> None:
         """Name the remedy in advance, because a JVM without memory may not report anything."""
-        if size > max(DRIVER_BYTES_MAX, 2 * self._connection.settings.max_bytes_per_window):
+        if size > max(DRIVER_BYTES_MAX, 2 * widest_limits(self._connection.settings).size_bytes):
             line = (
                 f"input {self._connection.name}: window {self._window_id} has {size >> 20:,} MiB."
                 " If Spark runs out of memory, pass reader='auto' or raise spark.driver.memory."

@@ -24,6 +24,7 @@ from connectors.kafka.cluster.fetch import (
 )
 from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
 from connectors.kafka.cluster.timestamps import cut_by_time
+from windowlog.width import WindowLimits
 
 logger = logging.getLogger(__name__)
 _T = TypeVar("_T")
@@ -53,10 +54,11 @@ def plan_within_bytes(
     position: Position,
     snapshot: Snapshot,
     measure: Callable[[Sequence[OffsetRange]], int | None],
+    limits: WindowLimits,
 ) -> tuple[list[OffsetRange], Position, int | None]:
     """Return the next ranges, the position after them, and their estimated bytes if known."""
-    limit = connection.settings.max_records_per_window
-    bytes_max = connection.settings.max_bytes_per_window
+    limit = limits.count
+    bytes_max = limits.size_bytes
     readable = cut_by_time(connection, snapshot, TimeCut.before_transactions, position)
     while True:
         oldest = cut_by_time(connection, readable, TimeCut.within, position, limit)

@@ -3,7 +3,10 @@ consumer."""
 
 from __future__ import annotations
 
+import pickle
 import secrets
+import subprocess
+import sys
 from collections.abc import Generator, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -18,6 +21,7 @@ from connectors.kafka.cluster.settings import Decoding, Settings, checked_settin
 from tests.connectors.kafka.broker import Broker
 from windowed.testing.input_contract import NAME, InputRun
 from windowlog.retry import RetryPolicy
+from windowlog.spark.shipping import pickled
 from windowlog.values import Skip
 from windowlog.window import Window
 
@@ -147,3 +151,17 @@ def settings_of(**more: Any) -> Settings:
         "decoding": Decoding(),
     }
     return checked_settings(**(given | more))
+
+
+def call_without_kit(function: Any, *arguments: Any) -> Any:
+    """Ship a function to a process that cannot import the kit, and return its result."""
+    script = (
+        "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
+        "function, arguments = pickle.load(sys.stdin.buffer);"
+        "pickle.dump(function(*arguments), sys.stdout.buffer)"
+    )
+    sent = pickled((function, arguments))
+    done = subprocess.run([sys.executable, "-c", script], input=sent, capture_output=True)
+    if done.returncode:
+        pytest.fail(done.stderr.decode())
+    return pickle.loads(done.stdout)

@@ -12,6 +12,7 @@ from connectors.kafka.cluster.offsets import Position
 from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
 from connectors.kafka.reading.readers import Measurer
 from connectors.kafka.reading.sampling import plan_within_bytes
+from connectors.kafka.reading.widths import usual_limits
 from tests.connectors.kafka.inputs import settings_of
 from tests.connectors.kafka.reading.test_damage import batches, change_on_disk
 
@@ -28,7 +29,10 @@ class Planner:
         """Return the next window's partitions and offsets."""
         snapshot = look_at_one_time(self.connection, self.client)
         measure = Measurer(self.connection).measure
-        pieces, end, _ = plan_within_bytes(self.connection, self._position, snapshot, measure)
+        limits = usual_limits(self.connection.settings)
+        pieces, end, _ = plan_within_bytes(
+            self.connection, self._position, snapshot, measure, limits
+        )
         self._position = end
         return {(one.partition, at) for one in pieces for at in range(one.start, one.end)}
 

@@ -71,7 +71,7 @@ def small_batches(monkeypatch):
             yield from (batch.slice(at, 100) for at in range(0, len(batch), 100))
 
     monkeypatch.setattr(Reading, "batches", cut)
-    monkeypatch.setattr("connectors.kafka.reading.columns._SAMPLE_RECORDS", 10)
+    monkeypatch.setattr("connectors.kafka.reading.learning._SAMPLE_RECORDS", 10)
 
 
 # ----------------------------------------------------------------------------

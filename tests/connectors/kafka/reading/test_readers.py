@@ -21,6 +21,7 @@ from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.errors import BadRecord
 from connectors.kafka.reading import executors_source
 from connectors.kafka.reading import readers as read
+from connectors.kafka.reading.widths import divide_equally
 from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.inputs import readers, running, settings_of, skipping, values
 from tests.machine import SCALA, on_spark_4
@@ -49,15 +50,15 @@ def pieces(draw: st.DrawFn) -> list[OffsetRange]:
     return found
 
 
-@given(pieces())
-def test_tasks_are_all_ranges_in_their_order(ranges: list[OffsetRange]) -> None:
-    """In groups that are not larger than twice what a task should have, but for one range."""
-    groups = read.group_for_tasks(ranges)
-    assert [piece for group in groups for piece in group] == ranges
-    for group in groups:
-        length = sum(piece.length for piece in group)
-        assert group
-        assert len(group) == 1 or length <= 2 * read.TASK_RECORDS + max(p.length for p in group)
+@given(pieces(), st.integers(1, 70))
+def test_tasks_are_all_ranges_in_their_order(ranges: list[OffsetRange], count: int) -> None:
+    """Each task has an equal part, whatever the partitions have."""
+    groups = divide_equally(ranges, count)
+    total = sum(piece.length for piece in ranges)
+    divided = [piece for group in groups for piece in group]
+    assert read.join_ranges(divided) == read.join_ranges(ranges)
+    assert len(groups) == min(count, total)
+    assert all(abs(sum(piece.length for piece in group) - total / count) < 1 for group in groups)
 
 
 @given(pieces())

@@ -1,0 +1,62 @@
+"""How wide a window of topics may be, and how tasks share it."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+
+from connectors.kafka.cluster.offsets import OffsetRange
+from connectors.kafka.cluster.settings import DEBEZIUM, WINDOW_RECORDS_MAX, Settings
+from windowlog.values import Plan
+from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits
+
+_WIDEST_IN_TASKS = WindowLimits(size_bytes=2**36, count=WINDOW_RECORDS_MAX)
+# The rows wait on disk, but ordering keyed records takes about 70 bytes of memory for each.
+_WIDEST_IN_DRIVER = WindowLimits(size_bytes=DRIVER_WINDOW_BYTES, count=4_000_000)
+
+
+def usual_limits(settings: Settings) -> WindowLimits:
+    """Return the user's limits, or the defaults."""
+    return WindowLimits(settings.max_bytes_per_window, settings.max_records_per_window)
+
+
+def widest_limits(settings: Settings) -> WindowLimits:
+    """Return the limits up to which a cluster may widen the windows."""
+    # Debezium's events are Python objects, and a whole window of them is in the driver's memory.
+    if settings.has_users_limit or settings.decoding.value == DEBEZIUM:
+        return usual_limits(settings)
+    return _WIDEST_IN_DRIVER if settings.reads_in_driver else _WIDEST_IN_TASKS
+
+
+def count_usual_windows(settings: Settings, records: int, size_bytes: int | None) -> int:
+    """Return how many windows of the usual size a widened window replaces, or 1 for another."""
+    if settings.has_users_limit:
+        return 1
+    usual = usual_limits(settings)
+    return math.ceil(max(1, records / usual.count, (size_bytes or 0) / usual.size_bytes))
+
+
+def allowed_rejects(settings: Settings, plan: Plan) -> int:
+    """Return how many records a window may set aside. A larger cluster must not stop a job."""
+    if not settings.decoding.sets_aside:
+        return 0
+    windows = count_usual_windows(settings, plan.records or 0, plan.bytes)
+    return windows * settings.decoding.max_rejects
+
+
+def divide_equally(pieces: Sequence[OffsetRange], task_count: int) -> list[list[OffsetRange]]:
+    """Cut the ranges into consecutive groups whose offsets differ in number by at most one."""
+    total = sum(piece.length for piece in pieces)
+    groups: list[list[OffsetRange]] = [[] for _ in range(task_count)]
+    passed = 0
+    for piece in pieces:
+        start = piece.start
+        while start < piece.end:
+            number = passed * task_count // total
+            group_end = -(-(number + 1) * total // task_count)
+            length = min(piece.end - start, group_end - passed)
+            groups[number].append(replace(piece, start=start, end=start + length))
+            start += length
+            passed += length
+    return [group for group in groups if group]
