@@ -32,9 +32,10 @@ from connectors.kafka.writing.producers import (
     why_not_fast,
 )
 from connectors.kafka.writing.transaction import Move, Transactions
+from connectors.kafka.writing.widths import widest_input_bytes
 from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.caller import words
-from windowlog.contracts import Sink, SinkContext
+from windowlog.contracts import Sink, SinkContext, TakesWideWindows
 from windowlog.errors import (
     BadArgument,
     KitError,
@@ -92,7 +93,7 @@ class Options:
 
 
 @known_arguments
-class KafkaSink(Sink):
+class KafkaSink(Sink, TakesWideWindows):
     """Writes each window to Kafka in one transaction, together with the sink's ledger.
 
     Consumers with `isolation.level=read_committed` get every record exactly once. The columns are
@@ -232,6 +233,10 @@ class KafkaSink(Sink):
         """Check the topics and encode the rows, without a producer, which would fence a job."""
         self._opened().preflight(findings, window, rows)
 
+    def widest_window_bytes(self) -> int:
+        """Bound windows by the pace of the last transaction. A run's first one is not widened."""
+        return 0 if self._run is None else self._run.widest_window_bytes
+
     def held_row_count(self) -> int | None:
         """Return how many records the last `hold` sent."""
         return None if self._run is None else self._run.record_count
@@ -325,6 +330,7 @@ class _Run:
         self.transactions = Transactions(context, self.ledger, lambda t: kind(connection, t))
         self.staged: Records | None = None
         self.record_count: int | None = None
+        self.widest_window_bytes = 0
         self.is_recreated = False
         self._encoder: Encoder | None = None
         self._encodings: Encodings = {}
@@ -493,7 +499,14 @@ class _Run:
         after = window.held_by(self._identity, context.run_id)
         entry = Entry(context.sink, after, self._topic_id)
         pieces = map(encoder.records, records.pieces)
+        started_s = time.monotonic()
         self._commit(Move(follows, entry, self._tuning(records), pieces, self._groups(window)))
+        self.widest_window_bytes = widest_input_bytes(
+            plans=window.plans.values(),
+            sent=records,
+            elapsed_s=time.monotonic() - started_s,
+            timeout_s=self._options.transaction_timeout_s or LONG_TIMEOUT_S,
+        )
         self.staged, self.record_count = None, records.count
 
     def _tuning(self, records: Records) -> Tuning:

@@ -107,8 +107,14 @@ class Producer(ABC):
     def send(self, records: Iterable[Record]) -> None:
         """Send records in order, and wait until the brokers have acknowledged each."""
         self._check_deadline()
-        with self._failing():
-            self._send(records)
+        try:
+            with self._failing():
+                self._send(records)
+        except ProducerError as error:
+            # Brokers that have ended a transaction say only that its producer is outdated.
+            if error.kind == "transient":
+                self._check_deadline(f", and failed with {error}")
+            raise
         self._check_deadline()
 
     def send_offsets(self, group: str, offsets: Offsets) -> None:
@@ -134,11 +140,14 @@ class Producer(ABC):
                 self._close()
             self._client = None
 
-    def _check_deadline(self) -> None:
+    def _check_deadline(self, consequence: str = "") -> None:
         if time.monotonic() >= self._deadline_s:
             seconds = self.tuning.transaction_timeout_s
-            reason = f"the transaction took more than {seconds:g} s"
-            remedy = f"make {words().windows} smaller, or raise transaction_timeout_s"
+            reason = f"the transaction took more than {seconds:g} s{consequence}"
+            remedy = (
+                "raise transaction_timeout_s, and if necessary the brokers'"
+                f" transaction.max.timeout.ms; then make later {words().windows} smaller"
+            )
             raise ProducerError(f"{reason} ({remedy})")
 
     @contextmanager

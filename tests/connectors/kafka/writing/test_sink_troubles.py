@@ -124,6 +124,26 @@ def test_a_transaction_that_times_out_fails_the_window(own, target, after_one_re
 
 
 @pytest.mark.sample(1)
+def test_a_timeout_that_the_brokers_notice_first_names_the_remedy(own, target, monkeypatch):
+    kind = FastProducer if target.producer == "confluent-kafka" else PlainProducer
+    real = kind._send
+
+    def send_slowly(producer, records):
+        records = list(records)
+        real(producer, records)
+        if records[0][0] == target.topic:
+            own.topics.settle(target.topic)
+            real(producer, records)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(kind, "_send", send_slowly)
+        with pytest.raises(NotHeld, match=r"2 s, and failed with .*raise transaction_timeout_s"):
+            target.write(ROWS, ONCE, transaction_timeout_s=2)
+    target.write(ROWS, ONCE, transaction_timeout_s=60)
+    assert target.values() == [b"first", *ROWS["value"]]
+
+
+@pytest.mark.sample(1)
 @pytest.mark.parametrize("producer", PRODUCERS)
 @pytest.mark.parametrize("attempts", [1, 2])
 def test_a_first_transaction_that_times_out_is_retried(
