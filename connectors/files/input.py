@@ -117,7 +117,7 @@ class FileInput(
             a schema that an earlier version of the kit inferred.
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
-        max_rejects: The most records that one window may set aside. The driver holds them in
+        max_rejects: The most records that a usual window may set aside. The driver holds them in
             memory. Default: 100.
         metadata: Additional columns: a list of "path" and "offset", or a dict that renames them.
         on_committed: "keep" (default) or None, "delete" or "move:FOLDER": what happens to a file

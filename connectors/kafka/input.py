@@ -72,8 +72,7 @@ from connectors.kafka.reading.readers import (
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.watching import Watcher
 from connectors.kafka.reading.widths import (
-    allowed_rejects,
-    count_usual_windows,
+    rejects_limit,
     usual_limits,
     widest_limits,
 )
@@ -442,7 +441,7 @@ class KafkaInput(
             return plan_within(usual)
         pieces, end, size = plan_within(self._context.widen(usual, widest))
         count = sum(piece.length for piece in pieces)
-        is_widened = count_usual_windows(self._settings, count, size) > 1
+        is_widened = count > usual.count or (size or 0) > usual.size_bytes
         # A window of unknown size could exceed a sink's bound.
         if is_widened and (size is None or self._falls_back_to_driver()):
             return plan_within(usual)
@@ -577,7 +576,7 @@ class KafkaInput(
         self, windows: TopicWindows, plan: Plan, skips: Sequence[Skip]
     ) -> tuple[dict[Any, Frame], Frame]:
         self._ranges = self._pieces(plan, skips)
-        allowed = allowed_rejects(self._settings, plan)
+        allowed = rejects_limit(self._settings, plan)
         return windows.frames(plan.end, self._ranges, self._window_in_flight(), allowed)
 
     def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
@@ -588,7 +587,7 @@ class KafkaInput(
         if self._windows is not None:
             frames, rejects = self._read_topics(self._windows, plan, skips)
             return frames[None], rejects
-        allowed = allowed_rejects(self._settings, plan)
+        allowed = rejects_limit(self._settings, plan)
         reading = self._reading(plan, skips)
         return self._decoded.frames(
             reading, self._ranges, self._spark, self._window_in_flight(), plan.end, allowed

@@ -11,7 +11,7 @@ from typing import Any, BinaryIO, NamedTuple
 from file_sink.layout import join_path
 from file_sink.manifests import StagedFile
 from file_sink.settings import Settings, row_counter
-from windowlog.spark.tasks import count_tasks, is_cluster, run_in_tasks
+from windowlog.spark.tasks import count_tasks, is_cancelled, is_cluster, run_in_tasks
 
 logger = logging.getLogger(__name__)
 
@@ -48,7 +48,9 @@ class Measurer:
         count = min(count_tasks(spark, size_bytes), len(files))
         try:
             results = run_in_tasks(spark, _measure, [files[first::count] for first in range(count)])
-        except Exception as error:  # noqa: BLE001 (Spark's writer needs no Python on executors)
+        except Exception as error:
+            if is_cancelled(error):
+                raise
             self._has_failed = True
             logger.warning(
                 "Sink %s reads its new files in the driver, which is slower, because its tasks"

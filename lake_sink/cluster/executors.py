@@ -2,24 +2,18 @@
 
 from __future__ import annotations
 
-import os
-import re
 import time
 from collections.abc import Callable
-from importlib import import_module
 from typing import Any
-
-import pyarrow
 
 from lake_sink.errors import WrittenByDriver
 from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import warn
+from windowlog.executors import find_problem
 from windowlog.redaction import redacted
-from windowlog.spark.tasks import run_in_tasks
 
 # An outage must not leave a long run to the driver for good.
 _ASK_AGAIN_S = 600.0
-_PYARROW_MIN = 17
 _REASON_CHARS_MAX = 300
 
 
@@ -42,8 +36,8 @@ class Executors:
         """Let a task try what the table needs, unless the answer is known."""
         is_due = self._given_up_at is None or time.monotonic() >= self._given_up_at + _ASK_AGAIN_S
         if is_due and not self._can_write:
-            if reason := _ask_executor(spark, find_needs()):
-                self.give_up(reason)
+            if problem := find_problem(spark, find_needs()):
+                self.give_up(f"they {problem.rstrip('.')}")
             else:
                 self._can_write = True
         return self._can_write
@@ -54,27 +48,3 @@ class Executors:
             warn(WrittenByDriver.of(self._where, redacted(str(reason))[:_REASON_CHARS_MAX]))
         self._can_write = self.keep_up = False
         self._given_up_at = time.monotonic()
-
-
-def _ask_executor(spark: Any, needs: ExecutorNeeds) -> str | None:
-    try:
-        return run_in_tasks(spark, _find_lack, [needs])[0]
-    except Exception as error:  # noqa: BLE001 (executors may lack pyarrow, or Python itself)
-        causes = re.findall(r"\w+(?:Error|Exception): .+", str(error))
-        return f"a task in Python failed with {causes[-1] if causes else type(error).__name__}"
-
-
-def _find_lack(needs: ExecutorNeeds) -> str | None:
-    if int(pyarrow.__version__.partition(".")[0]) < _PYARROW_MIN:
-        return f"they have pyarrow {pyarrow.__version__}, and need {_PYARROW_MIN} or newer"
-    for folder in needs.writes:
-        if not os.access(folder, os.W_OK):
-            return f"the folder {folder} is missing or read-only there"
-    try:
-        for package in needs.packages:
-            import_module(package)
-        if needs.connect is not None:
-            needs.connect()
-    except Exception as error:  # noqa: BLE001 (each storage has its own)
-        return f"{type(error).__name__}: {error}"
-    return None

@@ -71,10 +71,6 @@ class TaskBucket:
         except (BaseError, OSError) as error:
             raise OSError(reason_of(error, self._login)) from None
 
-    def try_listing(self) -> None:
-        """Raise unless the table's folder can be listed. It may be empty."""
-        self.request("listing", lambda store: next(iter(store.list(self.key, chunk_size=1)), None))
-
 
 @dataclass(frozen=True)
 class DeltaFiles:

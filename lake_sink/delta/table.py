@@ -55,7 +55,7 @@ from lake_sink.rows.modes import Mode
 from lake_sink.rows.text_lengths import fit_lengths, has_lengths, is_padded
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileAccess, FileWriter
-from windowlog.access.buckets.in_tasks import reason_of
+from windowlog.access.buckets.in_tasks import reason_of, try_listing
 from windowlog.access.buckets.object_store import ObjectPlace
 from windowlog.contracts import ExecutorNeeds, SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
@@ -417,7 +417,7 @@ class Delta(Table):
         return ExecutorNeeds(
             packages=["pyarrow", "obstore"],
             server=f"the bucket of {self._place.url}",
-            connect=TaskBucket(bucket.key, bucket.login(), retries=1).try_listing,
+            connect=partial(try_listing, bucket.login(), bucket.key, retries=1),
         )
 
     def can_merge_in_tasks(self) -> bool:

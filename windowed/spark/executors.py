@@ -1,11 +1,9 @@
-"""Tries on the executors what the tasks of a connector need, for `check`."""
+"""Adds to a check what the executors lack for the tasks of a connector."""
 
 from __future__ import annotations
 
 import os
-import socket
-from collections.abc import Iterator, Sequence
-from importlib import import_module
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -13,9 +11,9 @@ from windowed.progress import count_text
 from windowed.run_errors import WorkersUnfit
 from windowed.spark.workers import explaining_worker_errors
 from windowlog.contracts import ExecutorNeeds, UsesExecutors, has_ability
+from windowlog.executors import find_problems_by_host
 from windowlog.findings import Findings
-from windowlog.redaction import redacted
-from windowlog.spark.tasks import is_cluster, run_in_tasks
+from windowlog.spark.tasks import is_cluster
 from windowlog.spark.versions import count_slots
 
 # Spark deals tasks out to its executors in turn. Each task may open a connection to a server.
@@ -44,16 +42,13 @@ def _ask_hosts(spark: Any, needs: ExecutorNeeds) -> dict[str, set[str]]:
     # A folder that the run has yet to create is tried by its nearest parent.
     writes = [_nearest_folder(path) for path in needs.writes]
     # What the driver itself lacks is reported by the connector.
-    reads = [os.path.abspath(path) for path in needs.reads if os.path.exists(path)]
+    reads = [path for path in needs.reads if os.path.exists(path)]
     count = min(count_slots(spark) or 2, _TASKS_MAX)
-    problems_by_host: dict[str, set[str]] = {}
-    for host, problems in run_in_tasks(spark, _try_in_task, [(needs, reads, writes)] * count):
-        problems_by_host.setdefault(host, set()).update(problems)
-    return problems_by_host
+    return find_problems_by_host(spark, replace(needs, reads=reads, writes=writes), count)
 
 
 def _nearest_folder(folder: str) -> str:
-    path = Path(os.path.abspath(folder))
+    path = Path(folder)
     return str(next(parent for parent in (path, *path.parents) if os.path.exists(parent)))
 
 
@@ -64,7 +59,7 @@ def _report(
     for problem in problems:
         hosts = sorted(host for host, found in problems_by_host.items() if problem in found)
         others = " and others" if len(hosts) > _HOSTS_NAMED else ""
-        text = f"Executors on {', '.join(hosts[:_HOSTS_NAMED])}{others} {redacted(problem)}"
+        text = f"Executors on {', '.join(hosts[:_HOSTS_NAMED])}{others} {problem}"
         if needs.has_fallback:
             findings.add("warning", f"{text} {_FALLBACK}")
         else:
@@ -78,49 +73,3 @@ def _report(
         if not os.path.exists(folder):
             text = f"Whether executors share {folder} is not known, because it does not exist yet."
             findings.add("unchecked", text)
-
-
-# ----------------------------------------------------------------------------
-# In a task
-
-
-def _try_in_task(work: tuple[ExecutorNeeds, Sequence[str], Sequence[str]]) -> tuple[str, list[str]]:
-    """Return the host's name, and each problem with its remedy."""
-    needs, reads, writes = work
-    # Without its client's package, a server could only fail for the same reason again.
-    problems = list(_package_problems(needs.packages)) or list(_server_problems(needs))
-    problems += _folder_problems(reads, os.R_OK, "read")
-    problems += _folder_problems(writes, os.W_OK | os.X_OK, "write to")
-    return socket.gethostname(), problems
-
-
-def _package_problems(packages: Sequence[str]) -> Iterator[str]:
-    for package in packages:
-        try:
-            import_module(package)
-        except ImportError as error:
-            yield f"cannot import {package}: {_one_line(error)}. Install it in their Python."
-
-
-def _server_problems(needs: ExecutorNeeds) -> Iterator[str]:
-    if needs.connect is None:
-        return
-    try:
-        needs.connect()
-    except Exception as error:  # noqa: BLE001 (each client raises its own)
-        yield (
-            f"cannot use {needs.server}: {_one_line(error)}. Use an address that they can reach,"
-            " and let them log in."
-        )
-
-
-def _folder_problems(paths: Sequence[str], rights: int, verb: str) -> Iterator[str]:
-    for path in paths:
-        if not os.path.exists(path):
-            yield f"do not see {path}. Mount it there under the same path, or use a bucket."
-        elif not os.access(path, rights):
-            yield f"may not {verb} {path}. Give their user that right."
-
-
-def _one_line(error: Exception) -> str:
-    return " ".join(str(error).split()).rstrip(".") or type(error).__name__

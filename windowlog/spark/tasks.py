@@ -22,6 +22,7 @@ TASK_BYTES_MAX = 32 * 2**20
 # Where a session hides its slots, too many tasks cost less than idle executors.
 _ASSUMED_SLOTS = 16
 _LOCAL_MASTER = re.compile(r"local(?:\[(\d+|\*).*\])?")
+_CANCELLED = re.compile(r"Job \d+ cancelled|OPERATION_CANCELED")
 _Work = TypeVar("_Work")
 _Result = TypeVar("_Result")
 
@@ -39,6 +40,11 @@ def is_cluster(spark: Any) -> bool:
     """Tell whether there is a session whose tasks may run on other machines."""
     # A command passes a stand-in for the session, which has no attributes.
     return hasattr(spark, "conf") and not local_cores(spark)
+
+
+def is_cancelled(error: Exception) -> bool:
+    """Tell whether a job was cancelled or Spark is gone. The driver must not take over then."""
+    return isinstance(error, ConnectionError) or _CANCELLED.search(str(error)) is not None
 
 
 def count_tasks(spark: Any, size_bytes: int) -> int:

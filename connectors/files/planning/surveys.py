@@ -25,7 +25,7 @@ from connectors.files.planning.planner import Candidate, Cutter, Survey
 from connectors.files.planning.stretches import Stretch, StretchReader, survey_in_task
 from connectors.tasks import split_evenly
 from windowlog.errors import tell
-from windowlog.spark.tasks import count_tasks, run_in_tasks
+from windowlog.spark.tasks import count_tasks, is_cancelled, run_in_tasks
 from windowlog.width import WindowLimits
 
 if TYPE_CHECKING:
@@ -202,7 +202,9 @@ class Surveyor:
         task = partial(survey_in_task, _reader_for(cutter), cutter.locator.folder.task_login())
         try:
             answers = run_in_tasks(self._spark, task, groups)
-        except Exception as error:  # noqa: BLE001 (Spark's classes differ by version and session)
+        except Exception as error:
+            if is_cancelled(error):
+                raise
             reason = type(error).__name__
             if not self._failures:
                 text = (

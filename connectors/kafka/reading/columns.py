@@ -53,6 +53,7 @@ from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitError, SourceChanged, tell
 from windowlog.ownership.guesses import refuse_unrelated_columns
 from windowlog.rows.spill import Spill
+from windowlog.spark.tasks import is_cancelled
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 
@@ -261,7 +262,9 @@ class TopicColumns:
             return learner.take_in_tasks(in_tasks, decoder)
         except KitError:
             raise
-        except Exception as error:  # noqa: BLE001 (classic and Connect raise different classes)
+        except Exception as error:
+            if is_cancelled(error):
+                raise
             self._tell_of_failed_tasks(error)
             return False
 

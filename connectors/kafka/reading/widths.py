@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import math
 from collections.abc import Sequence
 from dataclasses import replace
 
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.cluster.settings import DEBEZIUM, WINDOW_RECORDS_MAX, Settings
 from windowlog.values import Plan
-from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits
+from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits, allowed_rejects
 
 _WIDEST_IN_TASKS = WindowLimits(size_bytes=2**36, count=WINDOW_RECORDS_MAX)
 # The rows wait on disk, but ordering keyed records takes about 70 bytes of memory for each.
@@ -29,20 +28,10 @@ def widest_limits(settings: Settings) -> WindowLimits:
     return _WIDEST_IN_DRIVER if settings.reads_in_driver else _WIDEST_IN_TASKS
 
 
-def count_usual_windows(settings: Settings, records: int, size_bytes: int | None) -> int:
-    """Return how many windows of the usual size a widened window replaces, or 1 for another."""
-    if settings.has_users_limit:
-        return 1
-    usual = usual_limits(settings)
-    return math.ceil(max(1, records / usual.count, (size_bytes or 0) / usual.size_bytes))
-
-
-def allowed_rejects(settings: Settings, plan: Plan) -> int:
-    """Return how many records a window may set aside. A larger cluster must not stop a job."""
-    if not settings.decoding.sets_aside:
-        return 0
-    windows = count_usual_windows(settings, plan.records or 0, plan.bytes)
-    return windows * settings.decoding.max_rejects
+def rejects_limit(settings: Settings, plan: Plan) -> int:
+    """Return how many records a window may set aside."""
+    decoding = settings.decoding
+    return allowed_rejects(decoding.max_rejects, plan) if decoding.sets_aside else 0
 
 
 def divide_equally(pieces: Sequence[OffsetRange], task_count: int) -> list[list[OffsetRange]]:

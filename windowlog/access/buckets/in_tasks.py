@@ -45,12 +45,12 @@ def open_store(login: Mapping[str, Any], *, retries: int = 10) -> Any:
     )
 
 
-def try_listing(login: Mapping[str, Any], prefix: str) -> None:
+def try_listing(login: Mapping[str, Any], prefix: str, *, retries: int = 0) -> None:
     """List the first objects below a prefix, for a check. Raises OSError without secrets."""
     from obstore.exceptions import BaseError
 
     try:
-        next(open_store(login, retries=0).list(prefix or None, chunk_size=1), None)
+        next(open_store(login, retries=retries).list(prefix or None, chunk_size=1), None)
     except (BaseError, OSError) as error:
         reason = reason_of(error, login)
     else:
