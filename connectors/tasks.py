@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Sequence
+from functools import partial
+from itertools import pairwise
 from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import pyarrow
@@ -12,8 +14,8 @@ from connectors.local_copy import copy_table
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import fits_heap
-from windowlog.spark.frames import as_frame
-from windowlog.spark.tasks import local_cores
+from windowlog.spark.frames import as_frame, store_in_parts
+from windowlog.spark.tasks import is_cluster
 from windowlog.spark.versions import count_slots, spark_schema, to_dataframe
 
 if TYPE_CHECKING:
@@ -50,39 +52,50 @@ _Range = TypeVar("_Range", bound=Range)
 def as_dataframe(
     spark: SparkSession, table: pyarrow.Table, schema: StructType | None = None
 ) -> DataFrame:
-    """Convert a table to a DataFrame with few partitions. `schema` overrides the inferred types."""
+    """Convert a table to a DataFrame, in its order. `schema` overrides the inferred types."""
+    # A table without rows may still count large buffers, such as a dictionary.
+    table = table if len(table) else table.schema.empty_table()
     if table.nbytes >= COPY_BYTES_MIN:
         # The session decides what a timestamp without a zone becomes, so those are not copied.
         columns = schema or spark_schema(table.schema, keeps_local_times=False)
         if (copy := copy_table(spark, table, columns)) is not None:
             return copy
-    rows = in_chunks(table)
     fits = table.nbytes <= CHUNK_BYTES or fits_heap(spark, table.nbytes)
-    is_for_cluster = fits and table.nbytes > ONE_TASK_BYTES and not local_cores(spark)
-    if is_for_cluster and (slots := count_slots(spark)):
-        return _spread_over_slots(spark, rows, schema, slots)
-    frame: DataFrame = (to_dataframe if fits else as_frame)(spark, rows, schema)
+    if table.nbytes > ONE_TASK_BYTES and is_cluster(spark):
+        spread = partial(_spread_over_slots, spark, schema, table)
+        frame: DataFrame = spread(table) if fits else store_in_parts(table, spread)
+        return frame
+    frame = (to_dataframe if fits else as_frame)(spark, in_chunks(table), schema)
     return frame.coalesce(1) if table.nbytes <= ONE_TASK_BYTES else frame
 
 
 def _spread_over_slots(
-    spark: SparkSession, rows: pyarrow.Table, schema: StructType | None, slots: int
+    spark: SparkSession, schema: StructType | None, whole: pyarrow.Table, rows: pyarrow.Table
 ) -> DataFrame:
-    """Return a frame whose transform the executors compute, with a task for each slot.
+    """Return a frame of some rows of `whole`, with their share of a task for each slot.
 
-    By default, up to 48 MB become a local relation. Spark's optimizer computes the projections and
-    filters of such a relation itself, in one thread of the driver.
+    By default, up to 48 MB become a local relation, and on Spark Connect any rows do. Spark's
+    optimizer computes the projections and filters of such a relation in one thread of the driver.
     """
-    batches = rows.to_batches(max_chunksize=-(-len(rows) // slots))
+    if not (slots := count_slots(spark)):
+        # The optimizer moves neither below a sample, and Spark divides the rows among its slots.
+        local: DataFrame = to_dataframe(spark, in_chunks(rows), schema)
+        return local.sample(fraction=1.0, seed=0)
+    # These tasks carry their rows in Spark's messages, so they are smaller than `count_tasks` says.
+    rounds = -(-whole.nbytes // (slots * CHUNK_BYTES))
+    share = rounds * slots * len(rows) // len(whole)
+    count = min(len(rows), max(1, share, rows.nbytes // CHUNK_BYTES))
+    cuts = pairwise(len(rows) * number // count for number in range(count + 1))
+    chunks = Spill(in_chunks(rows[start:end]) for start, end in cuts).table()
     with _setting_lock:
         users_value = str(spark.conf.get(_LOCAL_RELATION_BYTES))
         spark.conf.set(_LOCAL_RELATION_BYTES, "0")
         try:
-            frame: DataFrame = to_dataframe(spark, pyarrow.Table.from_batches(batches), schema)
+            frame: DataFrame = to_dataframe(spark, chunks, schema)
         finally:
             spark.conf.set(_LOCAL_RELATION_BYTES, users_value)
     # Each batch of 10,000 rows would otherwise be a task, and so a file of a FileSink.
-    return frame.coalesce(max(slots, len(batches)))
+    return frame.coalesce(count)
 
 
 def in_chunks(table: pyarrow.Table) -> pyarrow.Table:

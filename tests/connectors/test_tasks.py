@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from itertools import accumulate
 
 import pyarrow
@@ -54,3 +55,26 @@ def test_a_large_chunk_is_kept_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None
     large = pyarrow.table(chunk(0, 1_000))
     kept = in_chunks(large)
     assert kept["n"].chunk(0).buffers()[1].address == large["n"].chunk(0).buffers()[1].address
+
+
+@pytest.mark.parametrize("fits", [True, False], ids=["in the heap", "beyond the heap"])
+@pytest.mark.parametrize("slots", [8, 0], ids=["8 slots", "hidden slots"])
+def test_every_slot_transforms_the_drivers_rows(spark, as_cluster, monkeypatch, slots, fits):
+    monkeypatch.setattr(tasks, "ONE_TASK_BYTES", 80)
+    monkeypatch.setattr(tasks, "CHUNK_BYTES", 800)
+    monkeypatch.setattr(tasks, "count_slots", lambda _: slots)
+    monkeypatch.setattr(tasks, "fits_heap", lambda *_: fits)
+    monkeypatch.setattr("windowlog.spark.frames._TASK_BYTES", 800)
+    frame = tasks.as_dataframe(spark, pyarrow.table(chunk(0, 400)))
+    kept = frame.where("n * n >= 0")
+    assert "Filter" in kept._jdf.queryExecution().optimizedPlan().toString()
+    rows = kept.selectExpr("n", "spark_partition_id() AS task").collect()
+    assert [row.n for row in rows] == list(range(400))
+    sizes = Counter(row.task for row in rows).values()
+    assert max(sizes) <= 400 / (slots or spark.sparkContext.defaultParallelism)
+
+
+def test_a_table_without_rows_may_have_large_buffers(spark, as_cluster):
+    table = pyarrow.table({"text": pyarrow.array(["x" * 2**19]).dictionary_encode()[:0]})
+    assert table.nbytes > tasks.ONE_TASK_BYTES
+    assert tasks.as_dataframe(spark, table).collect() == []
