@@ -123,6 +123,10 @@ class HiddenRows(KitWarning):
     """Row-level security may hide rows from the input's role."""
 
 
+class LoadedByDriver(KitWarning):
+    """Tasks cannot read a large full load, so the driver reads it alone."""
+
+
 class LateRows(KitWarning):
     """Rows have appeared below the position, where they are not read."""
 

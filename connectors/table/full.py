@@ -3,6 +3,7 @@
 A run's first window is a load, and another follows each pause. Where only one sink takes a window,
 a replay may have other rows, so nothing is recorded: the replay reads the source as it is then, and
 is the run's load. Otherwise the plan names a recording, and a new load follows its replay.
+On a cluster, tasks may read a large load that is not recorded; see in_tasks/loads.py.
 """
 
 from __future__ import annotations
@@ -15,22 +16,28 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from connectors.tasks import Handover, as_dataframe
+from windowlog.arguments import check_count
 from windowlog.contracts import NeedsWhole
 from windowlog.errors import BadArgument
 from windowlog.retry import check_seconds
 from windowlog.rows.declared import declared_key
+from windowlog.spark.tasks import is_cluster
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
 
 if TYPE_CHECKING:
     from connectors.table.aside import Aside
     from connectors.table.databases.base import Source
-    from windowlog.contracts import Batches, Frame, InputContext
+    from connectors.table.in_tasks.loads import TaskLoads
+    from connectors.table.in_tasks.pieces import StoredRows
+    from windowlog.contracts import Batches, ExecutorNeeds, Frame, InputContext
 
 # The part of a single table or query.
 _ONLY = "rows"
 # Each load rewrites the whole target, so a run that goes on must not load without a break.
 _REFRESH_S = 60.0
+# A reader keeps at most one of the server's cores busy, and the server has other work.
+_CONNECTIONS = 5
 
 
 def refuse_arguments(reason: str, **given: object) -> None:
@@ -48,12 +55,20 @@ class FullLoads:
     """
 
     def __init__(
-        self, source: Source, tables: Mapping[str, str], refresh_s: float | None, aside: Aside
+        self,
+        source: Source,
+        tables: Mapping[str, str],
+        refresh_s: float | None,
+        aside: Aside,
+        max_connections: int | None,
     ) -> None:
         from connectors.table.snapshot import Snapshot
 
         self._refresh_s = _REFRESH_S if refresh_s is None else refresh_s
         check_seconds("refresh_s", self._refresh_s)
+        self._max_connections = _CONNECTIONS if max_connections is None else max_connections
+        check_count("max_connections", self._max_connections)
+        self._tasks: TaskLoads | None = None
         parts: Mapping[str, str | None] = tables or {_ONLY: source.settings.table}
         self._source, self._snapshot = source, Snapshot(source, parts)
         self._aside = aside
@@ -76,6 +91,15 @@ class FullLoads:
         self._context = context
         self._loaded_count, self._due_s, self._is_fresh = 0, 0.0, False
         self._snapshot.warned.clear()
+        # Only the driver writes to the log, so rows that are recorded pass through it anyway.
+        if not context.replays_exactly and is_cluster(context.spark):
+            from connectors.table.in_tasks.loads import TaskLoads
+
+            self._tasks = TaskLoads(self._source, self._snapshot, context, self._max_connections)
+
+    def executor_needs(self) -> list[ExecutorNeeds]:
+        """Return what tasks need to read a large load."""
+        return self._tasks.executor_needs() if self._tasks else []
 
     def bounds(self) -> Bounds:
         """Return how many loads the run should have by now. A drained run asks only once."""
@@ -92,7 +116,8 @@ class FullLoads:
         if not context.replays_exactly:
             # A misspelled table must fail before its window is logged.
             self._snapshot.schemas()
-            return Plan(tuple(Part(part, {}) for part in self._handovers), end)
+            estimate_bytes = self._tasks.measure() if self._tasks else None
+            return Plan(tuple(Part(part, {}) for part in self._handovers), end, estimate_bytes)
         tables = self._snapshot.tables()
         for part, rows in tables.items():
             self._aside.check(*self._names[part], rows)
@@ -113,16 +138,28 @@ class FullLoads:
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> dict[str, Frame]:
         """Return a frame for each table."""
-        tables, spark = self._tables(plan, self._skipped(skips)), self._opened.spark
-        self.row_count = sum(map(len, tables.values()))
-        tables = {part: self._fitted(part, rows) for part, rows in tables.items()}
-        if spark is None:
-            return dict(tables)
-        frames = {}
-        for part, rows in tables.items():
-            frame = as_dataframe(spark, rows, spark_schema(rows.schema))
-            frames[part] = self._handovers[part].keep(frame, rows)
-        return frames
+        skipped = self._skipped(skips)
+        tables = self._read_in_tasks(plan, skipped) or self._tables(plan, skipped)
+        self.row_count = sum(rows.num_rows for rows in tables.values())
+        return {part: self._as_frame(part, rows) for part, rows in tables.items()}
+
+    def _read_in_tasks(
+        self, plan: Plan, skipped: set[str]
+    ) -> Mapping[str, StoredRows | pyarrow.Table] | None:
+        # A plan without recordings has a size only if it is large.
+        if self._tasks is None or not plan.bytes or skipped or self._recordings(plan):
+            return None
+        self._is_fresh = True
+        return self._tasks.read()
+
+    def _as_frame(self, part: str, rows: StoredRows | pyarrow.Table) -> Frame:
+        if not isinstance(rows, pyarrow.Table):
+            return rows.as_frame(self._fitted(part, rows.special))
+        fitted = self._fitted(part, rows)
+        if (spark := self._opened.spark) is None:
+            return fitted
+        frame = as_dataframe(spark, fitted, spark_schema(fitted.schema))
+        return self._handovers[part].keep(frame, fitted)
 
     def _fitted(self, part: str, rows: pyarrow.Table) -> pyarrow.Table:
         return self._aside.fitted(*self._names[part], rows, declared_key(rows.schema))
@@ -182,6 +219,7 @@ class FullLoads:
         """End the run."""
         self._forget_rows()
         self._context = None
+        self._tasks = None
 
     def _forget_rows(self) -> None:
         for each in self._handovers.values():

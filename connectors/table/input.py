@@ -37,6 +37,7 @@ from windowlog.contracts import (
     REJECTS,
     ChecksOtherInputs,
     ChecksReplays,
+    ExecutorNeeds,
     HandsOverRows,
     InfersColumns,
     Input,
@@ -46,12 +47,16 @@ from windowlog.contracts import (
     RecordCounts,
     ReleasesData,
     SetsAside,
+    UsesExecutors,
+    WindowLimits,
 )
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
 from windowlog.location import ResolvedLocation
 from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
 from windowlog.rows.unfit import own_field
+from windowlog.spark.batches import fits_heap
+from windowlog.spark.tasks import is_cluster
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -68,6 +73,8 @@ if TYPE_CHECKING:
 PART = "rows"
 _WINDOW_ROWS = 1_000_000
 _WINDOW_BYTES = 64 * 2**20
+# The driver fetches and records each row, so more usual windows in one would save little time.
+_WIDTH_MAX = 4
 # A run counts its backlog after each window, which must stay cheap.
 _LAG_ROWS_MAX = 100_000
 # A column of whole seconds may round the present up.
@@ -88,6 +95,7 @@ class TableInput(
     ChecksOtherInputs,
     ChecksReplays,
     ReadsTables,
+    UsesExecutors,
 ):
     """Reads a table or query: its new and changed rows by a cursor column, or else all rows.
 
@@ -112,6 +120,7 @@ class TableInput(
             not.
         max_rows_per_window: The most rows in a window. Default: 1,000,000.
         max_bytes_per_window: The rows' size in memory; a larger row comes alone. Default: 64 MiB.
+            If neither limit is passed, both are up to four times as high on a cluster.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
         max_records_per_window: Another name for `max_rows_per_window`.
         columns: The columns that the transform gets. Default: all, including those added later.
@@ -123,6 +132,8 @@ class TableInput(
         refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60.
         on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
             "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
+        max_connections: The connections on which a cluster reads a large full load from
+            PostgreSQL: one for the driver, and the others for tasks. Default: 5.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -147,7 +158,7 @@ class TableInput(
         lag_s: float | None = None,
         on_committed: str | None = None,
         max_rows_per_window: int | None = None,
-        max_bytes_per_window: int = _WINDOW_BYTES,
+        max_bytes_per_window: int | None = None,
         lock_wait_s: float = 30.0,
         max_records_per_window: int | None = None,
         columns: Sequence[str] | None = None,
@@ -156,6 +167,7 @@ class TableInput(
         tables: Sequence[str] | None = None,
         refresh_s: float | None = None,
         on_bad_record: str = "fail",
+        max_connections: int | None = None,
     ) -> None:
         from connectors.table.databases.by_url import source_of
 
@@ -163,6 +175,10 @@ class TableInput(
             allowed = "Pass 'delete', or 'keep' or None to keep the rows"
             raise BadArgument(argument="on_committed", value=on_committed, allowed=allowed)
         max_rows = check_window_records(max_records_per_window, max_rows_per_window, _WINDOW_ROWS)
+        max_bytes = _WINDOW_BYTES if max_bytes_per_window is None else max_bytes_per_window
+        limits = max_rows_per_window, max_records_per_window, max_bytes_per_window
+        # An outbox deletes a window's rows in one transaction, which must stay short.
+        self._may_widen = on_committed != "delete" and all(limit is None for limit in limits)
         self.is_full = not (cursor := checked_cursor(cursor))
         if self.is_full:
             refuse_arguments(
@@ -177,7 +193,10 @@ class TableInput(
             )  # fmt: skip
         else:
             refuse_arguments(
-                "It needs an input without a cursor", tables=tables, refresh_s=refresh_s
+                "It needs an input without a cursor",
+                tables=tables,
+                refresh_s=refresh_s,
+                max_connections=max_connections,
             )
         named = {} if tables is None else checked_tables(tables)
         if named:
@@ -189,7 +208,7 @@ class TableInput(
         self._settings = Settings(
             next(iter(named.values()), table), query, cursor, checked_key(key),
             0 if self.is_full else lag_s, on_committed == "delete",
-            max_rows, max_bytes_per_window, lock_wait_s,
+            max_rows, max_bytes, lock_wait_s,
             checked_columns(columns), checked_zone(time_zone),
         )  # fmt: skip
         self._first_value = None if start is None else str(start)
@@ -197,7 +216,9 @@ class TableInput(
         self._source = source_of(database, password, self._settings)
         self._aside = aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
-        self._full = FullLoads(self._source, named, refresh_s, aside) if self.is_full else None
+        self._full: FullLoads | None = None
+        if self.is_full:
+            self._full = FullLoads(self._source, named, refresh_s, aside, max_connections)
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
         self._reset_state()
@@ -207,6 +228,7 @@ class TableInput(
         self._recent = RecentRows(self._source)
         self._doubts: set[str] = set()
         self._check_due_s = 0.0
+        self._widest: WindowLimits | None = None
         self._cleanup: Cleanup | None = None
         self._last_committed: int | None = None
         self._waiting: list[str] = []
@@ -322,11 +344,16 @@ class TableInput(
             findings.add("unchecked", "Only a run looks for open transactions that hold rows back.")
         return True
 
+    def executor_needs(self) -> Sequence[ExecutorNeeds]:
+        """Return what tasks need to read a large full load from PostgreSQL."""
+        return self._full.executor_needs() if self._full else []
+
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Fetch and record the next rows that no open transaction can precede."""
         if self._full:
             return self._full.plan(after, bounds)
         with self._in_use():
+            self._widen()
             after = self._resumed(after)
             start = self._start(after)
             rows = self._next_rows(start, bounds.detail)
@@ -345,6 +372,12 @@ class TableInput(
         recorded = self._opened.recorder.record(rows)
         part = Part(PART, {"rows": recorded, "origin": _digest(self.identity().place)})
         return Plan((part,), end.to_json(), bytes=rows.nbytes, records=len(rows))
+
+    def _widen(self) -> None:
+        if self._may_widen:
+            self._widest = self._widest or _find_widest(self._opened.spark)
+            usual = WindowLimits(_WINDOW_BYTES, _WINDOW_ROWS)
+            self._read_ahead.set_limits(self._opened.widen(usual, self._widest))
 
     def _resumed(self, after: Json) -> Json:
         """Return the position to plan from, and adopt its way of declaring types."""
@@ -608,6 +641,14 @@ class TableInput(
             self._full.close()
         self._handover.clear()
         self._context = None
+
+
+def _find_widest(spark: SparkSession | None) -> WindowLimits:
+    """Stay within the driver's heap, beyond which rows take three times as long to reach Spark."""
+    width = _WIDTH_MAX if is_cluster(spark) else 1
+    while width > 1 and not fits_heap(spark, width * _WINDOW_BYTES):
+        width -= 1
+    return WindowLimits(width * _WINDOW_BYTES, width * _WINDOW_ROWS)
 
 
 def _listed(rows: pyarrow.Table, end: Position) -> pyarrow.Table:

@@ -15,6 +15,7 @@ import pyarrow
 
 from connectors.table.settings import Limit
 from windowlog.access.threads import ThreadPool
+from windowlog.width import WindowLimits
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source
@@ -32,6 +33,13 @@ class ReadAhead:
         self._start: list[Limit] = []
         self._ends: Sequence[Limit] = ()
         self._fetching: Future[pyarrow.Table | None] | None = None
+
+    def set_limits(self, limits: WindowLimits) -> None:
+        """Limit the next windows, and forget the rows that were fetched within wider limits."""
+        before = self._source.rows.window_limits
+        if limits.size_bytes < before.size_bytes or limits.count < before.count:
+            self.cancel()
+        self._source.rows.window_limits = limits
 
     def window(self, start: list[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
         """Return the rows fetched ahead from `start`, or fetch those within the limits now."""

@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
 # Each attempt locks the tables within moments, so only constant rewriting can spoil them all.
 _ATTEMPTS = 5
+# A table's columns, and the names of those in its key.
+_Layout = tuple[list[ResultColumn], list[str]]
 
 
 class Snapshot:
@@ -29,7 +31,7 @@ class Snapshot:
     def __init__(self, source: Source, tables: Mapping[str, str | None]) -> None:
         self._link = source.link
         self._first = source
-        self._sources = {part: source.for_table(table) for part, table in tables.items()}
+        self.sources = {part: source.for_table(table) for part, table in tables.items()}
         what = source.settings.source if len(tables) == 1 else f"{len(tables)} tables"
         self._action = f"read {what}"
         self.warned: set[str] = set()
@@ -38,7 +40,7 @@ class Snapshot:
         """Return today's columns, and warn of rows that the database may hide."""
         schemas = {}
         with self._link.in_use():
-            for part, source in self._sources.items():
+            for part, source in self.sources.items():
                 action = f"read {source.settings.source}"
                 schemas[part] = self._link.run(action, partial(_schema, source))
                 for doubt in source.checks.hidden_rows(schemas[part].names[0]):
@@ -62,28 +64,41 @@ class Snapshot:
 
     def _fetch(self, connection: Connection) -> dict[str, pyarrow.Table] | None:
         # One statement sees one state anyway, and sees a table that was replaced while it waited.
-        is_several = len(self._sources) > 1
-        if is_several:
+        layouts = self.begin(connection, is_shared=len(self.sources) > 1)
+        return None if layouts is None else self.fetch(connection, layouts)
+
+    def begin(self, connection: Connection, *, is_shared: bool) -> dict[str, _Layout] | None:
+        """Lock and describe the tables. Return None if one was replaced as the snapshot began.
+
+        `is_shared` says that several statements must see one state.
+        """
+        if is_shared:
             self._first.session.begin_snapshot(connection)
         self._first.session.begin(connection)
         # This also locks the tables against changes of their columns.
         layouts = {
-            part: source.columns.look_up_all(connection) for part, source in self._sources.items()
+            part: source.columns.look_up_all(connection) for part, source in self.sources.items()
         }
-        if is_several and self._first.session.outdates_snapshot(connection):
-            return None
+        return None if is_shared and self._first.session.outdates_snapshot(connection) else layouts
+
+    def fetch(
+        self, connection: Connection, layouts: Mapping[str, _Layout]
+    ) -> dict[str, pyarrow.Table]:
+        """Return the rows of some tables that `begin` has described."""
         spill = Spill()
-        for part, source in self._sources.items():
-            source.fetcher.fetch_all(connection, layouts[part][0], partial(spill.add, group=part))
-        return {part: _table(spill, part, self._sources[part], *layouts[part]) for part in layouts}
+        for part, (columns, _) in layouts.items():
+            self.sources[part].fetcher.fetch_all(
+                connection, columns, partial(spill.add, group=part)
+            )
+        return {part: _table(spill, part, self.sources[part], *layouts[part]) for part in layouts}
 
     def batches(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
         """Yield the rows of the only table while they arrive. `schema` comes from `schemas`."""
-        (source,) = self._sources.values()
+        (source,) = self.sources.values()
         with self._link.once(self._action) as connection:
             source.session.begin(connection)
             columns, key = source.columns.look_up_all(connection)
-            if _schema_with_key(columns, key) != schema:
+            if schema_with_key(columns, key) != schema:
                 reason = f"the columns of {source.settings.source} changed as the load began"
                 raise self._link.unavailable(0, reason, "Run again.")
             for rows in source.fetcher.stream(
@@ -98,10 +113,11 @@ def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
     if not columns:
         action = f"read {source.settings.source}"
         raise source.link.unreadable(action, "it has no columns", "Leave it out.")
-    return _schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
+    return schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
 
 
-def _schema_with_key(columns: list[ResultColumn], key: list[str]) -> pyarrow.Schema:
+def schema_with_key(columns: list[ResultColumn], key: list[str]) -> pyarrow.Schema:
+    """Return the schema of these columns, in which those of the key are marked."""
     return pyarrow.schema(
         with_key_position(field, key.index(field.name)) if field.name in key else field
         for field in schema_of(columns)
@@ -111,7 +127,7 @@ def _schema_with_key(columns: list[ResultColumn], key: list[str]) -> pyarrow.Sch
 def _table(
     spill: Spill, part: str, source: Source, columns: list[ResultColumn], key: list[str]
 ) -> pyarrow.Table:
-    schema = _schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
+    schema = schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
     if not (batches := spill.batches_of([part])):
         return schema.empty_table()
     return table_of(with_types(joined(batches), schema).columns, schema)

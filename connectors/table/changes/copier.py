@@ -14,7 +14,8 @@ from connectors.table.changes.slot.server import Server
 from connectors.table.databases.parts.columns import schema_of
 from connectors.table.databases.parts.errors import Errors
 from connectors.table.databases.parts.statements import Expression
-from connectors.table.databases.postgresql import PostgreSql, PostgreSqlSession, sent_encoding
+from connectors.table.databases.postgresql import PostgreSql, PostgreSqlSession
+from connectors.table.databases.postgresql_copy import sent_encoding
 from connectors.table.settings import Limit, Settings, Value
 from windowlog.access.sql.databases.types import ResultColumn
 from windowlog.rows.declared import declared_type, without_declarations

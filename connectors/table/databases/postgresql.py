@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 import operator
-import selectors
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future
 from datetime import UTC, datetime, timedelta
 from functools import partial
-from types import SimpleNamespace
 from typing import Any
 
 import pyarrow
-import pyarrow.csv
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
@@ -21,7 +18,7 @@ from connectors.table.databases.parts.checks import Checks
 from connectors.table.databases.parts.clock import Clock, Transactions
 from connectors.table.databases.parts.columns import Columns, schema_of
 from connectors.table.databases.parts.errors import WAITING, Errors
-from connectors.table.databases.parts.fetcher import PIECE_BYTES, Add, Fetcher
+from connectors.table.databases.parts.fetcher import Add, Fetcher
 from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Expression, Statements
 from connectors.table.databases.postgresql_catalog import (
@@ -30,6 +27,12 @@ from connectors.table.databases.postgresql_catalog import (
     list_transactions,
     outdates_snapshot,
     read_setters,
+)
+from connectors.table.databases.postgresql_copy import (
+    copy_psycopg,
+    copy_psycopg2,
+    copy_statement,
+    parse_csv,
 )
 from connectors.table.errors import CachedSequence, HiddenRows
 from connectors.table.settings import Value
@@ -40,8 +43,6 @@ from windowlog.access.sql.databases.types import ResultColumn
 from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitWarning
 from windowlog.retry import Backoff
-from windowlog.rows.postgresql_texts import decoded
-from windowlog.rows.unfit import table_of
 
 # These last for one transaction, so they also work behind pgbouncer.
 _SETTINGS = sql.text(
@@ -54,10 +55,6 @@ _INTERVALS = sql.text("SET LOCAL IntervalStyle = postgres")
 _SET_BACK = sql.text(
     "SELECT extract(timezone FROM now()) - extract(timezone FROM now() + interval '61 minutes')"
 )
-# Each piece begins with a line that is skipped, or Arrow would drop a value's byte order mark.
-_FIRST_LINE = b"-\n"
-_BYTES = pyarrow.binary()
-_Parse = Callable[[bytearray], None]
 _SIGNS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
 
 
@@ -127,15 +124,15 @@ class PostgreSqlFetcher(Fetcher):
 
         def parse(piece: bytearray) -> None:
             # The server is the slowest part, so it must not wait while a piece is parsed.
-            parsing.append(parser.submit(self._parse_csv, memoryview(piece), columns))
+            parsing.append(parser.submit(parse_csv, memoryview(piece), schema_of(columns)))
             if len(parsing) > 2:
                 add(parsing.pop(0).result())
 
         with ThreadPool(1) as parser:
             if connection.dialect.driver == "psycopg2":
-                _copy_psycopg2(*_prepare_copy(connection, select), parse)
+                copy_psycopg2(*_prepare_copy(connection, select), parse)
             else:
-                for piece in _copy_psycopg(*_prepare_copy(connection, select)):
+                for piece in copy_psycopg(*_prepare_copy(connection, select)):
                     parse(piece)
         for future in parsing:
             add(future.result())
@@ -149,24 +146,9 @@ class PostgreSqlFetcher(Fetcher):
         self, connection: sql.Connection, select: Select, columns: Sequence[ResultColumn]
     ) -> Iterator[pyarrow.Table]:
         """Parse each piece while the next one arrives."""
-        pieces = (memoryview(piece) for piece in _copy_psycopg(*_prepare_copy(connection, select)))
+        pieces = (memoryview(piece) for piece in copy_psycopg(*_prepare_copy(connection, select)))
         with ThreadPool(1) as parser:
-            yield from parser.map_ahead(partial(self._parse_csv, columns=columns), pieces, 2)
-
-    def _parse_csv(self, data: memoryview, columns: Sequence[ResultColumn]) -> pyarrow.Table:
-        if len(data) == len(_FIRST_LINE):
-            return schema_of(columns).empty_table()
-        kinds = [_BYTES if _is_encoded(column.type) else column.type for column in columns]
-        try:
-            rows = _read_csv(data, kinds)
-        except pyarrow.ArrowInvalid:
-            # Some value is special, such as infinity.
-            rows = _read_csv(data, [_BYTES] * len(columns))
-        arrays = [
-            decoded(array, column.type) if array.type == _BYTES else array
-            for column, array in zip(columns, rows.columns, strict=True)
-        ]
-        return table_of(arrays, schema_of(columns))
+            yield from parser.map_ahead(partial(parse_csv, columns=schema_of(columns)), pieces, 2)
 
 
 class PostgreSqlChecks(Checks):
@@ -275,15 +257,6 @@ def fix_settings(connection: sql.Connection, lock_wait_s: float, *, declares: bo
         connection.execute(_INTERVALS)
 
 
-def sent_encoding(driver: Any) -> str:
-    """Return the encoding in which to ask this connection's server for values.
-
-    SQL_ASCII stores any bytes. Asked for UTF-8, the server would fail on the first that are not.
-    """
-    is_raw = driver.info.parameter_status("server_encoding") == "SQL_ASCII"
-    return "SQL_ASCII" if is_raw else "UTF8"
-
-
 class _Untyped(sql.types.UserDefinedType[str]):
     """Keeps SQLAlchemy from guessing a parameter's type and adding a cast."""
 
@@ -294,79 +267,4 @@ def _prepare_copy(connection: sql.Connection, select: Select) -> tuple[Any, str,
     """Return the driver's connection, the COPY statement and its parameters."""
     compiled = select.compile(connection)
     driver: Any = connection.connection.driver_connection
-    statement = f"COPY ({compiled}) TO STDOUT (FORMAT csv, ENCODING '{sent_encoding(driver)}')"
-    return driver, statement, compiled.params
-
-
-def _copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
-    """Yield pieces of whole rows. psycopg's own loop costs several times as much per row."""
-    import psycopg
-
-    line = driver.pgconn
-    text = psycopg.ClientCursor(driver).mogrify(statement, values)  # type: ignore[arg-type]
-    result = line.exec_(text.encode(driver.info.encoding))
-    piece = bytearray(_FIRST_LINE)
-    take = line.get_copy_data
-    with selectors.DefaultSelector() as socket:
-        socket.register(line.socket, selectors.EVENT_READ)
-        while result.status == psycopg.pq.ExecStatus.COPY_OUT:
-            size, row = take(1)
-            while size > 0:
-                piece += row
-                size, row = take(1)
-            if size < 0:
-                result = line.get_result()
-            elif len(piece) >= PIECE_BYTES:
-                yield piece
-                piece = bytearray(_FIRST_LINE)
-            else:
-                socket.select()
-                line.consume_input()
-    if result.status != psycopg.pq.ExecStatus.COMMAND_OK:
-        error = psycopg.errors.error_from_result(result, driver.info.encoding)
-        raise error if error.sqlstate else psycopg.OperationalError(str(error))
-    while line.get_result() is not None:
-        pass
-    yield piece
-
-
-def _copy_psycopg2(driver: Any, statement: str, values: object, parse: _Parse) -> None:
-    piece = bytearray(_FIRST_LINE)
-
-    def write(row: bytes) -> None:
-        nonlocal piece
-        piece += row
-        if len(piece) >= PIECE_BYTES:
-            parse(piece)
-            piece = bytearray(_FIRST_LINE)
-
-    with driver.cursor() as cursor:
-        cursor.copy_expert(cursor.mogrify(statement, values), SimpleNamespace(write=write))
-    parse(piece)
-
-
-def _read_csv(data: memoryview, kinds: Sequence[pyarrow.DataType]) -> pyarrow.Table:
-    names = [str(index) for index in range(len(kinds))]
-    return pyarrow.csv.read_csv(
-        pyarrow.BufferReader(pyarrow.py_buffer(data)),
-        # A row must not be longer than a block.
-        pyarrow.csv.ReadOptions(
-            use_threads=False,
-            block_size=min(len(data) + 1, 2**31 - 1),
-            skip_rows=1,
-            column_names=names,
-        ),
-        pyarrow.csv.ParseOptions(newlines_in_values=True, ignore_empty_lines=False),
-        pyarrow.csv.ConvertOptions(
-            column_types=dict(zip(names, kinds, strict=True)),
-            null_values=[""],
-            true_values=["t"],
-            false_values=["f"],
-            strings_can_be_null=True,
-            quoted_strings_can_be_null=False,
-        ),
-    )
-
-
-def _is_encoded(kind: pyarrow.DataType) -> bool:
-    return bool(arrow.is_list(kind) or arrow.is_binary(kind))
+    return driver, copy_statement(driver, str(compiled)), compiled.params

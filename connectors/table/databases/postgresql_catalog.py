@@ -163,7 +163,7 @@ def _is_read_only(session: Any) -> bool:
 
 def read_setters(connection: sql.Connection, select: Select) -> tuple[str, list[str]]:
     """Return the SQL that sets the selected column in all writes, and its caching sequences."""
-    table, number = _origin(connection, select)
+    table, number = find_origin(connection, select)
     setters = []
     cached = []
     for column in connection.execute(_SETTERS, {"table": table, "number": number}):
@@ -187,7 +187,7 @@ def find_secured_tables(
     connection: sql.Connection, select: Select, known: Sequence[Secured]
 ) -> list[Secured]:
     """Return the tables of which row-level security may hide rows from this statement."""
-    table, _ = _origin(connection, select)
+    table, _ = find_origin(connection, select)
     secured = [Secured(*row) for row in connection.execute(_SECURED, {"table": table})]
     # Each test leaves an error in the server's log, so a known result is not tested again.
     if secured == known:
@@ -206,7 +206,7 @@ def find_secured_tables(
     return []
 
 
-def _origin(connection: sql.Connection, select: Select) -> tuple[int, int]:
+def find_origin(connection: sql.Connection, select: Select) -> tuple[int, int]:
     """Return the table's oid and the column's number, or zeros for an expression."""
     with connection.execute(select.limit(0)) as result:
         cursor: Any = result.cursor

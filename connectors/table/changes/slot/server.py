@@ -17,7 +17,8 @@ import sqlalchemy as sql
 from connectors.table.changes.position.coverage import visibility_test
 from connectors.table.changes.position.state import Position, lsn_text
 from connectors.table.changes.slot.stream import NoReplication, Session, Stream
-from connectors.table.databases.postgresql import fix_settings, sent_encoding
+from connectors.table.databases.postgresql import fix_settings
+from connectors.table.databases.postgresql_copy import sent_encoding
 from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind
 from connectors.table.link import Link
 from windowlog.access.sql.server_errors import RIGHTS, Trouble

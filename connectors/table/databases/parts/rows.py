@@ -28,6 +28,7 @@ from windowlog.rows.pieces import slices
 from windowlog.rows.special import has_infinity, is_beyond_python, printed
 from windowlog.rows.spill import Spill
 from windowlog.rows.unfit import is_mixed, joined, unmixed
+from windowlog.width import WindowLimits
 
 # A window is fetched in several statements. The first is small, to learn the width of the rows.
 _FIRST_ROWS = 1000
@@ -58,7 +59,11 @@ class Fetched:
 
 
 class Rows:
-    """Reads, counts and deletes the rows within limits on their cursor and key."""
+    """Reads, counts and deletes the rows within limits on their cursor and key.
+
+    Attributes:
+        window_limits: The most that the next `window` returns.
+    """
 
     def __init__(
         self,
@@ -76,6 +81,7 @@ class Rows:
         self._fetcher = fetcher
         self._errors = errors
         self._row_bytes = 1
+        self.window_limits = WindowLimits(settings.max_bytes, settings.max_rows)
 
     def narrow_limits(self, limits: list[Limit], count: int, bytes_max: int) -> list[Limit]:
         """Return limits that end just past `bytes_max`, if `fetch` cannot stop by itself."""
@@ -199,8 +205,8 @@ class Rows:
     def fetch_window(self, start: Sequence[Limit], ends: Sequence[Limit]) -> pyarrow.Table | None:
         """Like `window`, but without looking for changes of the columns afterwards."""
         kept = Spill()
-        max_rows = self._settings.max_rows
-        max_bytes = self._settings.max_bytes
+        max_rows = self.window_limits.count
+        max_bytes = self.window_limits.size_bytes
         rows_left = min(_FIRST_ROWS, max_rows)
         while rows_left and (bytes_left := max_bytes - kept.size_bytes) > max_bytes // 8:
             # Without the margins, slightly wider rows would have to be fetched twice.

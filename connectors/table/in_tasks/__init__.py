@@ -1,0 +1,1 @@
+"""Reads a large full load from PostgreSQL in the tasks of a cluster."""

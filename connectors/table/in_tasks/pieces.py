@@ -1,0 +1,137 @@
+"""Has tasks store a table on the executors, counts its pieces, and makes a frame of them."""
+
+from __future__ import annotations
+
+import gc
+import re
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from connectors.table.in_tasks import reading
+from connectors.tasks import as_dataframe
+from windowlog.access.urls import redacted
+from windowlog.rows.spill import Spill
+from windowlog.rows.unfit import joined
+from windowlog.spark.batches import collected
+from windowlog.spark.frames import note_source_schema
+from windowlog.spark.shipping import shipped
+from windowlog.spark.tasks import count_tasks
+from windowlog.spark.versions import (
+    count_slots,
+    map_in_arrow,
+    spark_schema,
+    stored_on_executors,
+)
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+
+_TASK_REASON = re.compile(rf"(?:{reading.FAILED}|(?:ModuleNotFound|Import)Error: )(.+)")
+_CANCELLED = re.compile(r"Job \d+ cancelled|OPERATION_CANCELED")
+_REASON_LETTERS = 300
+# Spark does not broadcast this much, and counts to an eighth of it within a second.
+_ESTIMATE_BYTES_MAX = 2**30
+
+
+class TasksFailed(Exception):
+    """Tasks have not read the load, which the driver still can. The text is the reason."""
+
+
+@dataclass(frozen=True, slots=True)
+class StoredRows:
+    """All rows of a table, which no longer need the database.
+
+    Attributes:
+        pieces: What the executors have stored.
+        attempts: The attempt of each reader whose pieces were counted.
+        special: The rows with special values, which are in the driver. `num_rows` includes them.
+    """
+
+    pieces: DataFrame
+    attempts: frozenset[str]
+    special: pyarrow.Table
+    num_rows: int
+
+    def as_frame(self, fitted: pyarrow.Table) -> DataFrame:
+        """Return the table's frame. `fitted` is what `Aside` has made of the special rows."""
+        columns = spark_schema(fitted.schema)
+        plain = self.pieces.where(f"kind = '{reading.PLAIN}'").select("attempt", "data")
+        unpack = shipped(partial(reading.unpack_pieces, self.attempts, fitted.schema))
+        frame: DataFrame = map_in_arrow(plain, unpack, columns)
+        if len(fitted):
+            frame = frame.union(as_dataframe(frame.sparkSession, fitted, columns))
+        note_source_schema(frame, fitted.schema)
+        return frame
+
+
+def store_rows(spark: SparkSession, job: reading.Job, size_bytes: int) -> StoredRows:
+    """Run the readers, and deal their pieces out to all slots. Raises TasksFailed."""
+    gc.collect()  # Spark keeps an earlier load's pieces while a reference cycle has their frame.
+    read = shipped(partial(reading.read_ranges, job))
+    partitions = max(count_slots(spark), count_tasks(spark, size_bytes))
+    with explaining_task_errors():
+        numbers = _number_readers(spark, len(job.selects), size_bytes)
+        dealt = map_in_arrow(numbers, read, reading.PIECES).repartition(partitions)
+        pieces = stored_on_executors(dealt)
+        sums = pieces.groupBy("reader", "attempt", "kind").sum("row_count")
+        counts = collected(sums.toDF("reader", "attempt", "kind", "row_count")).to_pylist()
+        has_special = any(count["kind"] == reading.SPECIAL for count in counts)
+        special = _collect_special(pieces) if has_special else job.schema.empty_table()
+    return StoredRows(
+        pieces=pieces,
+        attempts=frozenset(count["attempt"] for count in counts),
+        special=special,
+        num_rows=add_up(counts, len(job.selects), len(special)),
+    )
+
+
+def _number_readers(spark: SparkSession, count: int, size_bytes: int) -> DataFrame:
+    """Return a partition with the number of each reader.
+
+    Spark derives the table's size from this frame's, and ignores filters when it does. With a
+    range of only `count` numbers, a join would broadcast a table of any size.
+    """
+    step = 1 + min(size_bytes, _ESTIMATE_BYTES_MAX) // (8 * count)
+    numbers = spark.range(0, count * step, numPartitions=count)
+    return numbers.where(f"id % {step} = 0").selectExpr(f"id div {step} AS reader")
+
+
+def _collect_special(pieces: DataFrame) -> pyarrow.Table:
+    packed = collected(pieces.where(f"kind = '{reading.SPECIAL}'").select("data"))
+    return joined(Spill(map(reading.unpack, packed["data"])).tables())
+
+
+def add_up(counts: Sequence[Mapping[str, Any]], reader_count: int, special_count: int) -> int:
+    """Return the number of rows, or raise TasksFailed unless each reader has one whole attempt.
+
+    Two attempts cut the same rows into other pieces. If an executor is lost while the pieces are
+    dealt out, Spark may keep some of each.
+    """
+    attempts = {(count["reader"], count["attempt"]) for count in counts}
+    ended = sorted(count["reader"] for count in counts if count["kind"] == reading.END)
+    rows = Counter[str]()
+    for count in counts:
+        rows[count["kind"]] += count["row_count"]
+    is_one_each = len(attempts) == reader_count and ended == list(range(reader_count))
+    if not is_one_each or rows[reading.PLAIN] + special_count != rows[reading.END]:
+        raise TasksFailed("the rows that the executors stored are not those that they fetched")
+    return rows[reading.END]
+
+
+@contextmanager
+def explaining_task_errors() -> Iterator[None]:
+    """Raise TasksFailed for the failure of a job, unless somebody has cancelled it."""
+    try:
+        yield
+    except Exception as error:
+        if _CANCELLED.search(text := str(error)):
+            raise
+        found = _TASK_REASON.search(text)
+        reason = " ".join(redacted(found[1] if found else text).split())
+        raise TasksFailed(f"a task failed: {reason[:_REASON_LETTERS]}") from error
