@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import math
+from dataclasses import dataclass, replace
 
 from windowlog.arguments import known_arguments
 from windowlog.values import Plan
@@ -26,13 +27,22 @@ class WindowLimits:
     size_bytes: int
     count: int
 
+    def share_used_by(self, plan: Plan) -> float:
+        """Return the plan's size as a multiple of the limit that it comes nearest to."""
+        count = len(plan.parts) if plan.records is None else plan.records
+        return max((plan.bytes or 0) / self.size_bytes, count / self.count)
+
 
 def keep_usual(usual: WindowLimits, _widest: WindowLimits) -> WindowLimits:
     """Stand in for `InputContext.widen` outside a run."""
     return usual
 
 
-def allowed_rejects(max_rejects: int, *plans: Plan) -> int:
+def with_usual_windows(plan: Plan, usual: WindowLimits) -> Plan:
+    """Note in a widened plan how many windows within the usual limits it replaces."""
+    return replace(plan, usual_windows=max(1, math.ceil(usual.share_used_by(plan))))
+
+
+def allowed_rejects(max_rejects: int, plan: Plan) -> int:
     """Let `max_rejects` grow with a widened window, so that a larger cluster stops no job."""
-    usual_windows = max((plan.usual_windows for plan in plans), default=1)
-    return max(max_rejects, min(max_rejects * usual_windows, _WIDENED_REJECTS_MAX))
+    return max(max_rejects, min(max_rejects * plan.usual_windows, _WIDENED_REJECTS_MAX))

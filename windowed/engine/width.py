@@ -7,9 +7,7 @@ the same on any cluster. A local session divides a usual window among its cores 
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from windowlog.contracts import Sink, TakesWideWindows, has_ability
@@ -19,7 +17,7 @@ from windowlog.spark.sessions import session_setting
 from windowlog.spark.tasks import is_cluster
 from windowlog.spark.versions import count_slots
 from windowlog.values import Plan
-from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits
+from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits, with_usual_windows
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -90,7 +88,7 @@ class Width:
         """Return a new window's plans, with the number of usual windows in each widened one."""
         self._tell_how_to_widen(plans)
         widened = {
-            name: replace(plans[name], usual_windows=max(1, math.ceil(_share(plans[name], usual))))
+            name: with_usual_windows(plans[name], usual)
             for name, usual in self._widened_from.items()
         }
         return {**plans, **widened}
@@ -141,7 +139,9 @@ class Width:
 
     def _has_backlog(self, plans: Mapping[str, Plan]) -> bool:
         """Tell whether a limit may have ended a plan. Whole files can leave half of it unused."""
-        return any(2 * _share(plans[name], limits) > 1 for name, limits in self._limits.items())
+        return any(
+            2 * limits.share_used_by(plans[name]) > 1 for name, limits in self._limits.items()
+        )
 
 
 def stored_mark(facts: Facts) -> str:
@@ -165,9 +165,3 @@ def _limits_for(slots: int, usual: WindowLimits, widest: WindowLimits) -> Window
         size_bytes=max(usual.size_bytes, min(slots * BYTES_PER_SLOT, widest.size_bytes)),
         count=max(usual.count, min(slots * usual.count, widest.count)),
     )
-
-
-def _share(plan: Plan, limits: WindowLimits) -> float:
-    """Return the plan's size as a multiple of the limit that it comes nearest to."""
-    count = len(plan.parts) if plan.records is None else plan.records
-    return max((plan.bytes or 0) / limits.size_bytes, count / limits.count)

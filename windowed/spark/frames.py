@@ -28,6 +28,7 @@ from windowlog.contracts import (
 from windowlog.contracts.released import read_record_counts
 from windowlog.errors import KitError
 from windowlog.rows.declared import with_declarations
+from windowlog.spark.frames import source_schema
 from windowlog.spark.sessions import can_persist, is_connect
 from windowlog.spark.versions import (
     empty_like,
@@ -349,9 +350,8 @@ class Stager:
         frames = output if isinstance(output, Mapping) else {"": output}
         known, fresh = self._schemas.get(name, {}), {}
         for key, frame in frames.items():
-            # Only rows that are in the driver as their input gave them keep their source's types.
-            rows = (known_rows or {}).get(id(frame), frame)
-            source = rows.schema if isinstance(rows, pyarrow.Table) else None
+            # Only a frame that is as its input gave it keeps its source's types.
+            source = source_schema((known_rows or {}).get(id(frame), frame))
             # Schemas that differ only in metadata count as equal.
             columns = frame.schema, None if source is None else [one.metadata for one in source]
             if key not in known or known[key][0] != columns:

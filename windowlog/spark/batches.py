@@ -42,8 +42,10 @@ HEAP_SHARE = 1 / 8
 _DEFAULT_HEAP_BYTES = 2**30
 # Spark gives a task as many.
 _ATTEMPTS = 4
+# A task fails with this if its stored rows come from a speculative attempt that did not count.
+OTHER_COPY = "This executor has stored rows that the driver did not count"
 # Spark computes other lost data again by itself, but not that of `localCheckpoint`.
-LOST_BLOCK = re.compile(r"Checkpoint block \S+ not found")
+LOST_BLOCK = re.compile(rf"Checkpoint block \S+ not found|{OTHER_COPY}")
 _LENGTH = struct.Struct("!i")
 
 

@@ -36,7 +36,7 @@ from connectors.files.settings import WIDEST_LIMITS, Settings
 from windowlog.errors import tell
 from windowlog.spark.tasks import is_cluster
 from windowlog.values import Bounds, Json, Plan
-from windowlog.width import WindowLimits
+from windowlog.width import WindowLimits, with_usual_windows
 
 if TYPE_CHECKING:
     import pyarrow
@@ -212,7 +212,10 @@ class WindowPlanner:
         new_file_count = sum(piece.start == 0 for piece in pieces)
         size_bytes = sum(piece.length for piece in pieces)
         end = self.progress.index.end(new_file_count, size_bytes)
-        return Plan(tuple(map(to_part, pieces)), end, bytes=size_bytes)
+        plan = Plan(tuple(map(to_part, pieces)), end, bytes=size_bytes)
+        # The driver may count the rejects of many small files before the run sees their plan.
+        usual = self._settings.limits
+        return plan if limits == usual else with_usual_windows(plan, usual)
 
     def _plan_whole_files(self, after: Json, bounds: Bounds, completer: Completer) -> Plan:
         tree = self.lister.newest

@@ -21,16 +21,15 @@ from connectors.table.in_tasks import reading, server
 from connectors.table.in_tasks.pieces import (
     StoredRows,
     TasksFailed,
-    explaining_task_errors,
     store_rows,
 )
 from connectors.table.snapshot import Snapshot, schema_with_key
 from windowlog.access.sql.servers import task_login
-from windowlog.access.urls import redacted
 from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import warn
+from windowlog.executors import find_problem
 from windowlog.spark.sessions import can_persist
-from windowlog.spark.tasks import count_tasks, run_in_tasks
+from windowlog.spark.tasks import count_tasks
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -90,13 +89,15 @@ class TaskLoads:
             login = self._find_login()
         except _Unsuitable:
             return []
-        needs = ExecutorNeeds(
+        return [self._needs_for(login)]
+
+    def _needs_for(self, login: Login) -> ExecutorNeeds:
+        return ExecutorNeeds(
             packages=["pyarrow", login.driver],
             server=f"the database {self._link.name}",
             connect=partial(reading.log_in, login),
             has_fallback=True,
         )
-        return [needs]
 
     def read(self) -> dict[str, StoredRows | pyarrow.Table] | None:
         """Return the rows of all tables from one snapshot, or None if the driver must read them."""
@@ -149,10 +150,8 @@ class TaskLoads:
         return login
 
     def _try_login(self, login: Login) -> None:
-        with explaining_task_errors():
-            [problem] = run_in_tasks(self._context.spark, reading.find_login_problem, [login])
-        if problem:
-            raise _Unsuitable(f"the executors cannot log in: {redacted(problem)}")
+        if problem := find_problem(self._context.spark, self._needs_for(login)):
+            raise _Unsuitable(f"the executors {problem}")
 
     def _read_snapshot(
         self, connection: Connection, login: Login, large: Collection[str]

@@ -21,7 +21,7 @@ from windowlog.rows.unfit import joined
 from windowlog.spark.batches import collected
 from windowlog.spark.frames import note_source_schema
 from windowlog.spark.shipping import shipped
-from windowlog.spark.tasks import count_tasks
+from windowlog.spark.tasks import count_tasks, is_cancelled
 from windowlog.spark.versions import (
     count_slots,
     map_in_arrow,
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 _TASK_REASON = re.compile(rf"(?:{reading.FAILED}|(?:ModuleNotFound|Import)Error: )(.+)")
-_CANCELLED = re.compile(r"Job \d+ cancelled|OPERATION_CANCELED")
 _REASON_LETTERS = 300
 # Spark does not broadcast this much, and counts to an eighth of it within a second.
 _ESTIMATE_BYTES_MAX = 2**30
@@ -130,8 +129,9 @@ def explaining_task_errors() -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        if _CANCELLED.search(text := str(error)):
+        if is_cancelled(error):
             raise
+        text = str(error)
         found = _TASK_REASON.search(text)
         reason = " ".join(redacted(found[1] if found else text).split())
         raise TasksFailed(f"a task failed: {reason[:_REASON_LETTERS]}") from error

@@ -20,6 +20,7 @@ from connectors.table.databases.postgresql_copy import copy_in_pieces, parse_csv
 from windowlog.access.sql.login import Login
 from windowlog.rows.special import marked, may_have, printed
 from windowlog.rows.unfit import is_mixed, own_field, unmixed
+from windowlog.spark.batches import OTHER_COPY
 from windowlog.special_kinds import Special
 
 PIECES = "reader bigint, attempt string, kind string, row_count bigint, data binary"
@@ -57,15 +58,6 @@ class Job:
 def log_in(login: Login) -> None:
     """Connect and disconnect, or raise the driver's error."""
     login.connect().close()
-
-
-def find_login_problem(login: Login) -> str:
-    """Say why this machine cannot log in, or return ""."""
-    try:
-        log_in(login)
-    except Exception as error:  # noqa: BLE001 (each driver raises its own)
-        return _one_line(error)
-    return ""
 
 
 def read_ranges(job: Job, numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
@@ -187,7 +179,7 @@ def unpack_pieces(
     for batch in batches:
         # With speculation, a partition may be stored twice, and the driver has counted one copy.
         if not set(batch["attempt"].to_pylist()).issubset(attempts):
-            raise RuntimeError("This executor has pieces of a table that the driver did not count.")
+            raise RuntimeError(f"{OTHER_COPY}.")
         for rows in map(unpack, batch["data"]):
             columns = [
                 column if column.type == field.type else printed(column.combine_chunks())

@@ -258,7 +258,7 @@ def assert_falls_back(spark, database, reason, expected=NUMBERS):
 def test_executors_may_lack_the_package(spark, url, tasks, monkeypatch):
     ask(url, UNITS)
     monkeypatch.setattr(loads, "task_login", lambda _: Login("no_psycopg", (), {}))
-    assert_falls_back(spark, url, "cannot log in: No module named 'no_psycopg'")
+    assert_falls_back(spark, url, "cannot import no_psycopg: No module named 'no_psycopg'")
 
 
 def test_tasks_may_find_no_free_connection(spark, url, role, tasks, monkeypatch):

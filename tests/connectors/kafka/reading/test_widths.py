@@ -1,5 +1,7 @@
 """On a cluster, a backlog's window gives every slot an equal part, and replays anywhere."""
 
+from dataclasses import replace
+
 import pytest
 
 from connectors import KafkaInput
@@ -82,7 +84,7 @@ def test_a_wide_window_is_replayed_with_as_many_rejects_as_its_usual_ones(
 ):
     spark = request.getfixturevalue("spark") if "reader" in options else None
     options = options | {"on_bad_record": "set_aside", "spark": spark}
-    plan = widest_plan(broker, backlog, **options)
+    plan = replace(widest_plan(broker, backlog, **options), usual_windows=3)
 
     def replay(max_rejects):
         with running(broker, backlog, max_rejects=max_rejects, **options) as run:
