@@ -189,6 +189,7 @@ def check_options(given: Mapping[str, Any]) -> None:
         "lock_wait_s",
         "rows_per_statement",
         "max_rejects",
+        "max_connections",
         "exact",
     ):
         value = given[argument]
@@ -201,8 +202,9 @@ def check_options(given: Mapping[str, Any]) -> None:
             good = _is_number(value, int | float) and 0 <= value < 1e9
             allowed = "Pass a number of seconds, 0 or more"
         else:
-            good = _is_number(value, int) and value >= 1
-            allowed = "Pass a whole number of 1 or more"
+            least = 0 if argument == "max_connections" else 1
+            good = _is_number(value, int) and value >= least
+            allowed = f"Pass a whole number of {least} or more"
         if not good:
             raise BadArgument(argument=argument, value=value, allowed=allowed)
 

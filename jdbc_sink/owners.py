@@ -20,6 +20,7 @@ from jdbc_sink.ledger_claims import read_claims, write_claims
 from jdbc_sink.rows import ONLY
 from jdbc_sink.tables import deletes_rows
 from jdbc_sink.writing.clearing import Clearing
+from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.sql.locating import (
     KnownDatabase,
@@ -207,7 +208,9 @@ class Owners:
         for frame, target in self.survey(grouped).items():
             rows = staged[frame]
             groups = None
-            if target.counts_groups and isinstance(rows, pyarrow.Table):
+            if target.counts_groups and isinstance(rows, ServerRows):
+                groups = rows.groups
+            elif target.counts_groups and isinstance(rows, pyarrow.Table):
                 groups = count_by_group(rows.select(target.mode.by))
             count = partial(
                 _count_stored_groups, writer=self._tables.ready.writers[frame], rows=rows

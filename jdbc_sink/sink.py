@@ -32,6 +32,7 @@ from jdbc_sink.ledger import REDO, Ledger, row_name
 from jdbc_sink.ledger_site import Search, Site
 from jdbc_sink.loads.choice import Loads
 from jdbc_sink.loads.early_append import EarlyAppend
+from jdbc_sink.loads.server_limit import ServerLimit
 from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.mirrors.comparing import all_rows
@@ -48,6 +49,7 @@ from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
+from jdbc_sink.writing.server_rows import ServerRows
 from windowlog.access.hdfs.paths import HdfsPlace
 from windowlog.access.sql.databases.names import TableName
 from windowlog.access.sql.jdbc_properties import with_properties
@@ -55,6 +57,7 @@ from windowlog.access.sql.rights import need_file
 from windowlog.access.sql.server_urls import SERVER_ZONE, url_time_zone
 from windowlog.arguments import known_arguments
 from windowlog.contracts import (
+    ExecutorNeeds,
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
@@ -64,13 +67,17 @@ from windowlog.contracts import (
     Sink,
     StagesBatches,
     StartsOver,
+    TakesWideWindows,
+    UsesExecutors,
     WritesFiles,
+    stages_as_given,
 )
 from windowlog.contracts.asking import feeds_mirror
 from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import (
     BadArgument,
     KitError,
+    NotHeld,
     PreviousFailure,
     SinkNotPicklable,
     SinkUsedAlone,
@@ -92,6 +99,7 @@ from windowlog.ownership.targets import Target
 from windowlog.rows.modes import Columns, WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import NOT_IN_PYTHON
+from windowlog.width import DRIVER_WINDOW_BYTES
 from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
 
 if TYPE_CHECKING:
@@ -113,6 +121,9 @@ ROWS_PER_STATEMENT = 1_000_000
 # window. More rejects than this usually mean a wrong schema.
 MAX_REJECTS = 100
 
+# Together, these load a staging table much faster than one session can then apply it.
+MAX_CONNECTIONS = 8
+
 # A smaller window is written at once, which saves a thread and two round trips.
 BATCHES_FROM_BYTES = 2**20
 
@@ -126,7 +137,7 @@ BATCH_LOCK_WAIT_S = 600.0
 _file_turn = threading.RLock()
 
 _NOT_PICKLED = (
-    *("_database", "_url", "_connections", "_tables", "_letters", "_loads"),
+    *("_database", "_url", "_connections", "_tables", "_letters", "_loads", "_server_limit"),
     *("_ledger", "_committer", "_staged", "_early", "_attempted", "_sweeps", "_counts", "_sites"),
 )
 
@@ -144,6 +155,8 @@ class JdbcSink(
     KnowsOwners,
     WritesFiles,
     PreviewsRows,
+    TakesWideWindows,
+    UsesExecutors,
 ):
     """Writes each window to SQL tables, in one transaction with its ledger row.
 
@@ -208,6 +221,8 @@ class JdbcSink(
         table_names: With `{topic}` or `{table}`, a dict of other names for some frames' tables.
         other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.
+        max_connections: How many of a cluster's tasks load a staging table. With 0, each of the
+            frame's own tasks does, which saves a shuffle. Default: 8.
 
     Raises:
         BadArgument: An argument is invalid, or the database is not supported.
@@ -261,6 +276,7 @@ class JdbcSink(
         allow_empty: bool | None = None,
         table_names: Mapping[str, str] | None = None,
         other_rows: str | None = None,
+        max_connections: int = MAX_CONNECTIONS,
     ) -> None:
         self._arguments = {name: value for name, value in locals().items() if name != "self"}
         self._ledger_name = checked_table_name("ledger_table", ledger_table)
@@ -301,14 +317,24 @@ class JdbcSink(
         self._letters = (
             None if letters is None else DeadLetters(letters, given["max_rejects"], database)
         )
-        self._loads = self._make_loads(given["load"], given["spool"], engine, keep=keep)
+        self._loads = self._make_loads(given, engine, keep=keep)
+        self._server_limit = ServerLimit(database, self._connections)
         self._url = None if keep else engine.url
         self._sites: dict[tuple[str, ...], Site] = {}
 
-    def _make_loads(self, load: str, spool: Any, engine: Engine, *, keep: bool) -> Loads:
+    def _make_loads(self, given: Mapping[str, Any], engine: Engine, *, keep: bool) -> Loads:
+        load = given["load"]
+        spool = given["spool"]
         database, tables = self._database, None
         if spool is None and database.loader.task_loader() is not None:
-            tables = StagingTables(engine, database, self._connections, self._ledger_name.schema)
+            tables = StagingTables(
+                engine,
+                database,
+                self._connections,
+                self._ledger_name.schema,
+                max_connections=given["max_connections"],
+                has_fallback=load == "auto",
+            )
         file = engine.url.database if database.in_file and not keep else None
         return Loads(
             load, spool_place(spool, file), file, None if keep else str(engine.url), tables
@@ -405,7 +431,9 @@ class JdbcSink(
         run = f"{REDO}-{context.redo}" if context.redo else context.batch_run
         row = context.pipeline, row_name(context.sink, run)
         owner = str(self._ledger_name), *row
-        self._loads.open(owner, context.sink, schema=ledger.schema, is_copy=context.is_copy)
+        self._loads.open(
+            owner, context.sink, schema=ledger.schema, is_copy=context.is_copy, spark=context.spark
+        )
 
     def _site(self, context: SinkContext, connection: Connection) -> Site:
         """Find the ledger. A batch job opens the sink several times in one run."""
@@ -681,6 +709,23 @@ class JdbcSink(
         if self._tables.ready.uses_zone:
             self._keep_zone(wanted, replace(context, batch_run=None))
 
+    def executor_needs(self) -> Sequence[ExecutorNeeds]:
+        """Return what tasks need to fill a staging table or a spool."""
+        return self._loads.executor_needs([mode for _, mode in self._tables.modes])
+
+    def widest_window_bytes(self) -> int:
+        """Bound a window by what one transaction can take, and by the driver's disk."""
+        if self._database.in_file:
+            return DRIVER_WINDOW_BYTES
+        # Rows that the table rejects are found by trials in the driver.
+        may_use_driver = (
+            self._letters is not None
+            or not stages_as_given(self)
+            or not self._loads.spares_driver([mode for _, mode in self._tables.modes])
+        )
+        server_bytes = self._server_limit.read_bytes()
+        return min(server_bytes, DRIVER_WINDOW_BYTES) if may_use_driver else server_bytes
+
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver, a spool or a staging table, and check their values."""
         with self._staging(window) as early:
@@ -785,8 +830,13 @@ class JdbcSink(
         assert self._staged is not None, "stage() comes first"
         assert self._staged.window_id == window.id, "one window in flight"
         is_large = large_bytes(self._staged.rows.values()) > 0
-        with self._turn():
-            committer.hold(window, self._staged, self._early.take() if self._early else None)
+        try:
+            with self._turn():
+                committer.hold(window, self._staged, self._early.take() if self._early else None)
+        except NotHeld as error:
+            if any(isinstance(rows, ServerRows) for rows in self._staged.rows.values()):
+                self._loads.note_failed_commit(error)
+            raise
         self._counts = committer.counts
         for key in self._staged.rows or self._tables.ready.writers:
             self._tables.ready.writers[key].target.report_changes()

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import logging
+import tempfile
+import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 from uuid import uuid4
 
 import pyarrow
 
 from jdbc_sink.errors import SpoolFailed, StagingFailed
+from jdbc_sink.loads import sizes
 from jdbc_sink.loads import spools as spool_files
 from jdbc_sink.loads.spools import (
     HdfsSpools,
@@ -22,15 +25,17 @@ from jdbc_sink.loads.spools import (
     example_file,
     folder_beside,
 )
-from jdbc_sink.modes import OwnFunction
+from jdbc_sink.modes import Derived, Mode, OwnFunction
 from jdbc_sink.rows import Incomplete, Rows
 from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.errors import KitError
-from windowlog.spark.batches import consume_batches, estimated_bytes
-from windowlog.spark.sessions import is_connect
+from windowlog.access.sql.server_errors import FULL, TOO_SLOW, diagnose
+from windowlog.contracts import ExecutorNeeds
+from windowlog.errors import KitError, NotHeld
+from windowlog.spark.batches import consume_batches
+from windowlog.spark.tasks import is_cluster
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
+    from pyspark.sql import DataFrame, SparkSession
 
     from jdbc_sink.loads.early_append import EarlyAppend
     from jdbc_sink.loads.staging_tables import StagingTables
@@ -41,11 +46,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-# From about this size, load="auto" lets the tasks write. They work side by side, but each row is
-# written twice. Either way takes any size, so a wrong guess costs only time.
-EXECUTORS_FROM_BYTES = 256 * 2**20
-# Even a tiny record takes about 100 bytes with its metadata.
-_TINY_RECORD_BYTES = 100
+# What kept the tasks from staging may have passed by then, such as a lack of connections.
+STAGE_AGAIN_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,10 +78,13 @@ class Loads:
         tables: StagingTables | None,
     ) -> None:
         self._tables = tables
-        self._can_stage = True
+        # When the tasks last failed to stage, unless they have succeeded since.
+        self._failed_s: float | None = None
         self._is_copy = False
-        # The size of each table's previous window.
-        self._last_bytes: dict[str, int] = {}
+        self._is_on_cluster = False
+        self._has_had_large_window = False
+        # Each table's previous window.
+        self._last: dict[str, sizes.Fetched] = {}
         self._load = load
         self._hdfs = place if isinstance(place, HdfsPlace) else None
         self._remote = None if self._hdfs is None else HdfsSpools(self._hdfs, ())
@@ -92,7 +97,13 @@ class Loads:
         self._sink = ""
 
     def open(
-        self, owner: Sequence[str], sink: str, *, schema: str | None = None, is_copy: bool = False
+        self,
+        owner: Sequence[str],
+        sink: str,
+        *,
+        schema: str | None = None,
+        is_copy: bool = False,
+        spark: SparkSession | None = None,
     ) -> None:
         """Begin a run. `owner` identifies the sink within its database.
 
@@ -102,10 +113,28 @@ class Loads:
         names = self._database, *owner
         self._folders = SpoolFolders(self._place, names, is_default=not self._is_shared)
         self._remote = None if self._hdfs is None else HdfsSpools(self._hdfs, names)
-        self._sink, self._is_copy = sink, is_copy
-        self._can_stage = True
+        self._sink = sink
+        self._is_copy = is_copy
+        self._is_on_cluster = is_cluster(spark)
         if self._tables is not None:
-            self._tables.open(owner, sink, schema)
+            cluster = spark if self._is_on_cluster else None
+            self._tables.open(owner, sink, schema, cluster)
+
+    def spares_driver(self, modes: Sequence[Mode]) -> bool:
+        """Tell whether a large window has shown that its rows need not pass through the driver."""
+        return self._has_had_large_window and self._failed_s is None and all(map(_can_stage, modes))
+
+    def executor_needs(self, modes: Sequence[Mode]) -> list[ExecutorNeeds]:
+        """Return what the tasks need for a staging table or a spool."""
+        if self._tables is not None:
+            may_stage = self._load != "driver" and any(map(_can_stage, modes))
+            return [self._tables.executor_needs()] if may_stage else []
+        if self._load != "executors" or all(isinstance(mode, Derived) for mode in modes):
+            return []
+        if self._remote is not None:
+            return [self._remote.executor_needs()]
+        folder = tempfile.gettempdir() if self._place is None else self._folders.place
+        return [ExecutorNeeds(packages=("pyarrow",), writes=(folder,))]
 
     def fetch(self, frame: Frame, request: Request) -> Rows | ServerRows:
         """Return the rows, or raise SpoolFailed or StagingFailed. Spark's errors propagate."""
@@ -116,49 +145,65 @@ class Loads:
             # A spool ends up in the driver too, so "auto" would gain nothing by one.
             if self._load == "executors":
                 return self._spooled(frame, request)
-        # A function gets its rows in the driver in any case.
-        elif writer.kinds and not isinstance(writer.target.mode, OwnFunction):
+        elif writer.kinds and _can_stage(writer.target.mode):
             if self._load == "executors":
                 return self._staged(frame, request)
-            if self._load == "auto" and self._can_stage and self._is_large(frame, request):
+            if self._load == "auto" and self._should_stage(frame, request):
                 return self._staged_if_possible(frame, request)
         return self._collected(frame, request)
 
-    def _is_large(self, frame: DataFrame, request: Request) -> bool:
-        """Guess from the window's input and the previous window, or else from Spark's estimate."""
+    def _should_stage(self, frame: DataFrame, request: Request) -> bool:
+        if self._failed_s is not None and time.monotonic() - self._failed_s < STAGE_AGAIN_S:
+            return False
+        window = request.window
+        last = self._last.get(str(request.writer.target.name))
+        if not self._is_on_cluster:
+            return sizes.is_large_locally(frame, window, last)
+        self._has_had_large_window |= sizes.planned_bytes(window) >= sizes.CLUSTER_FROM_BYTES
         # A copy's small windows arrive as Arrow tables, so tasks have read this one.
-        if self._is_copy and not _runs_here(frame.sparkSession):
-            return True
-        plans = request.window.plans.values()
-        input_bytes = sum(max(p.bytes or 0, (p.records or 0) * _TINY_RECORD_BYTES) for p in plans)
-        last_bytes = self._last_bytes.get(str(request.writer.target.name))
-        if last_bytes is None and all(p.bytes is None and p.records is None for p in plans):
-            return estimated_bytes(frame) >= EXECUTORS_FROM_BYTES
-        return max(input_bytes, last_bytes or 0) >= EXECUTORS_FROM_BYTES
+        return self._is_copy or sizes.is_large_on_cluster(frame, window, last)
 
     def _staged_if_possible(self, frame: DataFrame, request: Request) -> Rows | ServerRows:
         try:
             return self._staged(frame, request)
         except StagingFailed as error:
-            message = "Sink %s loads through the driver, because the executors cannot: %s. %s"
-            logger.warning(message, self._sink, error.values["reason"], error.values["remedy"])
-            self._can_stage = False
+            self._fall_back(f"{error.values['reason']}. {error.values['remedy']}")
         return self._collected(frame, request)
+
+    def note_failed_commit(self, error: NotHeld) -> None:
+        """Have the retry use the driver, if the staging table may be what has failed the commit."""
+        cause = error.__cause__
+        if self._load != "auto" or cause is None:
+            return
+        if isinstance(cause, Incomplete) or diagnose(cause) in (FULL, TOO_SLOW):
+            self._fall_back(f"their staging table was not applied: {error.values['reason']}.")
+
+    def _fall_back(self, explanation: str) -> None:
+        level = logging.WARNING if self._failed_s is None else logging.DEBUG
+        message = "Sink %s loads through the driver, because the executors cannot: %s"
+        logger.log(level, message, self._sink, explanation)
+        self._failed_s = time.monotonic()
 
     def _staged(self, frame: DataFrame, request: Request) -> ServerRows:
         assert self._tables is not None
         rows = self._tables.fill(
             frame, request.schema, request.writer, request.window, request.max_rejects
         )
-        self._last_bytes[str(request.writer.target.name)] = rows.size_bytes
+        self._failed_s = None
+        self._has_had_large_window = True
+        self._note_size(request, rows.size_bytes)
         return rows
 
     def _collected(self, frame: DataFrame, request: Request) -> pyarrow.Table:
         target = request.writer.target
         keep = partial(request.early.keep_all, target.database)
         kept = consume_batches(frame, request.schema, keep)
-        self._last_bytes[str(target.name)] = kept.size_bytes
+        self._note_size(request, kept.size_bytes)
         return kept.table(request.schema)
+
+    def _note_size(self, request: Request, size_bytes: int) -> None:
+        fetched = sizes.Fetched(sizes.planned_bytes(request.window), size_bytes)
+        self._last[str(request.writer.target.name)] = fetched
 
     def _spooled(self, frame: DataFrame, request: Request) -> Rows:
         window, schema, size = request.window, request.schema, request.writer.rows_per_statement
@@ -210,6 +255,6 @@ class Loads:
             self._remote.close()
 
 
-def _runs_here(spark: Any) -> bool:
-    """Return whether Spark's tasks are known to run on this machine."""
-    return not is_connect(spark) and str(spark.conf.get("spark.master", "")).startswith("local")
+def _can_stage(mode: Mode) -> bool:
+    """A function, a mirror and a history get their rows in the driver in any case."""
+    return not isinstance(mode, OwnFunction | Derived)

@@ -7,9 +7,10 @@ import json
 import os
 import shutil
 import tempfile
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
@@ -18,10 +19,11 @@ import pyarrow
 import pyarrow.parquet as parquet
 
 from jdbc_sink.rows import Incomplete, Spool, SpoolFile
-from windowlog.access.hdfs.in_tasks import login_of
+from windowlog.access.hdfs.in_tasks import login_of, task_client
 from windowlog.access.hdfs.paths import HdfsPlace
 from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
 from windowlog.caller import words
+from windowlog.contracts import ExecutorNeeds
 from windowlog.spark.versions import save_to_source
 from windowlog.storage.hdfs import explain_hdfs_error
 
@@ -225,6 +227,11 @@ class HdfsSpool:
             self.spools.copy(f"{self.folder}/{file['name']}", target / file["name"])
 
 
+def _try_hdfs(login: Mapping[str, Any], folder: str) -> None:
+    with task_client(login) as client:
+        client.status(folder, strict=False)
+
+
 class HdfsSpools:
     """The HDFS counterpart of SpoolFolders. It raises the same errors as HdfsStorage."""
 
@@ -243,6 +250,14 @@ class HdfsSpools:
     def example(self) -> str:
         """A sample URL of a spool file."""
         return f"{self._place.text.rstrip('/')}/sink/log.1.attempt/rows.parquet"
+
+    def executor_needs(self) -> ExecutorNeeds:
+        """Return the packages and the login of the tasks."""
+        return ExecutorNeeds(
+            packages=("pyarrow", "hdfs"),
+            server=f"the spool {self.place}",
+            connect=partial(_try_hdfs, login_of(self._place), self._place.path),
+        )
 
     def make(self, log_id: str, window_id: int) -> HdfsSpool:
         """Create a folder for one attempt."""

@@ -1,7 +1,7 @@
 """Staging tables on a server, which Spark's tasks fill and the window's transaction reads.
 
 Each task attempt marks its rows with a UUID and returns it with their number. Spark hands the
-driver one receipt for each partition, and only rows with those UUIDs count.
+driver one receipt for each task, and only rows with those UUIDs count.
 
 `windowed_stage_SINK_LOG_WINDOW_TOKEN` belongs to one attempt at one window. Another driver's table
 is dropped only after its window is committed, because until then that driver may commit it.
@@ -16,6 +16,8 @@ import logging
 import re
 import time
 from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
@@ -25,19 +27,19 @@ from jdbc_sink.connections import Connections, one_line
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnavailable, DatabaseUnusable, StagingFailed
 from jdbc_sink.loads.claims import Claim, is_released
 from jdbc_sink.loads.spools import folder_name
-from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, staging_schema, task_function
+from jdbc_sink.loads.staging_jobs import TaskFailed, run_job, try_executors
+from jdbc_sink.loads.staging_table_tasks import Job, Notes, staging_schema, try_login
 from jdbc_sink.writing.conversions import converted_schema
 from jdbc_sink.writing.server_rows import ServerRows, unpacked
 from windowlog.access.sql.databases.names import TableName, execute
 from windowlog.access.sql.servers import task_login
 from windowlog.access.urls import redacted
+from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import KitError, NotHeld
-from windowlog.spark.sessions import without_jvm_logs
-from windowlog.spark.versions import for_python_tasks
 
 if TYPE_CHECKING:
     import pyarrow
-    from pyspark.sql import DataFrame
+    from pyspark.sql import DataFrame, SparkSession
     from sqlalchemy import Connection, Engine
 
     from jdbc_sink.databases.base import Database
@@ -50,9 +52,14 @@ logger = logging.getLogger(__name__)
 _OTHERWISE = 'Or pass load="driver", or a folder that the driver and the executors share as spool=.'
 _PACKAGES = {"psycopg": '"psycopg[binary]" pgpq', "psycopg2": "psycopg2-binary pgpq"}
 _PACKAGES |= {"pymysql": '"PyMySQL[rsa]"', "MySQLdb": "mysqlclient"}
-_TASK_ERROR = re.compile(rf"{FAILED} (import|connect|load): (.*)")
-# Spark needs these itself, before any code of ours runs.
-_NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
+_SAME_PYTHON = (
+    "Give every executor the driver's versions of Python and pyarrow: pip install pyarrow pandas."
+    " If they are installed, set PYSPARK_PYTHON to the Python that has them."
+)
+_RIGHTS = (
+    "Allow this user to CREATE and DROP tables in the schema of the ledger table, and to INSERT"
+    " and SELECT their rows."
+)
 _NAME = re.compile(
     r"windowed_stage_[0-9a-f]{12}_(?P<log>[0-9a-f]{8})_(?P<window>\d+)_(?P<token>[ct]?[0-9a-f]+)"
 )
@@ -66,11 +73,25 @@ LONGEST_RUN_S = 7 * 24 * 3600
 
 
 class StagingTables:
-    """The staging tables of one sink, in `schema`. Call `open` first."""
+    """The staging tables of one sink, in `schema`. Call `open` first.
+
+    `has_fallback` says that the driver takes the rows after StagingFailed.
+    """
 
     def __init__(
-        self, engine: Engine, database: Database, connections: Connections, schema: str | None
+        self,
+        engine: Engine,
+        database: Database,
+        connections: Connections,
+        schema: str | None,
+        *,
+        max_connections: int,
+        has_fallback: bool,
     ) -> None:
+        self._max_connections = max_connections
+        self._has_fallback = has_fallback
+        self._cluster: SparkSession | None = None
+        self._have_tasks_worked = False
         self._engine = engine
         self._database = database
         self._connections = connections
@@ -81,14 +102,33 @@ class StagingTables:
         self._stuck: dict[TableName, float] = {}
         self._prefix = self._sink = ""
 
-    def open(self, owner: Sequence[str], sink: str, schema: str | None = None) -> None:
+    def open(
+        self, owner: Sequence[str], sink: str, schema: str | None, cluster: SparkSession | None
+    ) -> None:
         """Begin a run. `owner` identifies the sink within its database.
 
         With `schema`, new tables go there, and old ones are looked for in both schemas.
+        `cluster` is the run's session, unless that is a local one.
         """
+        self._have_tasks_worked &= cluster is self._cluster
+        self._cluster = cluster
         self._prefix = f"windowed_stage_{folder_name(owner)[:12]}_"
         self._sink = sink
         self._schema = schema or self._first_schema
+
+    def executor_needs(self) -> ExecutorNeeds:
+        """Return the packages and the login of the tasks."""
+        login = None
+        # `preflight` has already reported a login that fails in the driver.
+        with suppress(sql.exc.DBAPIError, ConnectionError):
+            login = task_login(self._engine)
+        driver = self._engine.dialect.loaded_dbapi.__name__
+        return ExecutorNeeds(
+            packages=("pyarrow", driver, *self._database.loader.task_packages),
+            server=f"the database {self._connections.name}",
+            connect=None if login is None else partial(try_login, login),
+            has_fallback=self._has_fallback,
+        )
 
     def fill(
         self,
@@ -109,12 +149,26 @@ class StagingTables:
             login, loader = self._login(window), self._database.loader.task_loader()
             table = self._create(stored, window, login)
             assert loader is not None
-            job = Job(login, loader.load_rows, table, schema, writer.rules(), max_rejects)
+            job = Job(
+                login=login,
+                load_rows=loader.load_rows,
+                table=table,
+                schema=schema,
+                rules=writer.rules(),
+                max_rejects=max_rejects,
+                group_columns=writer.target.mode.by,
+            )
             receipts = self._run(frame, job, window)
         except DatabaseUnavailable as error:
             reason = f"{self._connections.name} is unavailable: {error.values['reason']}"
             raise NotHeld(sink=self._sink, window_id=window.id, reason=reason) from error
         refused = unpacked((each.refused for each in receipts if each.refused), schema)
+        notes = Notes()
+        for receipt in receipts:
+            notes.add(Notes(**json.loads(receipt.notes)))
+        if len(refused):
+            order = sorted(range(len(refused)), key=notes.refused_places.__getitem__)
+            refused = refused.take(order)
         # These rows are not in the table. They would be lost if the driver found no fault in them.
         for number in range(min(len(refused), max_rejects + 1)):
             if writer.refusal(refused.slice(number, 1)) is None:
@@ -130,7 +184,9 @@ class StagingTables:
             num_rows=sum(each.stored for each in receipts),
             size_bytes=sum(each.size_bytes for each in receipts),
             refused=refused,
-            rounded=dict(pair for each in receipts for pair in json.loads(each.rounded).items()),
+            rounded={column: value for _, column, value in sorted(notes.rounded, reverse=True)},
+            groups=notes.groups,
+            order_sql=self._database.loader.staging_order_sql,
         )
 
     def _login(self, window: Window) -> Login:
@@ -154,16 +210,18 @@ class StagingTables:
         def create(connection: Connection) -> str:
             name = TableName(self._new_name(window, login), self._schema)
             table = self._quoted(connection, name)
+            # In MySQL, a user who may create a table may still be unable to drop or read it.
+            execute(connection, f"DROP TABLE IF EXISTS {table}")
             execute(connection, self._database.loader.staging_table_sql(table, columns))
             self._own.append(name)
+            execute(connection, f"INSERT INTO {table} SELECT * FROM {table}")
             return table
 
         try:
             return self._connections.run(create)
         except (DatabaseUnusable, DatabaseFailed) as error:
             reason = f"a staging table cannot be created: {error.values['reason']}"
-            remedy = "Allow this user to CREATE and DROP tables in the schema of the ledger table."
-            raise self._failed(window, reason, remedy) from None
+            raise self._failed(window, reason, _RIGHTS) from None
 
     def _new_name(self, window: Window, login: Login) -> str:
         """Return a name for a table. A batch run claims it before other runs can see it."""
@@ -180,45 +238,46 @@ class StagingTables:
         return TableName(table.name, schema).quoted(connection)
 
     def _run(self, frame: DataFrame, job: Job, window: Window) -> list[Any]:
-        function = task_function(job)
-        # mapInArrow takes a dot in a column's name for a path.
-        numbered = for_python_tasks(frame).toDF(
-            *(f"c{number}" for number in range(len(job.schema)))
-        )
         try:
-            with without_jvm_logs():
-                receipts = numbered.mapInArrow(function, RECEIPT)
-            return list(receipts.collect())
-        except Exception as error:
-            if found := _TASK_ERROR.search(str(error)):
-                raise self._task_failure(found[1], redacted(found[2]), job, window) from None
-            if found := _NO_ARROW.search(str(error)):
-                package = (found[1] or found[2]).lower()
-                remedy = (
-                    f"Run this for the driver and every executor: pip install {package}. If it is"
-                    " installed, set PYSPARK_PYTHON to the Python that has it."
-                )
-                raise self._failed(window, found[0], remedy) from error
-            raise
+            if self._cluster is not None and not self._have_tasks_worked:
+                try_executors(self._cluster, job)
+            receipts = run_job(frame, job, 0 if self._cluster is None else self._max_connections)
+        except TaskFailed as failure:
+            self._have_tasks_worked = False
+            error = self._task_failure(failure.step, failure.reason, job, window)
+            # The driver's own attempt may need the space.
+            self._drop(self._own.pop())
+            raise error from None
+        self._have_tasks_worked = True
+        return receipts
 
     def _task_failure(self, step: str, reason: str, job: Job, window: Window) -> KitError:
-        if step == "load":
-            reason = f"a task could not fill the staging table: {reason}"
-            return NotHeld(sink=self._sink, window_id=window.id, reason=reason)
+        if step == "connect":
+            return self._no_connection(window, reason)
         if step == "import":
             packages = _PACKAGES.get(job.login.driver, job.login.driver)
             return self._failed(window, reason, f"On every executor, run: pip install {packages}.")
-        return self._no_connection(window, reason)
+        if step != "load":
+            return self._failed(window, reason, _SAME_PYTHON)
+        reason = f"a task could not fill the staging table: {reason}"
+        if not self._has_fallback:
+            return NotHeld(sink=self._sink, window_id=window.id, reason=reason)
+        self._raise_if_outage()
+        return self._failed(window, reason, "If this repeats, look for the cause on the server.")
 
     def _no_connection(self, window: Window, reason: str) -> StagingFailed:
-        # If the driver has lost its connection too, this reports an outage instead.
-        with self._connections.transaction(reads=True) as connection:
-            execute(connection, "SELECT 1")
+        self._raise_if_outage()
         remedy = (
             "Check that every executor can reach the server under this URL and has the files that"
-            " it names, and that the server allows one connection for each running task."
+            " it names, and that the server allows one connection for each running task. On a"
+            " cluster, max_connections= limits these tasks."
         )
         return self._failed(window, f"tasks cannot connect: {reason}", remedy)
+
+    def _raise_if_outage(self) -> None:
+        """Raise DatabaseUnavailable if the driver has lost its connection too."""
+        with self._connections.transaction(reads=True) as connection:
+            execute(connection, "SELECT 1")
 
     def _failed(self, window: Window, reason: str, remedy: str) -> StagingFailed:
         return StagingFailed(

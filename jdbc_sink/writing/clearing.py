@@ -95,7 +95,7 @@ class Clearing:
     @contextmanager
     def _groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> Iterator[str]:
         if isinstance(rows, ServerRows):
-            yield rows.source(self.connection)
+            yield rows.unordered_source(self.connection)
             return
         with self.target.database.loader.from_item(
             self.connection, distinct(rows.select(by))

@@ -22,20 +22,18 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.parts.values import ValueCheck
     from jdbc_sink.writing.conversions import Conversion
 
-_NUMBER_BYTES = 8
 
-
-def packed(rows: pyarrow.Table, number: int = 0) -> bytes:
-    """Return the rows as bytes that sort by `number`."""
+def packed(rows: pyarrow.Table) -> bytes:
+    """Return the rows as compressed bytes."""
     buffer, options = pyarrow.BufferOutputStream(), pyarrow.ipc.IpcWriteOptions(compression="zstd")
     with pyarrow.ipc.new_stream(buffer, rows.schema, options=options) as writer:
         writer.write_table(rows)
-    return number.to_bytes(_NUMBER_BYTES, "big") + bytes(buffer.getvalue())
+    return bytes(buffer.getvalue())
 
 
 def unpacked(parts: Iterable[bytes], schema: pyarrow.Schema) -> pyarrow.Table:
     """Return the rows of several results of `packed`."""
-    streams = (pyarrow.ipc.open_stream(bytes(part[_NUMBER_BYTES:])) for part in parts)
+    streams = (pyarrow.ipc.open_stream(bytes(part)) for part in parts)
     return pyarrow.Table.from_batches([batch for each in streams for batch in each], schema)
 
 
@@ -78,9 +76,11 @@ class ServerRows:
     """Converted and checked rows in a staging table.
 
     Attributes:
-        attempts: The UUIDs of the attempts that count, in the order of their partitions.
+        attempts: The UUIDs of the attempts that count.
         refused: The rows that failed a conversion or check in a task, as Spark gave them.
         rounded: The `rounded_values` that the tasks found.
+        groups: The `count_by_group` of an overwrite of groups, if it is known.
+        order_sql: The clause with which a subquery gives the rows in the frame's order.
     """
 
     connections: Connections
@@ -93,15 +93,27 @@ class ServerRows:
     size_bytes: int
     refused: pyarrow.Table
     rounded: Mapping[str, str]
+    groups: dict[str, int] | None
+    order_sql: str
 
     def source(self, connection: Connection) -> str:
-        """Return a subquery with the rows. Raise Incomplete if the server has lost any."""
+        """Return a subquery with the rows in order. Raise Incomplete if the server has lost any.
+
+        The order decides which row wins a conflict, which id a row gets, and what triggers see.
+        """
         found = execute(connection, f"SELECT count(*) {self._from}").scalar_one()
         if found != self.num_rows:
             raise Incomplete(self._loss(found))
+        return self._subquery(connection, self.order_sql)
+
+    def unordered_source(self, connection: Connection) -> str:
+        """Return a cheaper subquery for questions about the rows. Only `source` notices a loss."""
+        return self._subquery(connection, "")
+
+    def _subquery(self, connection: Connection, order_sql: str) -> str:
         names = enumerate(self.schema.names)
         columns = ", ".join(f"c{number} AS {quote(connection, name)}" for number, name in names)
-        return f"(SELECT {columns} {self._from}) staged"
+        return f"(SELECT {columns} {self._from} {order_sql}) staged"
 
     def read(self) -> pyarrow.Table:
         """Return the rows in the frame's order. Possible only with dead letters."""
@@ -111,23 +123,22 @@ class ServerRows:
         return rows
 
     def _originals(self, connection: Connection) -> pyarrow.Table:
-        query = f"SELECT attempt, original {self._from} AND original IS NOT NULL"
-        place = {attempt: number for number, attempt in enumerate(self.attempts)}
+        query = f"SELECT place, original {self._from} AND original IS NOT NULL"
         options = {"no_parameters": True, "stream_results": True, "max_row_buffer": 1}
-        order: list[tuple[int, bytes, int]] = []
+        order: list[tuple[int, int]] = []
         found = Spill()
         with connection.exec_driver_sql(query, execution_options=options) as result:
-            for attempt, original in result:
-                order.append((place[attempt], bytes(original[:_NUMBER_BYTES]), len(order)))
+            for place, original in result:
+                order.append((place, len(order)))
                 found.add(unpacked([original], self.schema))
         parts = found.tables()
-        batches = (batch for *_, at in sorted(order) for batch in parts[at].to_batches())
+        batches = (batch for _, at in sorted(order) for batch in parts[at].to_batches())
         return pyarrow.Table.from_batches(batches, self.schema)
 
     @property
     def _from(self) -> str:
         attempts = ", ".join(f"'{attempt}'" for attempt in self.attempts) or "NULL"
-        return f"FROM {self.table} WHERE attempt IN ({attempts})"
+        return f"FROM {self.table} loaded WHERE attempt IN ({attempts})"
 
     def _loss(self, found: int) -> str:
         return (

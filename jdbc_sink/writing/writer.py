@@ -47,6 +47,10 @@ _FOR_VALUES = (
     "Correct or filter the value {words.in_transform}, change the column's type in the table, or"
     ' set such rows aside with dead_letters="rejected".'
 )
+_LATER_WINS = (
+    ". A lower limit does not divide a window that is logged. To let the later file or record win,"
+    " see docs/sql_loads.md#a-key-twice-in-one-window"
+)
 _REMEDY = "Remove COMMIT, ROLLBACK, close() and anything that implies them from your code."
 _BLOCKED = (
     f"tried to end the sink's transaction. That was blocked, and nothing was written. {_REMEDY}"
@@ -320,7 +324,7 @@ class Writer:
     ) -> None:
         if isinstance(rows, ServerRows):
             source = rows.source(connection)
-            repeats = self.repeats(connection, source, window)
+            repeats = self.repeats(connection, rows.unordered_source(connection), window)
             self._apply(connection, source, window, repeats=repeats)
         elif (
             len(split := self.target.database.loader.split_rows(rows, self.rows_per_statement)) == 1
@@ -413,10 +417,10 @@ class Writer:
         key = ", ".join(f"{name}={value!r}" for name, value in pairs)
         sink = self.target.sink
         advice = f"Or pass the mode an {words().order_by} column that tells them apart"
-        choices = [
-            (f"Combine these rows {words().in_transform}, and run again", ""),
-            change_of_mode(advice, sink, window),
-        ]
+        combine = f"Combine these rows {words().in_transform}, and run again"
+        if any(len(plan.parts) > 1 for plan in window.plans.values()):
+            combine += _LATER_WINS
+        choices = [(combine, ""), change_of_mode(advice, sink, window)]
         error = AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
         return error.fixed_by(*self._orderings())
 

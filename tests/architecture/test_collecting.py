@@ -22,7 +22,7 @@ ALLOWED = {
     # What tasks report about their work.
     "connectors/files/reading/executors_source.py": 1,
     "connectors/kafka/reading/in_tasks.py": 4,
-    "jdbc_sink/loads/staging_tables.py": 1,
+    "jdbc_sink/loads/staging_jobs.py": 1,
     "file_sink/writing/uploading.py": 3,  # a row for each file, a header, and no rows
     "lake_sink/cluster/scattered.py": 1,
     "lake_sink/tasks.py": 1,

@@ -45,7 +45,8 @@ def stumble(trouble, signals, batches):
 
 def copy(spark, database, trouble):
     sinks = {
-        "table": JdbcSink(database, table="lines", load="executors"),
+        # Without a shuffle, the tasks that stumble are those that load.
+        "table": JdbcSink(database, table="lines", load="executors", max_connections=0),
         "files": FileSink("out", format="json"),
     }
 

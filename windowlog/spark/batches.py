@@ -67,6 +67,18 @@ def estimated_bytes(frame: Any) -> float:
     return float(str(frame._jdf.queryExecution().optimizedPlan().stats().sizeInBytes()))
 
 
+def is_summary(frame: Any) -> bool:
+    """Tell whether the frame's rows are known to come from an aggregation or a limit."""
+    if not is_classic(frame):
+        return False
+    node = frame._jdf.queryExecution().analyzed()
+    while node.nodeName() not in ("Aggregate", "GlobalLimit"):
+        if node.children().size() != 1:
+            return False
+        node = node.children().head()
+    return True
+
+
 def collected(frame: Any, schema: pyarrow.Schema | None = None) -> pyarrow.Table:
     """Return the rows of a DataFrame or table. Beyond the budget, they are mapped from a file.
 

@@ -27,10 +27,13 @@ _ROW_KEY = "windowed_row BIGINT AUTO_INCREMENT INVISIBLE PRIMARY KEY"
 class MySqlLoader(Loader):
     """Loads rows in the same way in the driver and in tasks."""
 
+    # InnoDB reads a table in the order of its key. MariaDB would ignore ORDER BY in a subquery.
+    staging_order_sql = ""
+
     def staging_table_sql(self, table: str, columns: str) -> str:
-        """Return the statement that creates a staging table."""
-        # On MariaDB, the key's counter would let only one task load at a time.
-        return f"CREATE TABLE {table} ({columns} /*!80023 , {_ROW_KEY} */) {TABLE_OPTIONS_SQL}"
+        """Return the statement that creates a staging table, which keeps the frame's order."""
+        key = "PRIMARY KEY (place, attempt(32))"
+        return f"CREATE TABLE {table} ({columns}, {key}) {TABLE_OPTIONS_SQL}"
 
     @contextmanager
     def relation(self, connection: Connection, rows: pyarrow.Table) -> Iterator[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -12,7 +12,11 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.mysql.sessions import MySqlSessions
-from jdbc_sink.databases.parts.transactions import Transactions
+from jdbc_sink.databases.parts.transactions import (
+    INPUT_BYTES_PER_S,
+    SERVER_BYTES_PER_INPUT_BYTE,
+    Transactions,
+)
 from windowlog.access.sql.databases.mysql.catalog import error_number
 from windowlog.access.sql.databases.names import TableName, execute
 from windowlog.access.sql.server_errors import diagnose
@@ -41,6 +45,13 @@ _ENDS = re.compile(
       | set \s+ password | set\b [^;]* \bautocommit
     ) \b"""
 )
+# A transaction keeps its row locks in the buffer pool, and replicas lag while they apply it.
+_WIDEST_BYTES = 2**30
+_LIMITS = """
+SHOW VARIABLES WHERE Variable_name IN ('wsrep_on', 'group_replication_group_name',
+    'max_binlog_cache_size', 'max_tmp_session_space_usage', 'max_statement_time',
+    'max_execution_time')
+"""
 
 
 class MySqlTransactions(Transactions):
@@ -64,6 +75,12 @@ class MySqlTransactions(Transactions):
         if self._sessions.is_in_utc() and not connection.info.get("windowed_in_utc"):
             execute(connection, "SET time_zone = '+00:00'")
             connection.info["windowed_in_utc"] = True
+
+    def widest_window_bytes(self, connection: Connection) -> int:
+        """Stay well within the server's limits, and the time for which PyMySQL awaits an answer."""
+        settings = {row.Variable_name: row.Value for row in execute(connection, _LIMITS)}
+        driver = connection.connection.driver_connection
+        return widest_bytes_with(settings, getattr(driver, "_read_timeout", None))
 
     @contextmanager
     def guard(self, connection: Connection) -> Iterator[None]:
@@ -130,6 +147,21 @@ class MySqlTransactions(Transactions):
             yield second
         finally:
             discard_connection(second)
+
+
+def widest_bytes_with(settings: Mapping[str, str], read_timeout_s: float | None) -> int:
+    """Return the widest window for these variables. Each server has only some, and 0 means off."""
+    # Galera and group replication limit a transaction's size, and a large one stalls all members.
+    if settings.get("wsrep_on") == "ON" or settings.get("group_replication_group_name"):
+        return 0
+    limits = (
+        int(settings.get("max_binlog_cache_size", 0)) / SERVER_BYTES_PER_INPUT_BYTE,
+        int(settings.get("max_tmp_session_space_usage", 0)) / SERVER_BYTES_PER_INPUT_BYTE,
+        float(settings.get("max_statement_time", 0)) * INPUT_BYTES_PER_S,
+        int(settings.get("max_execution_time", 0)) / 1000 * INPUT_BYTES_PER_S,
+        (read_timeout_s or 0) * INPUT_BYTES_PER_S,
+    )
+    return int(min([_WIDEST_BYTES, *filter(None, limits)]))
 
 
 def ends_transaction(text: str) -> bool:

@@ -32,9 +32,13 @@ class Loader:
 
     Attributes:
         temporary_table: The name by which SQL refers to the temporary table RELATION.
+        staging_order_sql: The clause with which a subquery reads staging table `loaded` in order.
+        task_packages: The modules that `task_loader` imports, beside pyarrow and the driver.
     """
 
     temporary_table = RELATION
+    staging_order_sql = "ORDER BY loaded.place"
+    task_packages: Sequence[str] = ()
 
     def __init__(self, catalog: Catalog, types: Types, sessions: Sessions) -> None:
         self._catalog = catalog

@@ -17,6 +17,11 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
 _TRANSACTION_CONTROL = re.compile(r"(?i)(^|;)\s*(abort|begin|commit|end|start|rollback(?!\s+to))\b")
+# A logged window cannot be made smaller, so both guesses are very careful. This is about 2,500 rows
+# of CSV in a second, or ten times as many of a compressed file.
+INPUT_BYTES_PER_S = 256 * 2**10
+# The input may be compressed, and a server's log has the old and the new row of an update.
+SERVER_BYTES_PER_INPUT_BYTE = 32
 
 
 class Transactions:
@@ -42,6 +47,13 @@ class Transactions:
         the caller retries, and only its COMMIT may wait. The ledger is read next, so an earlier
         driver's commit in flight must count as a lock, here or in `locking_query`.
         """
+
+    def widest_window_bytes(self, connection: Connection) -> int:
+        """Return how much input a server can commit in one transaction, with its present settings.
+
+        The default keeps windows at their usual size, because the server's limits are unknown.
+        """
+        return 0
 
     @contextmanager
     def guard(self, connection: Connection) -> Iterator[None]:

@@ -45,6 +45,7 @@ class PostgreSqlLoader(Loader):
     """Uses COPY, or JSON in a setting for a small window."""
 
     temporary_table = f"pg_temp.{RELATION}"
+    task_packages = ("pgpq",)
 
     def from_item(self, connection: Connection, rows: pyarrow.Table) -> AbstractContextManager[str]:
         """Pass a few plain rows in a setting of the transaction instead of a temporary table.

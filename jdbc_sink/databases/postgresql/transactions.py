@@ -11,7 +11,11 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.databases.guard import Guard
-from jdbc_sink.databases.parts.transactions import Transactions
+from jdbc_sink.databases.parts.transactions import (
+    INPUT_BYTES_PER_S,
+    SERVER_BYTES_PER_INPUT_BYTE,
+    Transactions,
+)
 from jdbc_sink.databases.postgresql.sessions import driver_of
 from windowlog.access.sql.databases.names import TableName, execute
 from windowlog.access.sql.databases.postgresql.catalog import ask_about_table, table_query
@@ -47,6 +51,15 @@ _CONTROL = re.compile(
 )
 # The first number tells these locks from those of other programs.
 _OVERWRITE_LOCK = table_query("pg_advisory_xact_lock(2003398244, CAST(c.oid AS integer))")
+# One session applies a window, so more width would gain nothing, and need more disk space.
+_WIDEST_BYTES = 4 * 2**30
+# Timeouts are in milliseconds, and 0 turns them off. The size is in KiB, and -1 turns it off.
+_LIMITS = f"""
+SELECT CAST(setting AS bigint) * {INPUT_BYTES_PER_S} / 1000 FROM pg_settings
+WHERE name IN ('statement_timeout', 'transaction_timeout') AND setting <> '0'
+UNION ALL SELECT CAST(setting AS bigint) * 1024 / {SERVER_BYTES_PER_INPUT_BYTE} FROM pg_settings
+WHERE name = 'temp_file_limit' AND setting <> '-1'
+"""
 
 
 class PostgreSqlTransactions(Transactions):
@@ -56,6 +69,10 @@ class PostgreSqlTransactions(Transactions):
         """Limit lock waits and make the commit durable, for this transaction only."""
         wait_ms = math.ceil(min(max(lock_wait_s * 1000, 1), _TIMEOUT_MS_MAX))  # 0 waits forever
         execute(connection, _BEGIN.format(wait_ms=wait_ms))
+
+    def widest_window_bytes(self, connection: Connection) -> int:
+        """Stay well within the timeouts, and within the limit on the files of a sort."""
+        return int(min([_WIDEST_BYTES, *execute(connection, _LIMITS).scalars()]))
 
     @contextmanager
     def guard(self, connection: Connection) -> Iterator[None]:

@@ -1,12 +1,15 @@
 """Jobs that need a Spark of their own: `python -m tests.jdbc_sink.loads.jobs NAME FOLDER URL…`."""
 
+import json
 import logging
 import os
+import signal
 import sys
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
 from pyspark import TaskContext
+from pyspark.sql import SparkSession
 
 from jdbc_sink.loads import staging_table_tasks
 from tests.jdbc_sink.loads.world import Driver, staging_tables
@@ -56,6 +59,36 @@ def retried(folder, *urls):
     driver = Driver(urls[0], name="wide", table="wide")
     with closing(driver.sink):
         driver.hold(spark.range(0, 100, 1, 2).selectExpr("repeat(string(id), 20000) AS word"))
+    spark.stop()
+
+
+def troubled(folder, url, settings):
+    """On a cluster, a task that has loaded its rows kills its own executor."""
+    run = staging_table_tasks.Job.run
+
+    def is_first(name):
+        with suppress(FileExistsError):
+            (folder / name).mkdir()
+            return True
+        return False
+
+    def unlucky(job, batches):
+        receipt = run(job, batches)
+        # By then, the driver has the receipts of some tasks, and others have yet to start.
+        if TaskContext.get().partitionId() == 3 and is_first("killed"):
+            daemon = Path(f"/proc/{os.getppid()}/stat").read_text()
+            os.kill(int(daemon.rpartition(")")[2].split()[1]), signal.SIGKILL)
+            os._exit(1)
+        return receipt
+
+    staging_table_tasks.Job.run = unlucky
+    spark = SparkSession.builder.config(map=json.loads(settings)).getOrCreate()
+    rows = spark.range(0, 3000, 1, 30).selectExpr("'w' AS word", "id AS n")
+    # Each computation gives a partition's rows in another order.
+    mixed = rows.selectExpr("*", "reflect('java.util.UUID', 'randomUUID') AS chance")
+    driver = Driver(url, spark=spark, load="executors", mode="overwrite", by="word")
+    with closing(driver.sink):
+        driver.hold(mixed.sortWithinPartitions("chance").drop("chance"))
     spark.stop()
 
 

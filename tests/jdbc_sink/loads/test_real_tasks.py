@@ -1,5 +1,6 @@
 """Staging tables that real Spark tasks fill."""
 
+import json
 import subprocess
 import sys
 from pathlib import Path
@@ -54,6 +55,16 @@ def test_an_error_of_the_frame_stays_sparks_own(spark, postgresql_url, start):
     with pytest.raises(Exception, match="in the transform") as raised:
         start(postgresql_url, load="executors").stage(rows)
     assert not isinstance(raised.value, KitError)
+
+
+def test_a_lost_executor_costs_a_retry(tmp_path, postgresql_url, spark_cluster, monkeypatch):
+    monkeypatch.setenv("PYSPARK_PYTHON", spark_cluster.python)
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    settings = spark_cluster.settings() | {"spark.executor.cores": "1", "spark.cores.max": "2"}
+    done = run("troubled", tmp_path, postgresql_url, json.dumps(settings))
+    assert "Lost executor" in done.stderr
+    assert words(postgresql_url) == [("w", number) for number in range(3000)]
+    assert staging_tables(postgresql_url) == []
 
 
 def test_retried_tasks_without_the_kit_write_each_row_once(tmp_path, postgresql_url, mariadb_url):

@@ -203,7 +203,7 @@ def test_auto_goes_by_the_plan_and_the_previous_window(postgresql_url, start, pl
 
 
 def test_auto_lets_tasks_write_after_a_window_that_was_large(postgresql_url, start, monkeypatch):
-    monkeypatch.setattr("jdbc_sink.loads.choice.EXECUTORS_FROM_BYTES", 20)
+    monkeypatch.setattr("jdbc_sink.loads.sizes.EXECUTORS_FROM_BYTES", 20)
     driver, rows = start(postgresql_url), three()
     for _ in range(2):
         driver.hold(rows, replace(driver.story.window(), plans={"lines": Plan((), 1, 1)}))

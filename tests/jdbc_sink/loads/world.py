@@ -1,5 +1,6 @@
 """A sink on a real server, and a frame whose tasks run in this process."""
 
+from dataclasses import replace
 from types import SimpleNamespace
 
 import pyarrow
@@ -11,9 +12,13 @@ from windowlog.spark.versions import to_arrow
 
 
 class Tasks:
-    """A frame with one task for each Arrow table. Of a task's `attempts`, the last one counts."""
+    """A frame with one task for each Arrow table. Of a task's `attempts`, the last one counts.
 
-    def __init__(self, *partitions, attempts=1, before=lambda: None):
+    `tasks` may list the numbers of each task's partitions, in the order in which the tasks run.
+    """
+
+    def __init__(self, *partitions, attempts=1, before=lambda: None, tasks=None):
+        self.tasks = tasks or [[number] for number in range(len(partitions))]
         self.partitions = partitions
         self.attempts = attempts
         self.before = before
@@ -29,25 +34,37 @@ class Tasks:
     def toDF(self, *names):  # noqa: N802
         return self
 
+    def selectExpr(self, *columns):  # noqa: N802
+        return self
+
     def mapInArrow(self, function, schema):  # noqa: N802
         self.ways.append("executors")
-        return SimpleNamespace(collect=lambda: [self._run(function, p) for p in self.partitions])
+        return SimpleNamespace(collect=lambda: [self._run(function, task) for task in self.tasks])
 
-    def _run(self, function, partition):
+    def _batches(self, task):
+        for number in task:
+            rows = self.partitions[number]
+            places = pyarrow.array([(number << 33) + at for at in range(len(rows))], "int64")
+            names = [f"c{at}" for at in range(rows.num_columns)]
+            yield from rows.rename_columns(names).append_column("place", places).to_batches(2)
+
+    def _run(self, function, task):
         self.before()
         for _ in range(self.attempts):
-            (receipt,) = function(iter(partition.to_batches(2)))
+            (receipt,) = function(self._batches(task))
         return SimpleNamespace(**receipt.to_pylist()[0])
 
 
 class Driver:
     """An open sink. With a `story`, it is a second driver of the same pipeline."""
 
-    def __init__(self, url, story=None, name="out", **arguments):
+    def __init__(self, url, story=None, name="out", spark=None, **arguments):
         where = {} if "tables" in arguments else {"table": "words"}
         self.sink = JdbcSink(url, **where | arguments)
         self.story = story or Story(self.sink)
         self.story.open(self.sink, name, story and "22222222-2222-2222-2222-222222222222")
+        if spark is not None:
+            self.sink.open(replace(self.sink._opened().context, spark=spark))
         if story is None:
             self.sink.adopt(None, self.story.beginning)
 

@@ -1,0 +1,94 @@
+"""The Spark jobs of a staging table: one tries the executors, and one fills the table."""
+
+from __future__ import annotations
+
+import logging
+import re
+from typing import TYPE_CHECKING, Any
+
+from jdbc_sink.connections import one_line
+from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, task_function, try_job
+from windowlog.access.urls import redacted
+from windowlog.caller import words
+from windowlog.errors import ExecutorLost
+from windowlog.spark.tasks import run_in_tasks
+from windowlog.spark.versions import for_python_tasks, map_in_arrow
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame, SparkSession
+
+logger = logging.getLogger(__name__)
+
+_TASK_ERROR = re.compile(rf"{FAILED} (import|connect|convert|load): (.*)")
+# Spark needs these itself, before any code of ours runs.
+_NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
+_CAUSE = re.compile(r"\w+(?:Error|Exception): (?!Job aborted|Traceback)(\S.*)")
+_CANCELLED = re.compile(r"Job \d+ cancelled|OPERATION_CANCELED")
+# Spark gives up if it has to repeat a shuffle, and the rows then come in another order.
+_NOT_REPEATABLE = re.compile(r"indeterminate (output|results|stage)|cannot rollback \w+ .*stage")
+# Spark gives a task as many.
+_ATTEMPTS = 4
+
+
+class TaskFailed(Exception):
+    """Tasks failed at the `step` "start", "import", "connect", "convert" or "load"."""
+
+    def __init__(self, step: str, reason: str) -> None:
+        super().__init__(step, redacted(reason))
+        self.step, self.reason = self.args
+
+
+def try_executors(spark: SparkSession, job: Job) -> None:
+    """Raise TaskFailed if a task could not do the job, before the frame is computed for it.
+
+    This task has none of the user's code, so even an unknown error is not the transform's.
+    """
+    try:
+        (failure,) = run_in_tasks(spark, try_job, [job])
+    except Exception as error:
+        failure = str(error)
+        # A ConnectionError means that Spark's JVM is gone.
+        if isinstance(error, ConnectionError) or _CANCELLED.search(failure):
+            raise
+    if failure is not None:
+        _raise_if_known(failure)
+        cause = _CAUSE.search(failure)
+        raise TaskFailed("start", one_line(cause[1] if cause else failure)[:300].rstrip("."))
+
+
+def run_job(frame: DataFrame, job: Job, task_count: int) -> list[Any]:
+    """Return the tasks' receipts, or raise TaskFailed. Errors of the frame itself propagate.
+
+    If `task_count` is 0, each of the frame's own tasks loads its rows.
+    """
+    function = task_function(job)
+    for _ in range(_ATTEMPTS):
+        rows = _for_tasks(frame, len(job.schema), task_count)
+        try:
+            return list(map_in_arrow(rows, function, RECEIPT).collect())
+        except Exception as error:
+            _raise_if_known(str(error))
+            if not _NOT_REPEATABLE.search(str(error)):
+                raise
+        logger.warning("Spark has lost a partition, so all are computed again.")
+    raise ExecutorLost(reason=f"they lost a {words().window}'s rows {_ATTEMPTS} times")
+
+
+def _for_tasks(frame: DataFrame, column_count: int, task_count: int) -> Any:
+    """Add each row's place in the frame, and give the rows to so many tasks."""
+    # mapInArrow takes a dot in a column's name for a path.
+    renamed = for_python_tasks(frame).toDF(*(f"c{number}" for number in range(column_count)))
+    placed = renamed.selectExpr("*", "monotonically_increasing_id() AS place")
+    if not task_count:
+        return placed
+    # With `coalesce`, the transform would run in these few tasks too. Each partition goes whole to
+    # one task. If it were divided, the parts could come from two computations in different orders.
+    parts = placed.selectExpr("*", "spark_partition_id() AS part")
+    return parts.repartition(task_count, "part").drop("part").sortWithinPartitions("place")
+
+
+def _raise_if_known(message: str) -> None:
+    if found := _TASK_ERROR.search(message):
+        raise TaskFailed(found[1], found[2]) from None
+    if found := _NO_ARROW.search(message):
+        raise TaskFailed("start", found[0]) from None
