@@ -715,14 +715,13 @@ class JdbcSink(
 
     def widest_window_bytes(self) -> int:
         """Bound a window by what one transaction can take, and by the driver's disk."""
+        # The driver finds rejected rows by trials, whose cost grows faster than the window.
+        if self._letters is not None:
+            return 0
         if self._database.in_file:
             return DRIVER_WINDOW_BYTES
-        # Rows that the table rejects are found by trials in the driver.
-        may_use_driver = (
-            self._letters is not None
-            or not stages_as_given(self)
-            or not self._loads.spares_driver([mode for _, mode in self._tables.modes])
-        )
+        modes = [mode for _, mode in self._tables.modes]
+        may_use_driver = not (stages_as_given(self) and self._loads.spares_driver(modes))
         server_bytes = self._server_limit.read_bytes()
         return min(server_bytes, DRIVER_WINDOW_BYTES) if may_use_driver else server_bytes
 

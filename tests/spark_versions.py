@@ -28,6 +28,15 @@ _CORE = {
     "connectors/files/reading/test_readers.py": [],
     "connectors/files/reading/test_row_groups.py": ["test_tasks_share_a_file_and_keep_its_order"],
     "connectors/test_table_copies.py": [],
+    "connectors/files/planning/test_surveys.py": ["test_the_driver_fetches_no_byte_of_a_bucket"],
+    "connectors/files/reading/test_scans.py": ["test_the_driver_of_a_cluster_fetches_no_rows"],
+    "connectors/table/test_in_tasks.py": [
+        "test_a_replay_is_read_by_few_tasks_and_transformed_on_all_slots"
+    ],
+    "connectors/test_tasks.py": ["test_every_slot_transforms_the_drivers_rows"],
+    "lake_sink/cluster/test_merge.py": ["test_tasks_merge_as_the_model_does[iceberg-sums-1]"],
+    "file_sink/writing/test_measuring.py": ["test_tasks_hash_and_count_the_files[parquet]"],
+    "windowed/spark/test_labels.py": [],
     "connectors/files/reading/test_record_count.py": [],
     "windowlog/rows/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
     "windowlog/spark/test_batches.py": [],

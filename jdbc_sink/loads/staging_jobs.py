@@ -11,7 +11,7 @@ from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, task_funct
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import ExecutorLost
-from windowlog.spark.tasks import run_in_tasks
+from windowlog.spark.tasks import is_cancelled, run_in_tasks
 from windowlog.spark.versions import for_python_tasks, map_in_arrow
 
 if TYPE_CHECKING:
@@ -23,7 +23,6 @@ _TASK_ERROR = re.compile(rf"{FAILED} (import|connect|convert|load): (.*)")
 # Spark needs these itself, before any code of ours runs.
 _NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
 _CAUSE = re.compile(r"\w+(?:Error|Exception): (?!Job aborted|Traceback)(\S.*)")
-_CANCELLED = re.compile(r"Job \d+ cancelled|OPERATION_CANCELED")
 # Spark gives up if it has to repeat a shuffle, and the rows then come in another order.
 _NOT_REPEATABLE = re.compile(r"indeterminate (output|results|stage)|cannot rollback \w+ .*stage")
 # Spark gives a task as many.
@@ -47,8 +46,7 @@ def try_executors(spark: SparkSession, job: Job) -> None:
         (failure,) = run_in_tasks(spark, try_job, [job])
     except Exception as error:
         failure = str(error)
-        # A ConnectionError means that Spark's JVM is gone.
-        if isinstance(error, ConnectionError) or _CANCELLED.search(failure):
+        if is_cancelled(error):
             raise
     if failure is not None:
         _raise_if_known(failure)
