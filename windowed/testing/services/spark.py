@@ -17,7 +17,7 @@ from typing import Any
 from windowed.spark.class_archive import find_archive
 from windowed.spark.session import SHORT_LIVED, quoted
 from windowed.testing.services.daemon import READY_S_MAX, Daemon, LocalService, find_java, free_port
-from windowlog.arguments import known_arguments
+from windowlog.arguments import check_count, known_arguments
 from windowlog.spark.versions import java_versions
 
 _HOST = "127.0.0.1"
@@ -134,7 +134,7 @@ class _SparkService(LocalService):
 
 @known_arguments
 class SparkClusterService(_SparkService):
-    """A real standalone Spark cluster on this machine: a master and two workers with two cores.
+    """A real standalone Spark cluster on this machine: a master and two workers.
 
     Use it in a `with` block, or call `start` and `stop`. `master` and each of `workers` can be
     stopped, killed, paused and restarted. Killing a worker also kills its executors and drivers.
@@ -145,6 +145,7 @@ class SparkClusterService(_SparkService):
 
     Args:
         folder: The folder for settings and logs. Default: a temporary one, deleted on stop.
+        cores: The task slots of each worker, which may exceed the machine's cores. Default: 2.
 
     Raises:
         ServiceUnavailable: On start, if Java is missing.
@@ -156,8 +157,10 @@ class SparkClusterService(_SparkService):
         True
     """
 
-    def __init__(self, folder: str | Path | None = None) -> None:
+    def __init__(self, folder: str | Path | None = None, *, cores: int = 2) -> None:
+        check_count("cores", cores)
         super().__init__("spark", folder)
+        self._cores = cores
         port, self._web_port, self._rest_port = free_port(), free_port(), free_port()
         self.url = f"spark://{_HOST}:{port}"
         self.python = str(self.folder / "python" / "bin" / "python")
@@ -176,7 +179,8 @@ class SparkClusterService(_SparkService):
 
     def _worker(self, name: str, host: str) -> Daemon:
         arguments = ["org.apache.spark.deploy.worker.Worker", "--host", host, "--webui-port", "0"]
-        arguments += ["--cores", "2", "--memory", "4g", "--work-dir", str(self.folder / name)]
+        arguments += ["--cores", str(self._cores), "--memory", "4g"]
+        arguments += ["--work-dir", str(self.folder / name)]
         variables = {"PYTHONPATH": "", "PYSPARK_PYTHON": self.python}
         return self._daemon(name, [*arguments, self.url], "Successfully registered", variables)
 
