@@ -30,6 +30,7 @@ _SERVERS = (
     "server_small_windows",
 )
 _JOBS = ("stream_batches", "stream_overhead", "batch_job", "overwrite")
+_CLUSTER = ("wide_cluster", "driver_cpu", "one_machine")
 NAMES = (
     "loading",
     "end_to_end",
@@ -52,6 +53,7 @@ NAMES = (
     "lake_spark_writes",
     "kafka_sink",
     "rabbit_input",
+    *_CLUSTER,
 )
 # Names that stand for several benchmarks.
 GROUPS = {
@@ -59,6 +61,7 @@ GROUPS = {
     "csv": tuple(name for name in NAMES if name.startswith("csv_")),
     "servers": _SERVERS,
     "jobs": _JOBS,
+    "cluster": _CLUSTER,
 }
 
 

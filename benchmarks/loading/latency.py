@@ -13,6 +13,7 @@ from confluent_kafka import Producer
 
 from benchmarks.harness.cpu import own_seconds
 from benchmarks.harness.stats import median, percentile
+from benchmarks.harness.versions import ROOT
 from benchmarks.loading.job import TABLE, Job
 from benchmarks.loading.orders import encoded
 from benchmarks.loading.process import START_MAX_S, Program, started
@@ -50,13 +51,23 @@ class Latency:
 
 
 def latency(
-    name: str, broker: str, server: PostgresService, folder: Path, *, warm_up_s: int, timed_s: int
+    name: str,
+    broker: str,
+    server: PostgresService,
+    folder: Path,
+    *,
+    warm_up_s: int,
+    timed_s: int,
+    kit: Path = ROOT,
 ) -> Latency:
     """Feed a program that follows a new topic. The warm-up begins when its first row is visible."""
     rows = (warm_up_s + timed_s) * RECORDS_A_SECOND
     job = Job("json", empty(broker).name, rows, broker, follow=True)
     values = encoded(job.format, 0, rows).to_pylist()
-    with started(name, job, server, folder, _INDEX) as program, ThreadPoolExecutor(1) as pool:
+    with (
+        started(name, job, server, folder, _INDEX, kit=kit) as program,
+        ThreadPoolExecutor(1) as pool,
+    ):
         ready, over = threading.Event(), threading.Event()
         feeding = pool.submit(_feed, job, values, ready, over)
         try:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from benchmarks.harness.cpu import own_seconds
 from benchmarks.harness.memory import descendants, resident_mb
+from benchmarks.harness.versions import ROOT, environment_for
 from benchmarks.loading.job import Job
 from benchmarks.loading.orders import check_table, create_table
 from benchmarks.sql.server_race import jdbc_jars
@@ -26,7 +27,6 @@ from windowlog.spark.versions import (
     scala_module,
 )
 
-ROOT = Path(__file__).parents[2]
 _SAMPLE_EVERY_S = 0.02
 # Finding a program's processes reads all of /proc, which would disturb it at every sample.
 _SEARCH_EVERY_S = 0.25
@@ -47,22 +47,17 @@ class Usage:
 class Program:
     """A running program. A thread samples its memory and CPU time until `close`."""
 
-    def __init__(self, name: str, job: Job, folder: Path) -> None:
+    def __init__(self, name: str, job: Job, folder: Path, kit: Path) -> None:
         self.job = replace(job, jars=_spark_jars(job) if name == "stream" else "")
         self.job.save(folder)
         self._output = folder / "output.txt"
-        environment = os.environ | {
-            "PYTHONPATH": str(ROOT),
-            "PYSPARK_PYTHON": sys.executable,
-            "SPARK_LOCAL_IP": "127.0.0.1",
-        }
         os.sync()  # Otherwise the program's first sync waits for what others wrote.
         self._start_s = time.perf_counter()
         with self._output.open("wb") as output:
             self._process = subprocess.Popen(
                 [sys.executable, "-m", "benchmarks.loading.programs", name],
                 cwd=folder,
-                env=environment,
+                env=environment_for(kit),
                 stdout=output,
                 stderr=output,
                 start_new_session=True,
@@ -139,14 +134,14 @@ def _spark_jars(job: Job) -> str:
 
 @contextmanager
 def started(
-    name: str, job: Job, server: PostgresService, folder: Path, *statements: str
+    name: str, job: Job, server: PostgresService, folder: Path, *statements: str, kit: Path = ROOT
 ) -> Iterator[Program]:
     """Start a program on a new table that the statements may alter, and check it afterwards."""
     database = server.create_database()
     try:
         create_table(database, *statements)
         with tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as place:
-            program = Program(name, replace(job, database=database), Path(place))
+            program = Program(name, replace(job, database=database), Path(place), kit)
             try:
                 yield program
             finally:

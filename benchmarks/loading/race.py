@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import compileall
-import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
 from benchmarks.harness.command import Options
+from benchmarks.harness.progress import noting_failure, say
 from benchmarks.harness.result import Result
+from benchmarks.harness.versions import ROOT
 from benchmarks.loading.latency import latency
-from benchmarks.loading.process import ROOT, started
+from benchmarks.loading.process import started
 from benchmarks.loading.report import FOLLOWERS, PROGRAMS, SCALE, Findings
 from benchmarks.loading.sources import FORMATS, TOPICS, Sources
 from windowed.testing.services import PostgresService
@@ -103,7 +103,8 @@ class Race:
         sizes = self.sizes
         chosen = [name for name in FOLLOWERS if name in sizes.programs and not sizes.fill_only]
         for program in chosen * sizes.latency_rounds:
-            with self._attempt(label := f"latency, {PROGRAMS[program]}"):
+            label = f"latency, {PROGRAMS[program]}"
+            with noting_failure(label, self.findings.failures):
                 found = latency(
                     program,
                     self.sources.broker,
@@ -113,27 +114,15 @@ class Race:
                     timed_s=sizes.timed_s,
                 )
                 self.findings.latencies[program].append(found)
-                _say(f"{label}: p50 {found.p50_ms:.1f} ms, p99 {found.p99_ms:.1f} ms")
+                say(f"{label}: p50 {found.p50_ms:.1f} ms, p99 {found.p99_ms:.1f} ms")
 
     def _load(self, source: str, program: str, rows: int) -> None:
-        with self._attempt(label := f"{source}, {rows:,} rows, {PROGRAMS[program]}"):
+        label = f"{source}, {rows:,} rows, {PROGRAMS[program]}"
+        with noting_failure(label, self.findings.failures):
             job = self.sources.filled(source, rows)
             if self.sizes.fill_only:
                 return
             with started(program, job, self.server, self.folder) as running:
                 used = running.finish()
             self.findings.loads[source, program, rows].append(used)
-            _say(f"{label}: {used.seconds:.2f} s, {used.cpu_s:.1f} CPU s, {used.peak_mb:,.0f} MB")
-
-    @contextmanager
-    def _attempt(self, label: str) -> Iterator[None]:
-        try:
-            yield
-        except Exception as error:  # noqa: BLE001 - the other measurements are still of use
-            _say(f"{label} failed: {error}")
-            reason = str(error).partition("\n")[0]
-            self.findings.failures.append(f"{label} failed: {reason}")
-
-
-def _say(text: str) -> None:
-    print(f"  {text}", file=sys.stderr, flush=True)
+            say(f"{label}: {used.seconds:.2f} s, {used.cpu_s:.1f} CPU s, {used.peak_mb:,.0f} MB")

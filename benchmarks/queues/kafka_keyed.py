@@ -14,7 +14,7 @@ from pathlib import Path
 from benchmarks.harness.command import alone
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median
-from benchmarks.loading.process import ROOT
+from benchmarks.harness.versions import ROOT
 from benchmarks.queues import connect_records
 from benchmarks.queues.kafka_topic import PARTITIONS, broker
 from benchmarks.sql.servers import DURABLE, ask, postgresql

@@ -25,6 +25,7 @@ from benchmarks.harness.memory import watched
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median, percentile
 from benchmarks.harness.table import number
+from benchmarks.harness.versions import ROOT, environment_for
 from benchmarks.wordcount.arrivals import PAUSE_MAX_S, REPORT
 from benchmarks.wordcount.corpus import WORD_BYTES, Corpus, check_counts, write_corpus
 from benchmarks.wordcount.programs import CPU_REPORT, DATABASE, FOLLOWERS, WINDOW_BYTES
@@ -59,7 +60,6 @@ _BACKLOG_FILE_MB = 10
 _SMALL_FILE_LINES = 1000
 # The first arrivals wait for the JVM to start, which has its own row.
 _WARM_UP_FILES = 3
-_ROOT = Path(__file__).parents[2]
 _IMPORTED = ("benchmarks", "connectors", "jdbc_sink", "windowed", "windowlog")
 
 
@@ -88,7 +88,7 @@ QUICK = Sizes(megabytes=10, arrivals=10, idle_files=100, idle_s=2)
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Let the programs take turns at each task. A different one goes first in each round."""
     for package in _IMPORTED:  # as pip does, and as it has done for the rivals' libraries
-        compileall.compile_dir(_ROOT / package, quiet=2)
+        compileall.compile_dir(ROOT / package, quiet=2)
     backlogs = {
         kind: _large_files(folder / kind, sizes.megabytes, line_words)
         for kind, line_words in _LINE_WORDS.items()
@@ -97,7 +97,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
         kind: partial(_backlog, corpus) for kind, corpus in backlogs.items()
     }
     tasks["start"] = partial(_start, _small_files(folder / "start", 1))
-    tasks["arrivals"] = partial(_arrivals, sizes)
+    tasks["arrivals"] = partial(time_arrivals, sizes)
     samples: dict[tuple[str, str], list[float]] = defaultdict(list)
 
     def note(row: str, name: str, value: float) -> None:
@@ -158,10 +158,11 @@ def _start(corpus: Corpus, name: str, place: Path) -> dict[str, float]:
     return {"start": seconds}
 
 
-def _arrivals(sizes: Sizes, name: str, place: Path) -> dict[str, float]:
+def time_arrivals(sizes: Sizes, name: str, place: Path, kit: Path = ROOT) -> dict[str, float]:
+    """Feed small files to a program, check its table, and return its values for `ROWS`."""
     small = _small_files(place / "small", _WARM_UP_FILES + sizes.arrivals)
     many = _small_files(place / "many", sizes.idle_files, lines=1)
-    _run(place, "arrivals", name, small.folder, many.folder, sizes.idle_s)
+    _run(place, "arrivals", name, small.folder, many.folder, sizes.idle_s, kit=kit)
     check_counts(place / DATABASE, small.counts + many.counts)
     report = json.loads((place / REPORT).read_text())
     timed_s = report.pop("arrivals_s")[_WARM_UP_FILES:]
@@ -169,18 +170,13 @@ def _arrivals(sizes: Sizes, name: str, place: Path) -> dict[str, float]:
     return {"p50": median(timed_s) * 1000, "p95": percentile(timed_s, 95) * 1000, **idle}
 
 
-def _run(place: Path, module: str, *arguments: object) -> float:
+def _run(place: Path, module: str, *arguments: object, kit: Path = ROOT) -> float:
     """Return the seconds until the program and its JVM, which shares its pipes, have exited."""
     command = [sys.executable, "-m", f"benchmarks.wordcount.{module}", *map(str, arguments)]
-    environment = os.environ | {
-        "PYTHONPATH": str(_ROOT),
-        "PYSPARK_PYTHON": sys.executable,
-        "SPARK_LOCAL_IP": "127.0.0.1",
-    }
     os.sync()  # Otherwise the program's first sync waits for the generated text.
     start_s = time.perf_counter()
     ended = subprocess.run(
-        command, cwd=place, env=environment, capture_output=True, text=True, check=False
+        command, cwd=place, env=environment_for(kit), capture_output=True, text=True, check=False
     )
     if ended.returncode:
         raise RuntimeError(f"{place.name} exited with status {ended.returncode}:\n{ended.stderr}")

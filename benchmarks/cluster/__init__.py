@@ -1,0 +1,1 @@
+"""Benchmarks of how a pipeline uses a cluster. They need Linux."""
