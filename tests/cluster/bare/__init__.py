@@ -1,0 +1,1 @@
+"""Pipelines whose executors have neither the kit nor the driver's folders."""
