@@ -11,6 +11,7 @@ from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, task_funct
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import ExecutorLost
+from windowlog.spark.batches import NOT_REPEATABLE
 from windowlog.spark.tasks import is_cancelled, run_in_tasks
 from windowlog.spark.versions import for_python_tasks, map_in_arrow
 
@@ -23,8 +24,6 @@ _TASK_ERROR = re.compile(rf"{FAILED} (import|connect|convert|load): (.*)")
 # Spark needs these itself, before any code of ours runs.
 _NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
 _CAUSE = re.compile(r"\w+(?:Error|Exception): (?!Job aborted|Traceback)(\S.*)")
-# Spark gives up if it has to repeat a shuffle, and the rows then come in another order.
-_NOT_REPEATABLE = re.compile(r"indeterminate (output|results|stage)|cannot rollback \w+ .*stage")
 # Spark gives a task as many.
 _ATTEMPTS = 4
 
@@ -66,7 +65,7 @@ def run_job(frame: DataFrame, job: Job, task_count: int) -> list[Any]:
             return list(map_in_arrow(rows, function, RECEIPT).collect())
         except Exception as error:
             _raise_if_known(str(error))
-            if not _NOT_REPEATABLE.search(str(error)):
+            if not NOT_REPEATABLE.search(str(error)):
                 raise
         logger.warning("Spark has lost a partition, so all are computed again.")
     raise ExecutorLost(reason=f"they lost a {words().window}'s rows {_ATTEMPTS} times")

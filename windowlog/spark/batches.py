@@ -44,8 +44,10 @@ _DEFAULT_HEAP_BYTES = 2**30
 _ATTEMPTS = 4
 # A task fails with this if its stored rows come from a speculative attempt that did not count.
 OTHER_COPY = "This executor has stored rows that the driver did not count"
+# Spark gives up if it has to repeat a shuffle, and the rows then come in another order.
+NOT_REPEATABLE = re.compile(r"indeterminate (output|results|stage)|cannot rollback \w+ .*stage")
 # Spark computes other lost data again by itself, but not that of `localCheckpoint`.
-LOST_BLOCK = re.compile(rf"Checkpoint block \S+ not found|{OTHER_COPY}")
+LOST_BLOCK = re.compile(rf"Checkpoint block \S+ not found|{OTHER_COPY}|{NOT_REPEATABLE.pattern}")
 _LENGTH = struct.Struct("!i")
 
 

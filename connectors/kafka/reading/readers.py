@@ -253,7 +253,8 @@ _SHARED = (
 def has_kafka_source(spark: SparkSession) -> bool:
     """Tell whether the session has Spark's Kafka source, from how a load without options fails."""
     try:
-        spark.read.format(_FORMAT).load()
+        # Spark Connect asks its server only for the schema.
+        _ = spark.read.format(_FORMAT).load().schema
     except Exception as error:  # noqa: BLE001 (classic and Connect raise different classes)
         return _NOT_FOUND.search(str(error)) is None
     return True

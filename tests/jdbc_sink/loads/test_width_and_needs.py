@@ -36,7 +36,7 @@ def test_a_file_is_bounded_by_the_drivers_disk_and_is_not_opened(tmp_path, datab
         ({}, 4 * GIB),
         ({"load": "executors"}, 4 * GIB),
         ({"load": "driver"}, GIB),
-        ({"dead_letters": "rejected"}, GIB),
+        ({"dead_letters": "rejected"}, 0),
         ({"mode": call(lambda *_: None)}, GIB),
         ({"tables": {"words": "append", "old": history("word", order_by="n")}}, GIB),
     ],
