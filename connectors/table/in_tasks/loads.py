@@ -173,10 +173,13 @@ class TaskLoads:
     ) -> StoredRows:
         spark = self._context.spark
         assert spark is not None, "only a cluster has tasks"
-        snapshot = server.export_snapshot(connection)
         table = server.find_stored_table(self._snapshot.sources[part], connection)
         if table is None or not table.is_locked:
             raise TasksFailed("a table's partitions changed as the snapshot began")
+        # One address may lead to several servers, so this very connection is asked again.
+        if table.obstacle:
+            raise _Unsuitable(table.obstacle)
+        snapshot = server.export_snapshot(connection, table.size_bytes)
         reader_count = min(self._readers_max, count_tasks(spark, table.size_bytes))
         selects = server.select_ranges(table, schema.names, reader_count)
         if not server.scans_by_pages(connection, selects[0]):

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import gc
 import re
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -71,7 +70,6 @@ class StoredRows:
 
 def store_rows(spark: SparkSession, job: reading.Job, size_bytes: int) -> StoredRows:
     """Run the readers, and deal their pieces out to all slots. Raises TasksFailed."""
-    gc.collect()  # Spark keeps an earlier load's pieces while a reference cycle has their frame.
     read = shipped(partial(reading.read_ranges, job))
     partitions = max(count_slots(spark), count_tasks(spark, size_bytes))
     with explaining_task_errors():

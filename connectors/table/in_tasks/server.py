@@ -29,15 +29,21 @@ _TABLE = sql.text("""
         bool_and(oid IN (SELECT relation FROM pg_locks
           WHERE pid = pg_backend_pid() AND locktype = 'relation')) AS is_locked,
         row_security_active(CAST(:table AS oid)) AS is_secured,
+        pg_is_in_recovery() AS is_standby,
         has_column_privilege(CAST(:table AS oid), 'ctid', 'SELECT')
           AND has_column_privilege(CAST(:table AS oid), 'tableoid', 'SELECT') AS shows_pages
     FROM tree JOIN pg_class USING (oid)
 """)
 # The driver's transaction is idle while tasks read. If the driver vanishes, the probes end it.
 _EXPORT = sql.text(
-    "SELECT pg_export_snapshot(), set_config('idle_in_transaction_session_timeout', '0', true),"
+    "SELECT pg_export_snapshot(),"
+    " set_config('idle_in_transaction_session_timeout', :idle, true),"
     " set_config('tcp_keepalives_idle', '60', true)"
 )
+# If Spark has no slot for the tasks, the lock must not hold up the source's migrations for ever.
+_IDLE_S_MIN = 600
+_IDLE_S_MAX = 24 * 3600
+_SLOWEST_BYTES_PER_S = 2**20
 # What the kit or the user's engine has set, and whatever else decides how a value is printed.
 _SETTINGS = sql.text("""
     SELECT name, current_setting(name) FROM pg_settings
@@ -87,7 +93,11 @@ def find_stored_table(source: Source, connection: sql.Connection) -> StoredTable
     if not found.is_stored:
         return None
     obstacle = ""
-    if found.is_secured:
+    if found.is_standby:
+        # After more than 64 savepoints, a standby exports a snapshot without its open transactions.
+        # A task would then mark their rows as aborted, which hides them from all sessions there.
+        obstacle = "the server is a standby, whose snapshots cannot be shared safely"
+    elif found.is_secured:
         # A policy may use the time, or settings that no session can list.
         obstacle = f"row-level security on {found.name} may show other rows to another session"
     elif not found.shows_pages:
@@ -108,9 +118,10 @@ def is_pooled(connection: sql.Connection) -> bool:
     return bool(connection.scalar(sql.text("SELECT pg_backend_pid()")) != driver.info.backend_pid)
 
 
-def export_snapshot(connection: sql.Connection) -> str:
+def export_snapshot(connection: sql.Connection, size_bytes: int) -> str:
     """Return the name by which others can use this transaction's snapshot while it lasts."""
-    return str(connection.scalar(_EXPORT))
+    idle_s = min(_IDLE_S_MIN + size_bytes // _SLOWEST_BYTES_PER_S, _IDLE_S_MAX)
+    return str(connection.scalar(_EXPORT, {"idle": f"{idle_s}s"}))
 
 
 def read_task_settings(connection: sql.Connection) -> dict[str, str]:

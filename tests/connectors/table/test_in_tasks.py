@@ -7,6 +7,7 @@ import warnings
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
@@ -24,6 +25,7 @@ from tests.connectors.table.test_full_loads import Loads, kill, loading
 from tests.connectors.table.test_special_values import CREATE, TEXTS, insert, lacked_by
 from tests.pgbouncer import pooled
 from windowed import Pipeline, WindowLog
+from windowed.testing.services import PostgresService
 from windowlog.access.sql.login import Login
 from windowlog.access.sql.servers import server_engine
 from windowlog.errors import BadArgument
@@ -149,7 +151,7 @@ def test_tasks_have_the_role_and_settings_of_the_engine(spark, url, role, tasks,
     [job] = tasks.jobs
     assert (job.login.driver, job.settings["role"]) == (driver, role)
     # The settings were read from the driver's transaction.
-    assert job.settings["idle_in_transaction_session_timeout"] == "0"
+    assert job.settings["idle_in_transaction_session_timeout"] == "10min"
 
 
 BARE_TASK = """
@@ -277,6 +279,16 @@ def test_a_login_may_not_be_shippable(spark, url, tasks):
     ask(url, UNITS)
     engine = sql.create_engine("postgresql+psycopg://", creator=lambda: psycopg.connect(url))
     assert_falls_back(spark, engine, "cannot be sent to a task")
+
+
+def test_a_standby_shares_no_snapshot(spark, postgresql, tmp_path, tasks):
+    with PostgresService(tmp_path / "standby", settings=servers.QUICK_POSTGRESQL) as standby:
+        ask(url := standby.create_database(), UNITS)
+        [(folder,)] = ask(url, "SHOW data_directory")
+        Path(folder, "standby.signal").touch()
+        standby.restart()
+        assert_falls_back(spark, url, "is a standby")
+    assert tasks.jobs == []
 
 
 def test_a_pooler_gets_no_tasks(spark, postgresql, url, tasks):
