@@ -266,9 +266,10 @@ class LakeSink(
         table = self._run.table
         if table.writes_frames:
             return DRIVER_WINDOW_BYTES if self._mode.name in ("apply_changes", "history") else None
-        if self._executors.keep_up:
-            return None
-        return 0 if table.may_merge_in_memory() else DRIVER_WINDOW_BYTES
+        # Another program's DELETE can end the tasks' merges at any time, also for a logged window.
+        if table.may_merge_in_memory():
+            return 0
+        return None if self._executors.keep_up else DRIVER_WINDOW_BYTES
 
     def executor_needs(self) -> Sequence[ExecutorNeeds]:
         """Return the packages and the storage with which tasks write data files."""

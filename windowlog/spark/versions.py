@@ -7,8 +7,10 @@ here, so the second way may use the JVM.
 
 from __future__ import annotations
 
+import gc
 import pickle
 import re
+import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,6 +18,7 @@ from functools import partial
 from importlib import import_module
 from types import SimpleNamespace
 from typing import Any, TypeVar
+from weakref import WeakKeyDictionary
 
 import pyarrow
 from pyarrow import types
@@ -49,6 +52,9 @@ _NUMBERS_IN_ARRAY = re.compile('"(element|value)Type":"(bool|byte|short|int|long
 
 # ----------------------------------------------------------------------------
 # Versions and names
+# A collection in Python and the JVM takes a few tenths of a second.
+_FREE_EVERY_S = 60.0
+_freed_at_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
 
 
 def is_spark_3() -> bool:
@@ -243,9 +249,23 @@ def count_slots(spark: Any) -> int:
 
 def stored_on_executors(frame: Any) -> Any:
     """Return the frame's rows in the executors' storage, where they can go to disk."""
+    _free_unused_rows(frame.sparkSession)
     if is_spark_3():
         return frame.localCheckpoint()
     return frame.localCheckpoint(storageLevel=_pyspark().StorageLevel.DISK_ONLY)
+
+
+def _free_unused_rows(spark: Any) -> None:
+    """Let Spark delete earlier windows' rows and shuffles, which it does only after a collection.
+
+    A driver that only plans makes little garbage, so the executors' disks would fill first.
+    """
+    now_s = time.monotonic()
+    if now_s - _freed_at_s.setdefault(spark, now_s) >= _FREE_EVERY_S:
+        _freed_at_s[spark] = now_s
+        gc.collect()  # Py4J's handles are in reference cycles.
+        with suppress(Exception):
+            spark._jvm.java.lang.System.gc()
 
 
 def empty_like(frame: Any) -> Any:

@@ -50,7 +50,7 @@ class TestOnACluster:
 
     @pytest.mark.parametrize("size_bytes", [1000, None])
     def test_a_small_merge_starts_no_python(self, rows, delta, begin, monkeypatch, size_bytes):
-        monkeypatch.delattr(executors, "run_in_tasks")
+        monkeypatch.delattr(executors, "find_problem")
         monkeypatch.setattr("lake_sink.cluster.writer.estimated_bytes", lambda _: float("inf"))
         write(begin(delta.sink(mode=upsert("word"))), rows, size_bytes)
         assert delta.rows() == [("a", 2)]
@@ -103,6 +103,8 @@ def test_windows_stay_narrow_where_their_rows_are_held_in_memory(delta, begin):
     assert sink.widest_window_bytes() == DRIVER_WINDOW_BYTES
     DeltaTable(delta.url).alter.add_constraint({"positive": "n > 0"})
     sink.held()
+    assert sink.widest_window_bytes() == 0
+    sink._executors.keep_up = True
     assert sink.widest_window_bytes() == 0
 
 

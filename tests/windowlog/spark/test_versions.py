@@ -2,6 +2,7 @@
 
 import re
 import sys
+import time
 from contextlib import nullcontext
 from datetime import UTC, date, datetime
 from decimal import Decimal
@@ -21,6 +22,7 @@ from tests.machine import ON_SPARK_3
 from windowed import Pipeline, write_once
 from windowed.testing import ListSink
 from windowlog.errors import BadArgument
+from windowlog.spark import versions
 from windowlog.spark.versions import (
     is_valid_utf8,
     map_in_arrow,
@@ -215,3 +217,24 @@ def test_an_early_patch_release_warns_of_nulls_in_arrays(spark, monkeypatch):
     for setting in re.findall(r"spark\.sql\S+", str(warned[0].message)):
         own.conf.set(setting, "false")
     warn_of_null_elements(frame)
+
+
+@pytest.mark.slow
+def test_storing_rows_frees_those_that_nothing_refers_to(spark, monkeypatch):
+    monkeypatch.setattr(versions, "_FREE_EVERY_S", 0)
+
+    def stored_ids():
+        return {info.id() for info in spark._jsc.sc().getRDDStorageInfo()}
+
+    kept = versions.stored_on_executors(spark.range(3))
+    before = stored_ids()
+    dropped = versions.stored_on_executors(spark.range(4))
+    [number] = stored_ids() - before
+    del dropped
+    for _ in range(30):
+        if number not in stored_ids():
+            break
+        versions.stored_on_executors(spark.range(1))
+        time.sleep(0.5)
+    assert number not in stored_ids()
+    assert kept.count() == 3
