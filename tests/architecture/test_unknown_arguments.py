@@ -55,7 +55,10 @@ def test_an_unknown_keyword_is_named_without_its_value(name):
     [
         (lambda: TableInput("sqlite://", cursor="id", pasword="x"), "Did you mean password=?"),
         (lambda: FileInput("in", timeZone="UTC"), "Did you mean time_zone=?"),
-        (lambda: Plan(zzz=1), "Remove it. Supported arguments: parts, end, bytes, records."),
+        (
+            lambda: Plan(zzz=1),
+            "Remove it. Supported arguments: parts, end, bytes, records, usual_windows.",
+        ),
         (lambda: drained(zzz=1), "Remove it. Supported arguments: none."),
     ],
 )
@@ -66,7 +69,13 @@ def test_the_error_gives_the_nearest_name_or_all(call, remedy):
 
 
 def test_signatures_and_pickles_are_unchanged():
-    assert list(inspect.signature(Plan).parameters) == ["parts", "end", "bytes", "records"]
+    assert list(inspect.signature(Plan).parameters) == [
+        "parts",
+        "end",
+        "bytes",
+        "records",
+        "usual_windows",
+    ]
     assert pickle.loads(pickle.dumps(windows)) is windows
     assert pickle.loads(pickle.dumps(Plan((), end=3))) == Plan((), 3)
 

@@ -7,6 +7,7 @@ the same on any cluster. A local session divides a usual window among its cores 
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
@@ -32,6 +33,11 @@ BYTES_PER_SLOT = 64 * 2**20
 # A window that takes longer than this gains little from more width, and a replay costs more.
 GROWS_BELOW_S = 120.0
 SHRINKS_ABOVE_S = 600.0
+# If twice the width takes less than this many times as long, slots were idle before.
+_PAYS_BELOW = 1.5
+# Spark reports this setting as its slots, and users often set it far higher.
+_PARALLELISM = "spark.default.parallelism"
+_CLAIMED_SLOTS_MAX = 32
 # The values of `Window.width`. A log of an earlier version has neither.
 WIDE = "wide"
 TOLD = "told"
@@ -56,6 +62,8 @@ class Width:
         # The slots that a backlog has earned, where the session's own number is no guide.
         self._grown_slots = 1
         self._planned_slots = 1
+        # The slots and seconds of the previous window. The first has nothing to be slower than.
+        self._last_window = 0, math.inf
         # By input, the limits of the newest plan, if more slots would have widened them.
         self._limits: dict[str, WindowLimits] = {}
         # By input, the usual limits, if those of the newest plan were wider.
@@ -107,14 +115,19 @@ class Width:
         )
 
     def note_commit(self, plans: Mapping[str, Plan], elapsed_s: float) -> None:
-        """Double the width while a backlog lasts and its windows are quick."""
-        if elapsed_s > SHRINKS_ABOVE_S:
-            self._grown_slots = max(1, self._planned_slots // 2)
-        elif elapsed_s < GROWS_BELOW_S and self._has_backlog(plans):
-            self._grown_slots = 2 * self._planned_slots
+        """Double the width while a backlog lasts, if windows are quick or more width has paid."""
+        slots = self._planned_slots
+        last_slots, last_s = self._last_window
+        self._last_window = slots, elapsed_s
+        has_paid = slots > last_slots and elapsed_s < _PAYS_BELOW * last_s
+        if elapsed_s > SHRINKS_ABOVE_S and not has_paid:
+            self._grown_slots = max(1, slots // 2)
+        elif (has_paid or elapsed_s < GROWS_BELOW_S) and self._has_backlog(plans):
+            self._grown_slots = 2 * slots
 
     def note_idle(self) -> None:
         """Begin narrow again, because an idle cluster gives its executors back."""
+        self._last_window = 0, math.inf
         self._grown_slots = 1
 
     def _is_allowed(self) -> bool:
@@ -122,6 +135,8 @@ class Width:
 
     def _count_slots(self) -> int:
         slots = count_slots(self._spark)
+        if session_setting(self._spark, _PARALLELISM):
+            return max(min(slots, _CLAIMED_SLOTS_MAX), self._grown_slots)
         may_scale = not slots or any(
             session_setting(self._spark, name).lower() == value
             for name, value in _SCALING_SETTINGS.items()

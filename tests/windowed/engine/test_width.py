@@ -125,17 +125,30 @@ def test_windows_grow_where_slots_are_unknown_or_changing(cluster):
     assert sizes(job(Backlog(1000))) == [128, 256, 512, 104]
 
 
-def test_slow_windows_stop_growing_and_very_slow_ones_shrink(cluster):
+def test_a_high_default_parallelism_is_not_taken_for_slots(cluster):
+    cluster.slots = 1000
+    cluster.settings["spark.default.parallelism"] = "1000"
+    assert sizes(job(Backlog(7000))) == [2048, 4096, 856]
+
+
+@pytest.mark.parametrize(
+    ("times_s", "expected"),
+    [
+        ([1, 1, 200, 700, 200, 200], [64, 128, 256, 256, 128, 128]),
+        ([200, 210, 220, 440, 440, 440], [64, 128, 256, 512, 512, 512]),
+    ],
+)
+def test_slow_windows_grow_only_while_that_pays(cluster, times_s, expected):
     cluster.slots = 0
     clock = ManualClock()
-    seconds = iter([1, 1, 200, 700, 200, 200])
+    seconds = iter(times_s)
 
     def transform(rows):
         clock.advance(next(seconds))
         return rows
 
     pipeline = job(Backlog(10_000), transform=transform)
-    assert sizes(pipeline, clock=clock, until=windows(6)) == [64, 128, 256, 256, 128, 128]
+    assert sizes(pipeline, clock=clock, until=windows(6)) == expected
 
 
 def test_a_backlog_after_a_quiet_time_begins_narrow(cluster):
