@@ -53,6 +53,7 @@ class Application:
         *,
         kit: Path = ROOT,
         jars: str = "",
+        optimizes: bool = False,
     ) -> None:
         folder.mkdir()
         self._cluster = cluster
@@ -70,6 +71,8 @@ class Application:
         }
         # The test cluster's two partitions would leave most slots idle after a shuffle.
         del self._settings["spark.sql.shuffle.partitions"]
+        if optimizes:
+            del self._settings["spark.executor.defaultJavaOptions"]
         self._start()
 
     @property

@@ -55,7 +55,7 @@ class Orders:
 
     @cached_property
     def _digest(self) -> pyarrow.Table:
-        return query(_DIGEST.format("sha256(note)"), self.table)
+        return query(_DIGEST.format("sha256(note[:96])"), self.table)
 
 
 def query(sql: str, given: pyarrow.Table) -> pyarrow.Table:

@@ -46,7 +46,8 @@ class Connector:
 
 
 def _transform(orders: DataFrame, *, waits: bool) -> DataFrame:
-    columns = ["id", "customer", "ordered", "amount", "sha2(note, 256) AS note"]
+    # Hashing all of a long note would keep the real cores busy, and hide idle slots.
+    columns = ["id", "customer", "ordered", "amount", "sha2(left(note, 96), 256) AS note"]
     if waits:
         wait = f"reflect('java.lang.Thread', 'sleep', {_ROWS_PER_WAIT * WAIT_MS_PER_ROW}L)"
         columns.append(f"if(id % {_ROWS_PER_WAIT} = 0, {wait}, NULL) AS waited")

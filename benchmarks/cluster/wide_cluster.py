@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-from benchmarks.cluster.application import QUICK_COMPILER, Application, Usage
+from benchmarks.cluster.application import Application, Usage
 from benchmarks.cluster.orders import Orders
 from benchmarks.cluster.programs import WAIT_MS_PER_ROW
 from benchmarks.cluster.servers import Servers
@@ -55,10 +56,12 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     jars = ",".join([jars_of_spark_kafka(), *map(str, jdbc_jars("postgresql"))])
     pairs: dict[str, tuple[Usage, Usage]] = {}
     failures: list[str] = []
+    # Java's quick compiler would slow Spark's readers, but not the kit's.
+    start = partial(Application, slots=sizes.slots, optimizes=True)
     with (
         Servers(folder, sizes.slots) as servers,
-        closing(Application(servers.cluster, folder / "plain", sizes.slots, jars=jars)) as plain,
-        closing(Application(servers.cluster, folder / "kit", sizes.slots)) as kit,
+        closing(start(servers.cluster, folder / "plain", jars=jars)) as plain,
+        closing(start(servers.cluster, folder / "kit")) as kit,
     ):
 
         def time_side(label: str, side: Application, source: Source) -> Usage:
@@ -101,7 +104,6 @@ def _summarize(
             f"This simulates a wide cluster: the transform waits for {waits_s:,.0f} s in all.",
             "Spark is told to divide the topic and the table among all slots.",
             "Each side first loads the same source without waiting, which is not timed.",
-            QUICK_COMPILER,
         ],
         failures=failures,
     )
