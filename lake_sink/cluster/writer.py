@@ -21,7 +21,7 @@ from lake_sink.tasks import TaskError, TaskFile, UnreadableError, reading_task_e
 from windowlog.errors import ExecutorLost
 from windowlog.spark.batches import collected, estimated_bytes
 from windowlog.spark.sessions import can_persist
-from windowlog.spark.versions import stored_on_executors
+from windowlog.spark.versions import store_twice_from_now, stored_on_executors
 from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
@@ -89,6 +89,7 @@ class ClusterWriter:
             try:
                 return self._merge_frame(window, frame)
             except ExecutorLost:
+                store_twice_from_now(self._spark)
                 logger.warning("Spark has lost a partition, so all are computed again.")
         return self._merge_frame(window, frame)
 

@@ -27,6 +27,7 @@ from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spa
 from windowlog.arguments import known_arguments
 from windowlog.contracts import WatchesSource, has_ability
 from windowlog.errors import BadArgument, ExecutorLost, Fenced, KitError
+from windowlog.spark.versions import store_twice_from_now
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
@@ -256,9 +257,10 @@ class Run:
             except Exception as error:
                 self._failures += 1
                 restarts = self._until.retry and self._failures != retry.run_attempts
-                if isinstance(error, ExecutorLost) and not self._until.retry:
+                if isinstance(error, ExecutorLost):
+                    store_twice_from_now(loop.spark)
                     # Spark's own jobs outlast the loss of an executor, so every run does.
-                    restarts = self._failures < retry.window_attempts
+                    restarts = self._failures != retry.run_attempts
                 if not restarts or not _is_transient(error):
                     raise
                 self._wait_to_restart(loop, error)

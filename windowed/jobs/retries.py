@@ -6,7 +6,7 @@ import logging
 from typing import TYPE_CHECKING
 
 from windowed.components import error_name
-from windowlog.errors import ExecutorLost, KitError, NotHeld, tell
+from windowlog.errors import KitError, NotHeld, tell
 
 if TYPE_CHECKING:
     from windowed.jobs.job import Job
@@ -23,16 +23,15 @@ class Retries:
         self._listener = listener
         self._batch_or_run = str(job.words)
         self._failures = 0
-        self._failed_windows = 0
+        self._failed_commits = 0
 
     def plan_retry(self, error: KitError) -> float | None:
         """Count a failure. Announce a retry and return the seconds to wait, or None to give up."""
         policy = self._job.retry
         self._failures += 1
-        # The lost rows may be those of the user's own `localCheckpoint`, which never come back.
-        if isinstance(error, NotHeld | ExecutorLost):
-            self._failed_windows += 1
-            is_last_attempt = self._failed_windows >= policy.window_attempts
+        if isinstance(error, NotHeld):
+            self._failed_commits += 1
+            is_last_attempt = self._failed_commits >= policy.window_attempts
         else:
             is_last_attempt = (
                 policy.run_attempts is not None and self._failures >= policy.run_attempts

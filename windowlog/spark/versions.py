@@ -18,7 +18,7 @@ from functools import partial
 from importlib import import_module
 from types import SimpleNamespace
 from typing import Any, TypeVar
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 import pyarrow
 from pyarrow import types
@@ -55,6 +55,7 @@ _NUMBERS_IN_ARRAY = re.compile('"(element|value)Type":"(bool|byte|short|int|long
 # A collection in Python and the JVM takes a few tenths of a second.
 _FREE_EVERY_S = 60.0
 _freed_at_s: WeakKeyDictionary[Any, float] = WeakKeyDictionary()
+_losing_executors: WeakSet[Any] = WeakSet()
 
 
 def is_spark_3() -> bool:
@@ -252,7 +253,15 @@ def stored_on_executors(frame: Any) -> Any:
     _free_unused_rows(frame.sparkSession)
     if is_spark_3():
         return frame.localCheckpoint()
-    return frame.localCheckpoint(storageLevel=_pyspark().StorageLevel.DISK_ONLY)
+    levels = _pyspark().StorageLevel
+    level = levels.DISK_ONLY_2 if frame.sparkSession in _losing_executors else levels.DISK_ONLY
+    return frame.localCheckpoint(storageLevel=level)
+
+
+def store_twice_from_now(spark: Any) -> None:
+    """Keep a second copy of stored rows, since this cluster loses executors. It needs Spark 4."""
+    if spark is not None:
+        _losing_executors.add(spark)
 
 
 def _free_unused_rows(spark: Any) -> None:

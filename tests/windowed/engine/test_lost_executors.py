@@ -9,7 +9,7 @@ from windowed.testing import ListSink, ManualClock, RowsInput
 from windowlog.errors import ExecutorLost
 
 
-def test_a_drain_gives_up_after_the_attempts_of_a_window_and_can_run_again(tmp_path):
+def test_a_drain_gives_up_after_the_attempts_of_a_run_and_can_run_again(tmp_path):
     attempts = []
 
     def transform(rows):
@@ -25,7 +25,7 @@ def test_a_drain_gives_up_after_the_attempts_of_a_window_and_can_run_again(tmp_p
         transform=transform,
         sinks={"out": sink},
         log=tmp_path,
-        retry=RetryPolicy(window_attempts=2),
+        retry=RetryPolicy(run_attempts=2),
     )
     with pytest.raises(ExecutorLost, match="run again"):
         pipeline.run(None, clock=ManualClock(), progress=False)
@@ -45,7 +45,7 @@ def test_a_batch_job_tries_again_but_not_for_ever():
             super().stage(window, frame)
 
     sink = LosingSink()
-    retry = RetryPolicy(window_attempts=2, first_pause_s=0.001)
+    retry = RetryPolicy(run_attempts=2, first_pause_s=0.001)
     job = {"run": 1, "sinks": {"out": sink}, "retry": retry}
     with pytest.raises(ExecutorLost):
         write_once(pyarrow.table({"n": [1]}), "job", **job)

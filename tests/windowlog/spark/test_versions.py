@@ -238,3 +238,16 @@ def test_storing_rows_frees_those_that_nothing_refers_to(spark, monkeypatch):
         time.sleep(0.5)
     assert number not in stored_ids()
     assert kept.count() == 3
+
+
+@pytest.mark.spark_4
+def test_rows_are_stored_twice_once_an_executor_was_lost(spark, monkeypatch):
+    monkeypatch.setattr(versions, "_losing_executors", set())
+
+    def count_copies():
+        stored = versions.stored_on_executors(spark.range(1))
+        return stored._jdf.queryExecution().analyzed().rdd().getStorageLevel().replication()
+
+    assert count_copies() == 1
+    versions.store_twice_from_now(spark)
+    assert count_copies() == 2
