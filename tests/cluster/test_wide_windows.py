@@ -26,6 +26,8 @@ def three_slots(as_cluster, monkeypatch):
     monkeypatch.setattr("windowed.engine.width.count_slots", lambda _: 3)
     monkeypatch.setattr("connectors.files.settings.USUAL_LIMITS", WindowLimits(2**20, 2))
     monkeypatch.setattr("connectors.kafka.cluster.settings._WINDOW_RECORDS", 2)
+    # A topic's window widens only if its size is known, and so few records are not sampled.
+    monkeypatch.setattr("connectors.kafka.reading.sampling._UNSAMPLED_RECORDS_MAX", 0)
     monkeypatch.setattr("connectors.table.input._WINDOW_ROWS", 2)
     monkeypatch.setattr("connectors.table.input._WINDOW_BYTES", 2**20)
 
