@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from windowlog.arguments import known_arguments
 from windowlog.contracts.abilities import Ability
@@ -29,7 +29,7 @@ class ExecutorNeeds:
     reads: Sequence[str] = ()
     writes: Sequence[str] = ()
     server: str = ""
-    connect: Callable[[], object] | None = None
+    connect: Callable[[], object] | None = field(default=None, repr=False)  # It holds a login.
     has_fallback: bool = False
 
 
