@@ -324,7 +324,7 @@ class Run:
         keeps_rows = bool(types) and not self.table.context.starts_over
         filled = (tuple(types),) if keeps_rows and self.patiently(self.table.has_rows) else ()
         return TargetColumns(
-            types, follows=self._retypes, adds=self._evolve != "fail", filled=filled
+            types, follows=self._retypes, adds=self._evolve != "fail", filled=filled, is_typed=True
         )
 
     @property

@@ -276,6 +276,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         adds=all(each.adds or each.follows for each in found),
         nests_as_json=all(each.nests_as_json for each in found),
         filled=tuple(names for each in found for names in each.filled),
+        is_typed=all(each.is_typed for each in found),
     )
 
 

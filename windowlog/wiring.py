@@ -118,6 +118,9 @@ class TargetColumns:
         adds: True if it gets new columns, even if it cannot widen. `follows` implies it.
         nests_as_json: True if it stores a nested value as JSON, which is best passed on as text.
         filled: The names of all columns, for each of the targets that has rows.
+        is_typed: True if it stores each column with a type and reports it in `types`, as a table
+            or a Parquet folder does, even before it exists. It then takes Arrow's null type for
+            "no value yet", and leaves such a column out of `types`.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
@@ -125,6 +128,12 @@ class TargetColumns:
     adds: bool = False
     nests_as_json: bool = False
     filled: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
+    is_typed: bool = field(default=False, compare=False)
+
+    def type_of(self, column: str) -> pyarrow.DataType | None:
+        """Return the type of the column with this name, in any letter case, if it has one."""
+        folded = (kind for name, kind in self.types.items() if name.lower() == column.lower())
+        return self.types.get(column, next(folded, None))
 
 
 @known_arguments

@@ -189,7 +189,10 @@ class SinkRun:
         is_free = settings.replaces_all or settings.format in ("csv", "json")
         published = self._published_schema(found)
         filled = ((*published.names, *settings.partition_by),) if published else ()
-        return TargetColumns(types, follows=adds and is_free, adds=adds, filled=filled)
+        is_typed = settings.format in ("parquet", "orc")
+        return TargetColumns(
+            types, follows=adds and is_free, adds=adds, filled=filled, is_typed=is_typed
+        )
 
     def _published_schema(self, found: FolderColumns) -> pyarrow.Schema | None:
         """Return the columns of the files that are there, whoever has written them."""

@@ -166,6 +166,7 @@ class TargetTable:
         return TargetColumns(
             types,
             filled=(names,) if is_filled else (),
+            is_typed=True,
             follows=is_table and target.evolve == WIDEN and database.ddl.can_widen,
             adds=is_table and target.evolve != FAIL,
             nests_as_json=database.types.nests_as_json

@@ -52,7 +52,8 @@ def inner_types(kind: pyarrow.DataType) -> dict[str, pyarrow.DataType]:
     return {"item": kind.value_type} if shape_of(kind) else {}
 
 
-def _with_inner(kind: pyarrow.DataType, inner: Sequence[pyarrow.DataType]) -> pyarrow.DataType:
+def with_inner(kind: pyarrow.DataType, inner: Sequence[pyarrow.DataType]) -> pyarrow.DataType:
+    """Return a nested type with these types in the places of its `inner_types`."""
     if inner == list(inner_types(kind).values()):
         return kind
     if arrow.is_struct(kind):
@@ -97,7 +98,7 @@ def completed(kind: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataTy
     if shape_of(kind) != shape_of(other):
         return kind
     known = inner_types(other)
-    return _with_inner(
+    return with_inner(
         kind, [completed(each, known.get(name, each)) for name, each in inner_types(kind).items()]
     )
 
@@ -110,7 +111,7 @@ def coarser(kind: pyarrow.DataType) -> pyarrow.DataType:
         return pyarrow.duration("us")
     if arrow.is_date64(kind):
         return pyarrow.date32()
-    return _with_inner(kind, [coarser(each) for each in inner_types(kind).values()])
+    return with_inner(kind, [coarser(each) for each in inner_types(kind).values()])
 
 
 def are_related(source: pyarrow.DataType, target: pyarrow.DataType) -> bool:
