@@ -2,30 +2,24 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.connections import one_line
 from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, task_function, try_job
 from windowlog.access.urls import redacted
-from windowlog.caller import words
-from windowlog.errors import ExecutorLost
-from windowlog.spark.batches import NOT_REPEATABLE
+from windowlog.spark.batches import NOT_REPEATABLE, PartitionLost, repeat_after_loss
 from windowlog.spark.tasks import is_cancelled, run_in_tasks
 from windowlog.spark.versions import for_python_tasks, map_in_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-logger = logging.getLogger(__name__)
 
 _TASK_ERROR = re.compile(rf"{FAILED} (import|connect|convert|load): (.*)")
 # Spark needs these itself, before any code of ours runs.
 _NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
 _CAUSE = re.compile(r"\w+(?:Error|Exception): (?!Job aborted|Traceback)(\S.*)")
-# Spark gives a task as many.
-_ATTEMPTS = 4
 
 
 class TaskFailed(Exception):
@@ -59,16 +53,18 @@ def run_job(frame: DataFrame, job: Job, task_count: int) -> list[Any]:
     If `task_count` is 0, each of the frame's own tasks loads its rows.
     """
     function = task_function(job)
-    for _ in range(_ATTEMPTS):
+
+    def load() -> list[Any]:
         rows = _for_tasks(frame, len(job.schema), task_count)
         try:
             return list(map_in_arrow(rows, function, RECEIPT).collect())
         except Exception as error:
             _raise_if_known(str(error))
-            if not NOT_REPEATABLE.search(str(error)):
-                raise
-        logger.warning("Spark has lost a partition, so all are computed again.")
-    raise ExecutorLost(reason=f"they lost a {words().window}'s rows {_ATTEMPTS} times")
+            if NOT_REPEATABLE.search(str(error)):
+                raise PartitionLost from error
+            raise
+
+    return repeat_after_loss(frame.sparkSession, load)
 
 
 def _for_tasks(frame: DataFrame, column_count: int, task_count: int) -> Any:

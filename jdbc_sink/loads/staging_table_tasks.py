@@ -190,11 +190,6 @@ def try_job(job: Job) -> str | None:
     return None
 
 
-def try_login(login: Login) -> None:
-    """Log in as a task would, or raise the driver's error."""
-    login.connect().close()
-
-
 def _find_gaps(places: pyarrow.ChunkedArray) -> list[int]:
     """Return the indexes of the places that do not directly follow their predecessors."""
     array = places.combine_chunks()

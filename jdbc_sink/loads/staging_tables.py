@@ -17,7 +17,6 @@ import re
 import time
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
@@ -28,7 +27,7 @@ from jdbc_sink.errors import DatabaseFailed, DatabaseUnavailable, DatabaseUnusab
 from jdbc_sink.loads.claims import Claim, is_released
 from jdbc_sink.loads.spools import folder_name
 from jdbc_sink.loads.staging_jobs import TaskFailed, run_job, try_executors
-from jdbc_sink.loads.staging_table_tasks import Job, Notes, staging_schema, try_login
+from jdbc_sink.loads.staging_table_tasks import Job, Notes, staging_schema
 from jdbc_sink.writing.conversions import converted_schema
 from jdbc_sink.writing.server_rows import ServerRows, unpacked
 from windowlog.access.sql.databases.names import TableName, execute
@@ -126,7 +125,7 @@ class StagingTables:
         return ExecutorNeeds(
             packages=("pyarrow", driver, *self._database.loader.task_packages),
             server=f"the database {self._connections.name}",
-            connect=None if login is None else partial(try_login, login),
+            connect=None if login is None else login.try_out,
             has_fallback=self._has_fallback,
         )
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -18,13 +17,10 @@ from lake_sink.ledger import BATCH_JOB
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, TaskFile, UnreadableError, reading_task_errors
-from windowlog.errors import ExecutorLost
-from windowlog.spark.batches import collected, estimated_bytes
+from windowlog.spark.batches import collected, estimated_bytes, repeat_after_loss
 from windowlog.spark.sessions import can_persist
-from windowlog.spark.versions import store_twice_from_now, stored_on_executors
+from windowlog.spark.versions import stored_on_executors
 from windowlog.window import Window
-
-logger = logging.getLogger(__name__)
 
 # Up to this much input, starting Python in the tasks costs more than it saves, and the driver
 # writes one file instead of one for each task.
@@ -32,8 +28,6 @@ DRIVER_BYTES_MAX = 16 * 2**20
 DRIVER_RECORDS_MAX = 50_000
 # The driver needs seconds for so many bytes of data files, and so do the jobs of a merge in tasks.
 DRIVER_FILES_BYTES_MAX = 512 * 2**20
-# Spark gives a task as many.
-_ATTEMPTS = 4
 
 
 def is_small(window: Window) -> bool:
@@ -85,13 +79,7 @@ class ClusterWriter:
 
     def merge_frame(self, window: Window, frame: Any) -> Change:
         """Return the change for a frame that may be large."""
-        for _ in range(_ATTEMPTS - 1):
-            try:
-                return self._merge_frame(window, frame)
-            except ExecutorLost:
-                store_twice_from_now(self._spark)
-                logger.warning("Spark has lost a partition, so all are computed again.")
-        return self._merge_frame(window, frame)
+        return repeat_after_loss(self._spark, partial(self._merge_frame, window, frame))
 
     def merge_rows(self, change: Change) -> Change:
         """Have tasks merge rows that are in the driver, if their keys reach many files."""

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import math
 from collections.abc import Mapping
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from windowlog.contracts import Sink, TakesWideWindows, has_ability
@@ -61,7 +62,8 @@ class Width:
         self.mark = ""
         # The slots that a backlog has earned, where the session's own number is no guide.
         self._grown_slots = 1
-        self._planned_slots = 1
+        # This is 0 until the run has planned a window, as during a replay.
+        self._planned_slots = 0
         # The slots and seconds of the previous window. The first has nothing to be slower than.
         self._last_window = 0, math.inf
         # By input, the limits of the newest plan, if more slots would have widened them.
@@ -73,6 +75,7 @@ class Width:
         """Take the mark from the log that the run continues."""
         self.mark = stored_mark(facts)
         self._limits = {}
+        self._planned_slots = 0
 
     def widen(self, name: str, usual: WindowLimits, widest: WindowLimits) -> WindowLimits:
         """Return the limits of an input's next plan. This is `InputContext.widen`."""
@@ -117,6 +120,8 @@ class Width:
     def note_commit(self, plans: Mapping[str, Plan], elapsed_s: float) -> None:
         """Double the width while a backlog lasts, if windows are quick or more width has paid."""
         slots = self._planned_slots
+        if not slots:
+            return
         last_slots, last_s = self._last_window
         self._last_window = slots, elapsed_s
         has_paid = slots > last_slots and elapsed_s < _PAYS_BELOW * last_s
@@ -135,13 +140,20 @@ class Width:
 
     def _count_slots(self) -> int:
         slots = count_slots(self._spark)
-        if session_setting(self._spark, _PARALLELISM):
+        if self._claims_slots:
             return max(min(slots, _CLAIMED_SLOTS_MAX), self._grown_slots)
-        may_scale = not slots or any(
+        return max(slots, self._grown_slots) if not slots or self._may_scale else slots
+
+    @cached_property
+    def _claims_slots(self) -> bool:
+        return bool(session_setting(self._spark, _PARALLELISM))
+
+    @cached_property
+    def _may_scale(self) -> bool:
+        return any(
             session_setting(self._spark, name).lower() == value
             for name, value in _SCALING_SETTINGS.items()
         )
-        return max(slots, self._grown_slots) if may_scale else slots
 
     def _bounds_for_each_input(self) -> list[int]:
         """Return an input's share of each limit in bytes that the rest of the pipeline has."""

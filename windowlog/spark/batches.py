@@ -30,7 +30,13 @@ from windowlog.spark import leftovers as spark_leftovers
 from windowlog.spark.casts import convertible
 from windowlog.spark.ranges import in_ranges
 from windowlog.spark.sessions import can_persist, is_connect, session_setting
-from windowlog.spark.versions import empty_like, is_classic, to_arrow, with_offsets
+from windowlog.spark.versions import (
+    empty_like,
+    is_classic,
+    store_twice_from_now,
+    to_arrow,
+    with_offsets,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -104,17 +110,27 @@ def consume_batches(
     """
     if not (schema.names and hasattr(frame, "sparkSession")):
         return consume(iter(to_arrow(frame).to_batches()))
+
+    def compute() -> _Result:
+        with closing(_batches(frame, schema)) as batches:
+            return consume(_labelled(batches, schema))
+
+    return repeat_after_loss(frame.sparkSession, compute)
+
+
+def repeat_after_loss(spark: Any, compute: Callable[[], _Result]) -> _Result:
+    """Call `compute` again if executors lose its rows. Raises ExecutorLost if they keep doing so.
+
+    All partitions are computed again, because a nondeterministic shuffle could give the lost one
+    rows of the others.
+    """
     for _ in range(_ATTEMPTS):
         try:
-            with closing(_batches(frame, schema)) as batches:
-                return consume(_labelled(batches, schema))
-        except _BlockLost:
-            # A nondeterministic shuffle could give that one partition rows of the others.
+            return compute()
+        except (PartitionLost, ExecutorLost):
+            store_twice_from_now(spark)
             logger.warning("Spark has lost a partition, so all are computed again.")
-    raise ExecutorLost(
-        reason=f"they lost a {words().window}'s rows {_ATTEMPTS} times before the driver had read"
-        " them",
-    )
+    raise ExecutorLost(reason=f"they lost a {words().window}'s rows {_ATTEMPTS} times")
 
 
 def _labelled(batches: _Batches, schema: pyarrow.Schema) -> _Batches:
@@ -123,7 +139,7 @@ def _labelled(batches: _Batches, schema: pyarrow.Schema) -> _Batches:
         yield batch if batch.schema.equals(schema, check_metadata=True) else batch.cast(schema)
 
 
-class _BlockLost(Exception):
+class PartitionLost(Exception):
     """The rows of a partition are no longer stored."""
 
 
@@ -138,7 +154,7 @@ def _batches(frame: Any, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatc
             yield from _streamed(frame)
     except Exception as error:
         if LOST_BLOCK.search(text := str(error)):
-            raise _BlockLost from error
+            raise PartitionLost from error
         if "IOException: No space left on device" not in text:
             raise
         folder = os.environ.get("SPARK_LOCAL_DIRS") or session_setting(spark, "spark.local.dir")
@@ -240,7 +256,7 @@ def _from_blocks(frame: Any, jvm: _Internals) -> _Batches:
         number, partitions, missing = stored
         for partition in range(partitions if missing else 0):
             if (found := jvm.manager.get(jvm.block(number, partition), jvm.tag)).isEmpty():
-                raise _BlockLost
+                raise PartitionLost
             with closing(_streams(found.get(), columns, jvm)) as streams:
                 for data in streams:
                     batch = pyarrow.ipc.open_stream(data).read_next_batch()

@@ -95,7 +95,7 @@ class TaskLoads:
         return ExecutorNeeds(
             packages=["pyarrow", login.driver],
             server=f"the database {self._link.name}",
-            connect=partial(reading.log_in, login),
+            connect=login.try_out,
             has_fallback=True,
         )
 

@@ -55,11 +55,6 @@ class Job:
     lacks: Special
 
 
-def log_in(login: Login) -> None:
-    """Connect and disconnect, or raise the driver's error."""
-    login.connect().close()
-
-
 def read_ranges(job: Job, numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
     """Yield the pieces of the readers with these numbers. After an error, Spark tries again."""
     for batch in numbers:

@@ -73,7 +73,7 @@ def test_early_rows_are_undone_when_spark_loses_a_partition(spark, postgresql_ur
         attempts.append(1)
         yield from blocks(*arguments)
         if len(attempts) == 1:
-            raise spark_batches._BlockLost
+            raise spark_batches.PartitionLost
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(spark_batches, "_from_blocks", losing_once)

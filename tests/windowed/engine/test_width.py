@@ -151,6 +151,20 @@ def test_slow_windows_grow_only_while_that_pays(cluster, times_s, expected):
     assert sizes(pipeline, clock=clock, until=windows(6)) == expected
 
 
+def test_slow_windows_also_grow_after_a_replay(cluster, tmp_path):
+    cluster.slots = 0
+    source, sink, clock = Backlog(10_000), WideSink(), ManualClock()
+    with pytest.raises(ZeroDivisionError):
+        sizes(job(source, sink, tmp_path, transform=lambda rows: 1 / 0))
+
+    def transform(rows):
+        clock.advance(200)
+        return rows
+
+    pipeline = job(source, sink, tmp_path, transform=transform)
+    assert sizes(pipeline, clock=clock, until=windows(4))[:4] == [64, 64, 128, 256]
+
+
 def test_a_backlog_after_a_quiet_time_begins_narrow(cluster):
     cluster.slots = 0
     source = Backlog(192)

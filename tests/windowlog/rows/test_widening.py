@@ -23,8 +23,8 @@ FAMILIES = [
     {"binary": [b"\0"], pyarrow.binary(2): [b"ab"]},
     {"bool": [True]},
     {
-        "timestamp[s]": [datetime(2026, 1, 1, 3)],
-        "timestamp[us]": [datetime(2026, 1, 1, 3, 0, 0, 1)],
+        "timestamp[s]": [datetime.fromisoformat("2026-01-01 03:00")],
+        "timestamp[us]": [datetime.fromisoformat("2026-01-01 03:00:00.000001")],
     },
     {
         pyarrow.timestamp("ms", "Asia/Tokyo"): [datetime(2026, 1, 1, tzinfo=UTC)],
@@ -65,7 +65,7 @@ def test_nested_types_widen_field_by_field():
 def test_a_date_becomes_a_local_time_and_never_an_instant():
     days = pyarrow.chunked_array([[date(2026, 1, 2)]])
     kind = widened_type(days.type, pyarrow.timestamp("us"))
-    assert widen_values(days, kind).to_pylist() == [datetime(2026, 1, 2)]
+    assert widen_values(days, kind).to_pylist() == [datetime.fromisoformat("2026-01-02")]
     assert widened_type(days.type, pyarrow.timestamp("us", "UTC")) == days.type
 
 

@@ -36,6 +36,10 @@ class Login:
             return _first_writable(driver, self.options)
         return _connect_mysql(driver, dict(self.options))
 
+    def try_out(self) -> None:
+        """Connect and disconnect, or raise the driver's error."""
+        self.connect().close()
+
 
 def _first_writable(driver: Any, options: dict[str, Any]) -> Any:
     """Try the hosts in order, as libpq does for PostgreSQL."""
