@@ -56,8 +56,8 @@ class TargetUnsuitable(KitError):
 
 
 class BadValue(KitError):
-    """Sink {sink}: column {column} holds {value} in {window_id:window}: {reason}. The
-    {words.window} was not written. Correct or filter the value {words.in_transform} and
+    """Sink {sink}, table {table}: column {column} holds {value} in {window_id:window}: {reason}.
+    The {words.window} was not written. Correct or filter the value {words.in_transform} and
     {words.replay}. To set such rows aside instead, pass dead_letters="rejected" to the sink."""
 
     code = "JS4"
@@ -89,8 +89,8 @@ class LedgerUnsuitable(KitError):
 
 
 class AmbiguousKey(KitError):
-    """Sink {sink}: {window_id:window} has several different rows for the key {key}, and the sink
-    cannot tell which is the newest. The {words.window} was not written."""
+    """Sink {sink}, table {table}: {window_id:window} has several different rows for the key {key},
+    and the sink cannot tell which is the newest. The {words.window} was not written."""
 
     code = "JS8"
 
@@ -247,3 +247,7 @@ class JsonRounded(KitWarning):
 
 class DecimalsAsText(KitWarning):
     """A column of SQLite has decimals that are stored and compared as text, to keep all digits."""
+
+
+class ColumnBecomesText(KitWarning):
+    """A column of a copy becomes text, because no other type holds all of its values."""

@@ -552,6 +552,9 @@ class JdbcSink(
         row = self._ledger.table, context.pipeline, context.sink
         self._connections.retry_on_outage(lambda: self._database.sessions.check_ledger(trial, *row))
         has_new_tables = self._route(schema if isinstance(schema, Mapping) else ())
+        if context.is_copy and not self._database.transactions.transactional_ddl:
+            # Such a table is altered before its rows are staged, and no refusal would undo that.
+            committer.owners.judge_whole_tables(by_frame(schema))
 
         def create(connection: Connection) -> tuple[Ready, Held | None, str]:
             if self._letters is not None:

@@ -20,13 +20,15 @@ from jdbc_sink.connections import one_line
 from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
 from jdbc_sink.owners import may_hide_rows
 from jdbc_sink.writing.clearing import Clearing
+from jdbc_sink.writing.stored_columns import held_type
 from windowlog.access.sql.databases.catalog import Origin
 from windowlog.access.sql.databases.names import TableName, execute, fold
 from windowlog.access.urls import redacted
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request
 from windowlog.ownership.rulings import describe_start_over, judge_start_over, refuse_losses
-from windowlog.rows.widening import is_wider
+from windowlog.rows.conversion import completed, is_text, lacks_type
+from windowlog.rows.migrations import holds_type
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -269,8 +271,13 @@ def _holds_type(database: Database, stored: Column, wanted: Column) -> bool:
     """A column may have grown with later windows, as it will again in the reload."""
     if stored.type == wanted.type:
         return True
-    present = database.types.arrow_type(stored.type)
-    needed = database.types.arrow_type(wanted.type)
-    if pyarrow.types.is_boolean(needed):  # MySQL's catalog calls it TINYINT.
+    present = held_type(database, stored.type)
+    needed = held_type(database, wanted.type)
+    if needed == pyarrow.bool_():  # MySQL's catalog calls it TINYINT.
         return database.types.fits(wanted.type, stored.type)
-    return is_wider(present, needed) and not pyarrow.types.is_floating(present)
+    if present is None or needed is None:
+        return False
+    if lacks_type(needed) and is_text(present):
+        return False  # The text may be from a version that had no columns without a type.
+    # A column without a type gets the reload's. Equal types with other names have other limits.
+    return present != needed and holds_type(completed(present, needed), needed)

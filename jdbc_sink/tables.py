@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -20,18 +21,20 @@ from jdbc_sink.mirrors.migrations import Migrations
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
 from jdbc_sink.rows import ONLY, as_table
 from jdbc_sink.values import VALUE_BYTES, is_delete
+from jdbc_sink.writing.altering import Altering, is_outdated
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
-from jdbc_sink.writing.migrating import MigratingTable
+from jdbc_sink.writing.migrating import MigratingTable, renew_digests
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
+from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.server_rows import ServerRows
-from jdbc_sink.writing.table import TargetTable
+from jdbc_sink.writing.table import WIDEN, TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.sql.databases.names import TableName, execute, fold
 from windowlog.access.urls import redacted
 from windowlog.errors import warn
 from windowlog.ownership.guesses import Preview
-from windowlog.rows.declared import declared_type
+from windowlog.rows.declared import declared_key, declared_type
 from windowlog.rows.news import Migration
 from windowlog.rows.pieces import slices
 from windowlog.rows.row_numbers import filtered
@@ -94,6 +97,7 @@ def _window_column(name: str, mode: str, home: str) -> WindowColumn:
 # ----------------------------------------------------------------------------
 # All tables of a sink
 
+IN_TABLE = "in table "
 _INCOMPLETE = "the update lacks an unchanged value, and the table has no row to take it from"
 
 
@@ -203,7 +207,7 @@ class Tables:
         self._outdated = {
             key
             for key, preview in self._previews.items()
-            if key in self.ready.writers and self.ready.writers[key].target.is_outdated(preview)
+            if key in self.ready.writers and is_outdated(self.ready.writers[key].target, preview)
         }
         return bool(self._outdated)
 
@@ -355,6 +359,8 @@ class Tables:
             key not in known or known[key] != own or _declared(known[key]) != _declared(own)
             for key, own in given.items()
         ):
+            return False
+        if any(self.ready.writers[key].target.reload.is_committed for key in given):
             return False
         return all(
             each.upsert(by_frame(schema)[key])[0] == self.ready.writers[key].target.mode
@@ -520,7 +526,12 @@ class Tables:
             # A mirror reads its stored rows, with the new columns, before its transaction begins.
             if key in self._previews and key not in self._derived:
                 target = target.deferring()
-            return self._writer(connection, target, columns, self._previews.get(key))
+            writer = self._writer(connection, target, columns, self._previews.get(key))
+            is_history = self.mode_of(key)[1].name == "history"
+            if is_history and writer.target.printed and target.planned is None:
+                self._database.transactions.end_step(connection)
+                renew_digests(connection, writer, columns)
+            return writer
         self._targets[key] = target = replace(target, stored={})
         mode = self.mode_of(key)[1]
         table = MigratingTable(
@@ -544,7 +555,10 @@ class Tables:
         preview: Preview | None = None,
     ) -> Writer:
         target = target.resolved(connection, columns)
-        kinds, conversions = target.prepare(connection, columns, preview)
+        if sent := target.alterable_schema(connection, columns):
+            is_reloaded = target.has_source_key and target.evolve == WIDEN
+            (Replacing if is_reloaded else Altering)(connection, target, preview).follow(sent)
+        kinds, conversions = target.prepare(connection, columns)
         never_null = target.never_null(connection)
         checks = target.value_checks(kinds)
         checked = [target.stored[fold(column)] for column in checks]
@@ -552,7 +566,7 @@ class Tables:
             type(target.mode) in (Mode, Overwrite)
             and target.mode.on_conflict == "fail"
             and target.planned is None
-            and not target.retyped
+            and not target.reload.alters
             and not target.deferred
         )
         database, sent = self._database, converted_schema(columns, conversions)
@@ -705,7 +719,8 @@ class Tables:
         for key in sorted(derived):
             derived[key].lock(connection, writers[key].target, self.shared)
         for writer in writers.values():
-            writer.target.alter_for_window(connection)
+            with self._writing(writer):
+                Altering(connection, writer.target).apply_deferred()
         emptied = {
             key: writer.target.name
             for key, writer in writers.items()
@@ -715,24 +730,47 @@ class Tables:
             execute(connection, statement)
         # Tables come before those that refer to them, so they are emptied in reverse.
         for key, writer in reversed(writers.items()):
-            target, clearing = writer.target, writer.clearing(connection, window)
-            if isinstance(rows := staged[key], pyarrow.Table):
-                target.keep_digits(connection, rows)
-            if isinstance(target.mode, ReplaceWindow):
-                earlier = None if own is None else own.get(str(target.name), TRUSTED)
-                if earlier is not None:
-                    self._warn_of_dependents(connection, target)
-                clearing.delete_window(target.mode.column, earlier)
-            elif isinstance(target.mode, Overwrite):
-                self._overwrite(clearing, staged[key], window)
-            elif key in derived and derived[key].empties:
-                clearing.delete_all()
-        self.ignored = sum(
-            derived[key].write(connection, writer, staged[key], window)
-            if key in derived
-            else writer.write(connection, staged[key], window)
-            for key, writer in writers.items()
-        )
+            with self._writing(writer):
+                self._make_room(writer.clearing(connection, window), key, staged[key], window, own)
+        self.ignored = 0
+        for key, writer in writers.items():
+            with self._writing(writer):
+                if key in derived:
+                    self.ignored += derived[key].write(connection, writer, staged[key], window)
+                else:
+                    self.ignored += writer.write(connection, staged[key], window)
+
+    @contextmanager
+    def _writing(self, writer: Writer) -> Iterator[None]:
+        """Note the table of a statement that fails, since the database may not name it."""
+        try:
+            yield
+        except sql.exc.DBAPIError as error:
+            error.add_note(f"{IN_TABLE}{writer.target.name}")
+            raise
+
+    def _make_room(
+        self,
+        clearing: Clearing,
+        key: str,
+        rows: Rows,
+        window: Window,
+        own: Mapping[str, Fingerprint] | None,
+    ) -> None:
+        """Let a table keep the digits of these rows, and delete the rows that they replace."""
+        connection = clearing.connection
+        target = clearing.target
+        if isinstance(rows, pyarrow.Table):
+            Altering(connection, target).keep_digits(rows)
+        if isinstance(target.mode, ReplaceWindow):
+            earlier = None if own is None else own.get(str(target.name), TRUSTED)
+            if earlier is not None:
+                self._warn_of_dependents(connection, target)
+            clearing.delete_window(target.mode.column, earlier)
+        elif isinstance(target.mode, Overwrite):
+            self._overwrite(clearing, rows, window)
+        elif key in self._derived and self._derived[key].empties:
+            clearing.delete_all()
 
     def _overwrite(self, clearing: Clearing, rows: Rows, window: Window) -> None:
         target = clearing.target
@@ -741,7 +779,7 @@ class Tables:
             if target.mode.by:
                 clearing.delete_groups(rows, target.mode.by)
             elif _empties(target.mode, rows, window):
-                target.retype(clearing.connection)
+                Replacing(clearing.connection, target).apply_to_empty_table()
                 clearing.delete_all()
         except sql.exc.IntegrityError as error:
             # The new rows are not at fault, so they must not become dead letters.
@@ -793,7 +831,7 @@ def by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:
 
 
 def _declared(schema: pyarrow.Schema) -> list[object]:
-    return [declared_type(field) for field in schema]
+    return [declared_key(schema), *map(declared_type, schema)]
 
 
 def _empties(mode: Mode, rows: Rows, window: Window) -> bool:

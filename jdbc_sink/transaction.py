@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +17,7 @@ from jdbc_sink.errors import (
     CommitsLost,
     DatabaseUnavailable,
     DatabaseUnusable,
+    NotFollowed,
     OverwriteRefused,
     RedoOfOlderRun,
     TransactionEnded,
@@ -24,10 +25,11 @@ from jdbc_sink.errors import (
 from jdbc_sink.ledger import UNFINISHED, Verdict, judge_commit
 from jdbc_sink.mirrors.changes import SEE_EXISTING
 from jdbc_sink.modes import Overwrite, ReplaceWindow
-from jdbc_sink.owners import Owners
+from jdbc_sink.owners import Owners, count_rows
 from jdbc_sink.rows import large_bytes
-from jdbc_sink.tables import Tables
+from jdbc_sink.tables import IN_TABLE, Tables, deletes_rows
 from jdbc_sink.writing.rejects import Staged, sift_window
+from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowlog.access.urls import redacted
 from windowlog.caller import words
@@ -46,6 +48,7 @@ if TYPE_CHECKING:
     from jdbc_sink.mirrors.sweeping import Sweeper
     from jdbc_sink.rows import Rows
     from jdbc_sink.writing.rejects import DeadLetters
+    from jdbc_sink.writing.table import TargetTable
     from windowlog.contracts import SinkContext
     from windowlog.window import Window
     from windowlog.wiring import Held
@@ -212,6 +215,37 @@ class Committer:
         self._seen = window.id
         self.owners.window_held()
         self._count(window, staged)
+        self._finish_reloads(window, staged)
+
+    def _finish_reloads(self, window: Window, staged: Staged) -> None:
+        """Make the changes of a full load that its transaction could not include."""
+        for frame, rows in staged.rows.items():
+            target = self.tables.writer_of(frame).target
+            if not (target.reload.alters and deletes_rows(target.mode, rows.num_rows, window)):
+                continue
+            target.reload.is_committed = True
+            if self.database.transactions.transactional_ddl:
+                continue
+            try:
+                self.connections.run(partial(self._tighten, target, rows.num_rows))
+            except KitError as error:
+                reason = error.values.get("findings") or error.values.get("reason") or error.code
+                text = (
+                    f"Sink {target.sink}: table {target.name} has the new rows, but not yet their"
+                    f" types or key: {reason}. The next load tries again."
+                )
+                warn(NotFollowed(text))
+
+    def _tighten(self, target: TargetTable, row_count: int, connection: Connection) -> None:
+        transactions = self.database.transactions
+        with transactions.sole_use(connection, target.name):
+            with transactions.newest_view(connection) as newest:
+                held = self.ledger.read(newest)
+            # The new types might round the values of any other rows.
+            is_newest = held is not None and held.run_id == self.context.run_id
+            if not is_newest or count_rows(connection, target) != row_count:
+                target.refuse(["another run has written it meanwhile"])
+            Replacing(connection, replace(target, in_window=False)).tighten()
 
     def _count(self, window: Window, staged: Staged) -> None:
         sink, count = self.context.sink, _row_count(staged) - self.tables.ignored
@@ -478,7 +512,9 @@ class Committer:
                 choices.append(change_of_mode(advice, sink, window))
                 if all(mode.name == "append" for _, mode in self.tables.modes):
                     choices.append((f"Or leave them out with {words().ignore_conflicts}", ""))
-        values = {"sink": sink, "window_id": window.id, "reason": one_line(reason)}
+        where = [note for note in getattr(error, "__notes__", ()) if note.startswith(IN_TABLE)]
+        shown = ": ".join([*where, one_line(reason)])
+        values = {"sink": sink, "window_id": window.id, "reason": shown}
         writers = self.tables.ready.writers.values()
         if self._is_data_error(error) and any(each.target.has_source_key for each in writers):
             values["outgrown"] = True

@@ -23,7 +23,7 @@ from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, OwnFunction, OwnStatements
 from jdbc_sink.values import VALUE_BYTES, findings_by_column
-from jdbc_sink.writing.widening import has_wider_sizes
+from jdbc_sink.writing.stored_columns import has_wider_sizes, held_type
 from windowlog.access.sql.databases.catalog import Column
 from windowlog.access.sql.databases.mysql import types as mysql_types
 from windowlog.access.sql.databases.names import fold
@@ -42,7 +42,7 @@ from windowlog.rows.declared import declared_type
 from windowlog.rows.pieces import slices
 from windowlog.rows.special import PRINTED
 from windowlog.rows.spill import Spill
-from windowlog.rows.widening import is_wider
+from windowlog.rows.widening import widened_type
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -212,11 +212,13 @@ def for_columns(
             exact = stored_type(field.type, there, database, form, rounds=False)
             careful = _conversion(field, exact, finding, form, policy, keyed, is_careful=True)
             found = replace(found, careful=careful)
-        widens = database.ddl.can_widen and is_wider(
-            field.type, database.types.arrow_type(there.type)
-        )
-        conversions[field.name] = replace(found, can_widen=widens)
+        conversions[field.name] = replace(found, can_widen=_can_widen(database, there, field.type))
     return conversions
+
+
+def _can_widen(database: Database, column: Column, given: pyarrow.DataType) -> bool:
+    stored = held_type(database, column.type) if database.ddl.can_widen else None
+    return stored is not None and widened_type(stored, coarser(given)) != stored
 
 
 def holds_values(
@@ -266,7 +268,9 @@ def _spoils_mode(
     field: pyarrow.Field, wanted: pyarrow.DataType, mode: Mode, *, is_sum: bool
 ) -> bool:
     """A float's sum would be rounded even if each value fits, and as text 10 comes before 9."""
-    is_misordered = field.name in _ordered(mode) and is_number(field.type) and is_text(wanted)
+    is_misordered = (
+        field.name in ordered_columns(mode) and is_number(field.type) and is_text(wanted)
+    )
     return is_misordered or (is_sum and wanted == pyarrow.float32())
 
 
@@ -321,7 +325,7 @@ def _rounding(policy: ValuePolicy, is_careful: bool) -> Rounding:
     return "nothing" if policy.exact else "noise" if careful else "all"
 
 
-def _ordered(mode: Mode) -> set[str | None]:
+def ordered_columns(mode: Mode) -> set[str | None]:
     """Return the columns of which the mode looks for the least or the greatest value."""
     extremes = (name for name, how in mode.combine if how in ("min", "max"))
     return {mode.order_by, *extremes}

@@ -15,14 +15,16 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow
-import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.errors import NotFollowed
+from jdbc_sink.writing.altering import Altering
 from jdbc_sink.writing.conversions import converted_schema, for_database
+from jdbc_sink.writing.replacing import IN_THE_WAY, is_same_key
+from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_type, is_exact_number
 from jdbc_sink.writing.stored_rows import StoredRows
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
-from jdbc_sink.writing.widening import has_values, has_wider_sizes
+from jdbc_sink.writing.widening import wider_type
 from windowlog.access.sql.databases.catalog import Origin
 from windowlog.access.sql.databases.names import execute, fold, quote
 from windowlog.access.urls import redacted
@@ -31,11 +33,10 @@ from windowlog.errors import HistoryInDoubt, tell, warn
 from windowlog.ownership.sharing import Risk, Sharing
 from windowlog.rows import history
 from windowlog.rows.changes import DELETED, BadChanges
-from windowlog.rows.conversion import is_text, lacks_type, leaves
+from windowlog.rows.conversion import is_text, lacks_type, leaves, normalized
 from windowlog.rows.declared import JSON_TYPES
 from windowlog.rows.history import DIGEST, TIMES, VALID_FROM, VALID_TO
 from windowlog.rows.migrations import confirmed, holds_type, kept_name
-from windowlog.rows.widening import is_wider
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -52,10 +53,6 @@ _LIMITED = re.compile(r"(?i)(character varying|varchar)\((\d+)\)")
 _PLAIN_TEXT = re.compile(r"text|character varying")
 # The longest VARCHAR that is sure to leave room in a row of MySQL.
 _LENGTH_MAX = 4000
-_IN_THE_WAY = (
-    "Drop what is in the way, such as a foreign key, a check, an index or a materialized view, and"
-    " run again."
-)
 
 
 @dataclass(slots=True)
@@ -190,8 +187,9 @@ class MigratingTable:
         writer = writer_of(target)
         target.database.transactions.end_step(self.connection)
         is_changed = migration.renamed or migration.dropped or migration.rewritten
+        is_changed = is_changed or target.printed or writer.target.printed
         if self.is_history and (is_changed or migration.has_new_key or self._has_other_values):
-            self._renew_digests(writer)
+            renew_digests(self.connection, writer, self.schema)
         return writer
 
     def _relax_columns(self) -> None:
@@ -218,7 +216,7 @@ class MigratingTable:
         writer = writer.only(list(constants))
         rows = writer.converted(pyarrow.table(constants))
         target, database = writer.target, self.target.database
-        target.keep_digits(self.connection, rows)
+        Altering(self.connection, target).keep_digits(rows)
         with database.loader.from_item(self.connection, rows) as source:
             terms = target.terms(self.connection, writer.kinds, source, 0)
             # MySQL reads a temporary table only once in a statement.
@@ -252,15 +250,25 @@ class MigratingTable:
             there, name = stored.get(fold(field.name)), field.name
             if there is None or there.generated or lacks_type(field.type) or name in TIMES:
                 continue
+            if there.type and target.database.types.is_untyped(there.type):
+                continue  # Any frame gives it a type.
             if name in migration.rewritten and (kind := self._new_type(field, there)):
                 self._require(WIDEN, f"column {name} must become {kind}")
                 self._follow_type(field, there, kind)
-            elif name in (*migration.widened, *migration.rewritten):
+            elif name in (*migration.widened, *migration.rewritten) or (
+                follows_all and self._stays_number(field, there)
+            ):
                 self._widen(field, there)
             elif (follows_all or (name in migration.added and target.evolve == WIDEN)) and (
                 kind := self._needed_type(field, there)
             ):
                 self._follow_type(field, there, kind)
+
+    def _stays_number(self, field: pyarrow.Field, there: Column) -> bool:
+        """Tell whether the source has decimals, whose values alone may change the frame's type."""
+        declared = self.target.declared.get(field.name)
+        stored = self.target.database.types.arrow_type(there.type)
+        return declared is not None and declared.is_decimal and is_exact_number(stored)
 
     def _follow_type(self, field: pyarrow.Field, there: Column, kind: str) -> None:
         database = self.target.database
@@ -269,9 +277,9 @@ class MigratingTable:
         # As texts, version 10 would come before version 9.
         is_version = fold(field.name) == fold(self.target.mode.order_by or "")
         takes_numbers = is_text(stored) and not (is_json or is_version)
-        is_number = arrow.is_integer(field.type) or arrow.is_decimal(field.type)
-        can_stay = holds_type(stored, field.type) or (takes_numbers and is_number)
-        self._convert(there.name, kind, can_stay=can_stay, widens=holds_type(field.type, stored))
+        held = held_type(database, there.type)
+        can_stay = _is_wider(held, field.type) or (takes_numbers and is_exact_number(field.type))
+        self._convert(there.name, kind, can_stay=can_stay, widens=_is_wider(field.type, held))
 
     def _own_type(self, field: pyarrow.Field, there: Column) -> str:
         database, declared = self.target.database, self.target.declared.get(field.name)
@@ -311,28 +319,30 @@ class MigratingTable:
             is_special = bool(declared) and not is_plain and kind != target.kind_of(field.type)
             is_other = is_special or (is_parsed and (is_plain or target.origin != Origin.OTHER))
             return kind if is_other else self._needed_type(field, there)
-        is_roomy = is_wider(stored, field.type) and not arrow.is_floating(stored)
+        is_roomy = _is_wider(held_type(target.database, there.type), field.type)
         keeps_room = self.is_history or target.origin is Origin.OTHER or target.evolve != WIDEN
         return None if is_roomy and keeps_room else kind
 
     def _widen(self, field: pyarrow.Field, there: Column) -> None:
         database, change = self.target.database, (self.connection, self.target.name, there)
-        kind = self._longer_text(field, there) or self._unlimited(field, there)
-        kind = kind or self.target.wider_type(self.connection, field, there)
+        kind = self._longer_text(field, there) or wider_type(self.target, field, there)
+        kind = kind or self._unlimited(field, there)
         if kind and self._may(there, f"needs the type {kind}"):
-            statements = database.ddl.widening_statements(*change, kind)
+            altering = Altering(self.connection, self.target)
+            kind = altering.checked_type(field, there, kind)
+            kind = self._key_types({field.name: kind}).get(field.name, kind)
+            statements = altering.statements(there, kind)
             statements = statements or database.ddl.retyping_statements(*change, kind)
             self._retype(there, kind, statements)
 
     def _unlimited(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type for more digits than Arrow's type shows, as of times or long numbers."""
-        kind, declared = self._own_type(field, there), self.target.declared.get(field.name)
-        stored = self.target.database.types.arrow_type(there.type)
-        is_long = is_text(field.type) and declared is not None and declared.is_decimal
-        is_number = arrow.is_integer(stored) or arrow.is_decimal(stored)
+        kind = self._own_type(field, there)
+        is_long = is_text(field.type) and self._stays_number(field, there)
         is_list = _LIMITED.match(there.type) and there.type.endswith("[]")
-        is_short = (is_long and is_number) or is_list or has_wider_sizes(kind, there.type)
-        return kind if is_short and kind != there.type else None
+        is_short = is_long or is_list or has_wider_sizes(kind, there.type)
+        is_roomy = kind == there.type or has_wider_sizes(there.type, kind)
+        return kind if is_short and not is_roomy else None
 
     def _longer_text(self, field: pyarrow.Field, there: Column) -> str | None:
         """Return the type that a VARCHAR(n) needs. A transform may have hidden the source's."""
@@ -402,7 +412,7 @@ class MigratingTable:
 
     def _has_key(self) -> bool:
         keys = self.target.database.catalog.unique_keys(self.connection, self.target.name)
-        return any(_is_same(key, self.target.mode.key) for key in keys)
+        return any(is_same_key(key, self.target.mode.key) for key in keys)
 
     def _drop_old_key(self) -> None:
         """Drop the primary key or else the only one, unless the table numbers its rows by it."""
@@ -422,9 +432,9 @@ class MigratingTable:
         ]
         if has_key and not (self.migration.has_new_key and self.follows_key):
             return
-        old = [key for key in keys if _is_same(key, primary)] or keys
-        old = [key for key in old if not _is_same(key, self.target.mode.key)]
-        is_known = len(old) == 1 and (_is_same(old[0], primary) or not has_key)
+        old = [key for key in keys if is_same_key(key, primary)] or keys
+        old = [key for key in old if not is_same_key(key, self.target.mode.key)]
+        is_known = len(old) == 1 and (is_same_key(old[0], primary) or not has_key)
         if is_known or not has_key:
             self._require(WIDEN, f"its key must become ({', '.join(self.target.mode.key)})")
         if is_known and not self.sharing.is_routine:
@@ -478,30 +488,6 @@ class MigratingTable:
             yield f"(NOT {self._is_current} AND {repeats(key, '1 = 1')})"
 
     # ------------------------------------------------------------------------
-    # Histories
-
-    def _renew_digests(self, writer: Writer) -> None:
-        """A digest covers names and values, so the next equal row would begin a new version."""
-        key, table = writer.target.mode.key, StoredRows(self.connection, writer.target)
-        values = [name for name in writer.kinds if name not in (*key, *TIMES, DELETED, DIGEST)]
-        schema = converted_schema(self.schema, writer.conversions)
-        wanted = pyarrow.schema(map(schema.field, [*key, *values]))
-        try:
-            # The source prints the instants within a range in UTC.
-            with self.target.database.transactions.in_zone(self.connection, "UTC"):
-                _, rows = table.find(
-                    None, wanted, pyarrow.scalar(None, schema.field(VALID_TO).type)
-                )
-        except BadChanges as error:
-            text = (
-                f"{error}. The next row of each key begins a new version, even if it is the same."
-            )
-            warn(HistoryInDoubt(f"Sink {self.target.sink}, table {self.target.name}: {text}"))
-            return
-        digests = history.digests(rows.select(values))
-        table.set_digests(rows.select(key).append_column(DIGEST, digests))
-
-    # ------------------------------------------------------------------------
     # Statements and refusals
 
     @property
@@ -533,7 +519,7 @@ class MigratingTable:
     def _run(self, failure: str, statements: Sequence[str]) -> None:
         database = self.target.database
         if not statements:
-            self.target.refuse([failure], _IN_THE_WAY)
+            self.target.refuse([failure], IN_THE_WAY)
         for statement in statements:
             try:
                 execute(self.connection, statement)
@@ -543,7 +529,7 @@ class MigratingTable:
                 ):
                     raise
                 reason = " ".join(redacted(error.orig).split()).rstrip(".")
-                self.target.refuse([f"{failure}: {reason}"], _IN_THE_WAY)
+                self.target.refuse([f"{failure}: {reason}"], IN_THE_WAY)
         database.transactions.end_step(self.connection)
 
     def _require(self, evolve: str, finding: str) -> None:
@@ -566,5 +552,26 @@ class MigratingTable:
         warn(NotFollowed(f"Sink {self.target.sink}: table {self.target.name} {text}"))
 
 
-def _is_same(key: Sequence[str], other: Sequence[str]) -> bool:
-    return set(map(fold, key)) == set(map(fold, other))
+def renew_digests(connection: Connection, writer: Writer, frame: pyarrow.Schema) -> None:
+    """Renew a history's current digests, or the next equal row would begin a new version."""
+    key, table = writer.target.mode.key, StoredRows(connection, writer.target)
+    values = [name for name in writer.kinds if name not in (*key, *TIMES, DELETED, DIGEST)]
+    schema = converted_schema(frame, writer.conversions)
+    wanted = pyarrow.schema(map(schema.field, [*key, *values]))
+    try:
+        # The source prints the instants within a range in UTC.
+        with writer.target.database.transactions.in_zone(connection, "UTC"):
+            _, rows = table.find(None, wanted, pyarrow.scalar(None, schema.field(VALID_TO).type))
+    except BadChanges as error:
+        text = f"{error}. The next row of each key begins a new version, even if it is the same."
+        warn(HistoryInDoubt(f"Sink {writer.target.sink}, table {writer.target.name}: {text}"))
+        return
+    digests = history.digests(rows.select(values))
+    table.set_digests(rows.select(key).append_column(DIGEST, digests))
+
+
+def _is_wider(one: pyarrow.DataType | None, other: pyarrow.DataType | None) -> bool:
+    """Two column types that are equal in Arrow, such as uuid and text, may hold other values."""
+    if one is None or other is None:
+        return False
+    return normalized(one) != normalized(other) and holds_type(one, other)

@@ -23,25 +23,16 @@ from jdbc_sink.writing.conversions import (
     converted_schema,
     for_columns,
     for_database,
-    holds_values,
 )
-from jdbc_sink.writing.widening import (
-    changed_by_double,
-    has_values,
-    has_wider_sizes,
-    is_placeholder,
-    long_decimal,
-)
+from jdbc_sink.writing.stored_columns import has_values
 from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.names import TableName, execute, fold, quote
 from windowlog.access.sql.databases.sqlite.types import AS_TEXT
 from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.errors import tell, warn
-from windowlog.ownership.guesses import Preview, may_retype
-from windowlog.rows.conversion import completed, is_text, lacks_type, leaves, normalized, shape_of
+from windowlog.rows.conversion import lacks_type, normalized
 from windowlog.rows.declared import Declared, declared_key, declared_type
-from windowlog.rows.widening import covering, is_wider, may_hold_values
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 
@@ -58,13 +49,35 @@ logger = logging.getLogger(__name__)
 FAIL = "fail"
 ADD_COLUMNS = "add_columns"
 WIDEN = "widen"
-_RETYPE = (
-    "Column {} must become {}. If a view uses it, drop the view for this run. Otherwise create a"
-    " table with that type and the same key, copy the rows into it, and give it this table's name."
-)
 _NUMBERED = (
     "the database would replace it with a generated row id, so drop the column from the frame"
 )
+
+
+@dataclass(slots=True)
+class Reload:
+    """How a full load changes its table. replacing.py plans and does that.
+
+    Attributes:
+        types: The columns with their new types, by lower-case name.
+        nullable: The lower-case names of the columns that lose their NOT NULL.
+        key: The new primary key, which may be empty. With None, the key stays.
+        key_types: The types of that key's columns, for those that must be added.
+        keeps_other_key: The table keeps a key that its source lacks, because the rows suit it.
+        is_committed: The changes are made, so the table must be prepared again.
+    """
+
+    types: dict[str, Column] = dataclass_field(default_factory=dict)
+    nullable: set[str] = dataclass_field(default_factory=set)
+    key: Sequence[str] | None = None
+    key_types: Mapping[str, str] = dataclass_field(default_factory=dict)
+    keeps_other_key: bool = False
+    is_committed: bool = False
+
+    @property
+    def alters(self) -> bool:
+        """Whether anything is to change."""
+        return bool(self.types or self.nullable) or self.key is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,10 +93,12 @@ class TargetTable:
         origin: Who has created the table, or is about to.
         declared: The types that the frame's columns have in their source.
         source_key: The primary key that a new table takes from its source.
-        retyped: The columns that get another type when an overwrite deletes the rows.
+        reload: What changes when a full load deletes the rows.
+        printed: The frame's columns whose stored values become text.
+        has_default_evolve: The user has not passed `evolve`.
         defers: Columns are added and widened in the window's transaction, so that a window that
             fails changes nothing.
-        deferred: The columns that `alter_for_window` must add or widen.
+        deferred: The columns that this transaction must add or widen.
         spared: The frame's columns whose inferred types no value has needed so far.
         changes: What `prepare` has changed or deferred, and the user has not been told yet.
     """
@@ -101,7 +116,9 @@ class TargetTable:
     origin: Origin = Origin.OTHER
     declared: Mapping[str, Declared] = dataclass_field(default_factory=dict)
     source_key: Sequence[str] = ()
-    retyped: dict[str, Column] = dataclass_field(default_factory=dict)
+    reload: Reload = dataclass_field(default_factory=Reload)
+    printed: list[str] = dataclass_field(default_factory=list)
+    has_default_evolve: bool = False
     defers: bool = False
     deferred: dict[str, Column] = dataclass_field(default_factory=dict)
     spared: list[pyarrow.Field] = dataclass_field(default_factory=list)
@@ -125,7 +142,9 @@ class TargetTable:
             declared={f.name: each for f in schema if (each := declared_type(f)) is not None},
             # A transform may repeat a key, and so may the groups of `by` over time.
             source_key=declared_key(schema) if self.is_copy and self.mode.replaces_all else (),
-            retyped={},
+            has_default_evolve=self.has_default_evolve or self.evolve is None,
+            reload=Reload(),
+            printed=[],
             deferred={},
             spared=[],
             changes=[],
@@ -139,13 +158,14 @@ class TargetTable:
         )
 
     @property
-    def _is_copied(self) -> bool:
+    def is_copied(self) -> bool:
+        """Whether a copy fills a table that a copy has created."""
         return self.is_copy and self.origin is Origin.COPY
 
     @property
     def has_source_key(self) -> bool:
         """Whether any key of the table is one that its source had when a copy created it."""
-        return self._is_copied and self.mode.replaces_all
+        return self.is_copied and self.mode.replaces_all
 
     def described(self, connection: Connection | None) -> TargetColumns:
         """Return what `Sink.target_columns` does. Without a connection, the table is missing."""
@@ -156,7 +176,10 @@ class TargetTable:
         if connection is not None and self.exists(connection):
             stored = database.catalog.columns(connection, self.name)
             is_table = database.catalog.is_table(connection, self.name)
-        types = {each.name: self._input_type(each) for each in stored.values()}
+        types = {each.name: target.input_type(each) for each in stored.values()}
+        if connection is not None and target.is_copied:
+            for column in filter(partial(target.is_empty_text, connection), stored.values()):
+                del types[column.name]
         types = {name: kind for name, kind in types.items() if not lacks_type(kind)}
         # SQLite's JSON takes a struct, but no text.
         takes_text = all(each.name in types for each in stored.values() if each.type == "JSON")
@@ -166,7 +189,7 @@ class TargetTable:
         return TargetColumns(
             types,
             filled=(names,) if is_filled else (),
-            is_typed=True,
+            is_typed=database.types.is_untyped(self.kind_of(pyarrow.null())),
             follows=is_table and target.evolve == WIDEN and database.ddl.can_widen,
             adds=is_table and target.evolve != FAIL,
             nests_as_json=database.types.nests_as_json
@@ -174,14 +197,32 @@ class TargetTable:
             and takes_text,
         )
 
-    def _input_type(self, column: Column) -> pyarrow.DataType:
-        """A column that parses texts, such as uuid or jsonb, gets them as they are."""
+    def input_type(self, column: Column) -> pyarrow.DataType:
+        """Return a column's type for an input. One that parses texts, such as uuid, gets those."""
         database, text = self.database, pyarrow.string()
         kind = normalized(database.types.arrow_type(column.type))
+        if database.types.is_untyped(column.type):
+            return kind
+        if self.origin is not Origin.OTHER and column.is_flag:
+            return pyarrow.bool_()
+        if self.origin is not Origin.OTHER and column.type == "BLOB":
+            return pyarrow.binary()  # In other tables of SQLite, a BLOB may have anything.
         is_parsed = lacks_type(kind) and database.types.fits(self.kind_of(text), column.type)
-        # A number may be written as 1.234,5, and a column without a type takes anything.
-        is_open = database.values.form(column).any_decimal or not column.type
-        return text if is_parsed and not is_open else kind
+        # A number may be written as 1.234,5.
+        return text if is_parsed and not database.values.form(column).any_decimal else kind
+
+    def is_empty_text(self, connection: Connection, column: Column) -> bool:
+        """Tell whether the user lets a text column without values count as one without a type.
+
+        Versions before 0.5.0 created such columns as text. A user may have chosen that type too,
+        so it changes only with an explicit evolve="widen".
+        """
+        if self.has_default_evolve or self.evolve != WIDEN:
+            return False
+        is_plain = column.type == self.kind_of(pyarrow.string())
+        if not is_plain or self.database.catalog.checks_json(connection, self.name, column):
+            return False
+        return not has_values(connection, self.database, self.name, column)
 
     def has_rows(self, connection: Connection) -> bool:
         """Return whether the table, which must exist, has any row."""
@@ -215,14 +256,20 @@ class TargetTable:
     def _is_only_planned(self, connection: Connection) -> bool:
         return self.planned is not None and not self.exists(connection)
 
-    def _columns(self, connection: Connection) -> dict[str, Column]:
+    def columns(self, connection: Connection) -> dict[str, Column]:
+        """Return the columns by lower-case name, as they will be when the rows are written."""
         if self._is_only_planned(connection):
             return dict(self.planned or {})
         if not self._read:
             self._read.update(self.database.catalog.columns(connection, self.name))
-        return self._read | self.deferred | self.retyped | (self.planned or {})
+        retyped = self.reload.types if self.database.transactions.transactional_ddl else {}
+        columns = self._read | self.deferred | retyped | (self.planned or {})
+        for name in self.reload.nullable:
+            columns[name] = replace(columns[name], optional=True, refuses_null=False)
+        return columns
 
-    def _plan(self, column: Column, kind: str) -> None:
+    def plan(self, column: Column, kind: str) -> None:
+        """In a check, let the column count as one of this type."""
         if self.planned is not None:
             self.planned[fold(column.name)] = replace(column, type=kind)
 
@@ -236,19 +283,14 @@ class TargetTable:
             tell(f"Table {self.name} follows its source: {'; '.join(self.changes)}.", logger)
             self.changes.clear()
 
-    def is_outdated(self, preview: Preview) -> bool:
-        """Return whether the table must be prepared again for these rows of the same columns."""
-        return bool(self.deferred) or not all(
-            self._is_only_guessed(field, self.stored[fold(field.name)], preview)
-            for field in self.spared
-        )
-
     def keys_among(self, connection: Connection, columns: Iterable[str]) -> list[list[str]]:
         """Return the table's unique keys that consist of these columns, in their spelling."""
         given = {fold(column): column for column in columns}
-        keys = (
-            [*map(fold, key)] for key in self.database.catalog.unique_keys(connection, self.name)
-        )
+        unique = self.database.catalog.unique_keys(connection, self.name)
+        if self.reload.key is not None:
+            dropped = set(self.database.catalog.primary_key(connection, self.name))
+            unique = [key for key in unique if set(key) != dropped]
+        keys = ([*map(fold, key)] for key in unique)
         return [[given[name] for name in key] for key in keys if key and set(key) <= given.keys()]
 
     def terms(
@@ -282,7 +324,7 @@ class TargetTable:
             column: self.database.statements.cast_sql(
                 quote(connection, column), kinds[column], there
             )
-            for column, there in self._stored_for(kinds).items()
+            for column, there in self.stored_for(kinds).items()
         }
         return {name: value for name, value in values.items() if value != quote(connection, name)}
 
@@ -290,11 +332,12 @@ class TargetTable:
         """Return the checks that the table's columns need, by column of the frame."""
         return {
             column: check
-            for column, there in self._stored_for(kinds).items()
+            for column, there in self.stored_for(kinds).items()
             if (check := self.database.values.value_check(kinds[column], there)) is not None
         }
 
-    def _stored_for(self, kinds: Mapping[str, str]) -> dict[str, Column]:
+    def stored_for(self, kinds: Mapping[str, str]) -> dict[str, Column]:
+        """Return the table's column for each of the frame's that it has."""
         names = self._without_flag(kinds)
         return {name: self.stored[fold(name)] for name in names if fold(name) in self.stored}
 
@@ -322,15 +365,26 @@ class TargetTable:
             )
         self.refuse(findings)
 
+    def alterable_schema(self, connection: Connection, schema: pyarrow.Schema) -> pyarrow.Schema:
+        """Return the frame as the database gets it, or no columns if no table can follow it."""
+        database = self.database
+        can_alter = self.mode.makes_table and database.ddl.can_widen and self.exists(connection)
+        if not (can_alter and database.catalog.is_table(connection, self.name)):
+            return pyarrow.schema([])
+        self._check_names(schema.names)
+        sent = converted_schema(schema, for_database(schema, database, self.policy, self.mode))
+        _, findings = database.types.column_types(sent)
+        return pyarrow.schema([]) if findings else sent
+
     def prepare(
-        self, connection: Connection, schema: pyarrow.Schema, preview: Preview | None = None
+        self, connection: Connection, schema: pyarrow.Schema
     ) -> tuple[dict[str, str], dict[str, Conversion]]:
         """Create or check the table, or raise TargetUnsuitable with all findings.
 
         Return the SQL types of the converted frame, and the conversions that it needs.
         """
         if not schema.names and self.takes_rows(connection):
-            self.stored.update(self._columns(connection))
+            self.stored.update(self.columns(connection))
             return {}, {}  # Arrow infers no columns from an empty list of rows.
         self._check_names(schema.names)
         database = self.database
@@ -338,16 +392,8 @@ class TargetTable:
         conversions |= self._flag_conversions(schema)
         kinds, findings = database.types.column_types(converted_schema(schema, conversions))
         if self.mode.makes_table and self.takes_rows(connection):
-            if not findings:
-                self._replace_placeholders(connection, converted_schema(schema, conversions))
-                if (
-                    self.evolve == WIDEN
-                    and database.ddl.can_widen
-                    and database.catalog.is_table(connection, self.name)
-                ):
-                    self._follow(connection, converted_schema(schema, conversions), preview)
             given = pyarrow.schema(field for field in schema if field.name != self.mode.flag)
-            stored = self._columns(connection)
+            stored = self.columns(connection)
             ignores = self.mode.on_conflict == "ignore"
             keys = self.keys_among(connection, given.names) if ignores else []
             unique = {name for key in keys for name in key}
@@ -356,7 +402,7 @@ class TargetTable:
         remarks = [each.remark(schema.field(name).type) for name, each in conversions.items()]
         self._create_or_check(connection, kinds, findings, remarks)
         if self.mode.makes_table:
-            self.stored.update(self._columns(connection))
+            self.stored.update(self.columns(connection))
             self._warn_of_time_forms(connection, kinds)
         return kinds, conversions
 
@@ -377,69 +423,15 @@ class TargetTable:
                 logged = f"Sink {self.sink}: {self.name}.{column.name} has times in another form."
                 warn(KeyFormDiffers(text), logged=logged)
 
-    def _follow(
-        self, connection: Connection, schema: pyarrow.Schema, preview: Preview | None
-    ) -> None:
-        """Give the frame's types to the columns that are narrower, or whose rows all go."""
-        found = self._columns(connection)
-        is_replaced = self._is_copied and self.mode.replaces_all
-        for field in schema:
-            there = found.get(fold(field.name))
-            if there is None or there.generated or field.name == self.mode.flag:
-                continue
-            is_guess = preview is not None and self._is_only_guessed(field, there, preview)
-            # Only a copy's own table gets here without the user's evolve="widen".
-            if not may_retype(
-                is_own=self._is_copied, is_asked=not self._is_copied, is_guess=is_guess
-            ):
-                self.spared.append(field)
-            elif is_replaced and (kind := self._replacing_type(field, there)):
-                if self.database.transactions.transactional_ddl:
-                    self._note_type(there, kind)
-                    self.retyped[fold(there.name)] = replace(there, type=kind)
-                else:
-                    self._widen(connection, there, kind)
-            elif kind := self.wider_type(connection, field, there):
-                self._widen(connection, there, kind)
-
-    def _is_only_guessed(self, field: pyarrow.Field, there: Column, preview: Preview) -> bool:
-        """Return whether the field has another type than its column, which no value needs."""
-        database = self.database
-        # A sum may outgrow a column that holds each of its summands.
-        if field.name in self.mode.sums() or field.name in self.declared:
-            return False
-        if database.types.fits(self.kind_of(field.type), there.type):
-            return False
-        if not may_hold_values(field.type, database.types.arrow_type(there.type)):
-            return False
-        fit = partial(holds_values, there, database, self.policy)
-        return preview.is_only_guessed(field.name, fit)
-
-    def _note_type(self, column: Column, kind: str) -> None:
+    def note_type(self, column: Column, kind: str) -> None:
+        """Have the user told that a column gets this type."""
         self.changes.append(f"column {column.name} becomes {kind}")
-        self._plan(column, kind)
+        self.plan(column, kind)
 
-    def _widen(self, connection: Connection, column: Column, kind: str) -> None:
-        if not self.database.ddl.widening_statements(connection, self.name, column, kind):
-            return  # The database cannot, so the values must fit the present type.
-        self._note_type(column, kind)
-        if self.defers:
-            self.deferred[fold(column.name)] = replace(column, type=kind)
-        else:
-            self._alter(connection, column, kind)
-        self._warn_if_text(column.name, kind, column.type)
-
-    def _add_column(self, connection: Connection, definition: str) -> None:
-        self._define(connection, "ALTER", f"{self.database.ddl.add_column} {definition}")
-
-    def alter_for_window(self, connection: Connection) -> None:
-        """Add and widen the `deferred` columns, in the transaction that writes the rows."""
-        for folded, wanted in self.deferred.items():
-            there = self.database.catalog.columns(connection, self.name).get(folded)
-            if there is None:
-                self._add_column(connection, f"{quote(connection, wanted.name)} {wanted.type}")
-            elif there.type != wanted.type:
-                self._alter(connection, there, wanted.type)
+    def add_column(self, connection: Connection, definition: str) -> None:
+        """Add a column, given its quoted name and its type."""
+        alter = f"ALTER TABLE {self.name.quoted(connection)}"
+        self.run_ddl(connection, f"{alter} {self.database.ddl.add_column} {definition}")
 
     def kind_of(self, given: pyarrow.DataType) -> str:
         """Return the column type for an Arrow type, or "" if there is none."""
@@ -447,126 +439,19 @@ class TargetTable:
             "given", ""
         )
 
-    def _replacing_type(self, field: pyarrow.Field, there: Column) -> str | None:
-        """Return the type that a column needs if it is to have only the frame's values."""
-        database, kind = self.database, self.kind_of(field.type)
-        own = self._stored_type(field.name, kind, there.type)
-        stored = database.types.arrow_type(there.type)
-        if own == there.type or lacks_type(field.type):
-            return None
-        if not database.transactions.transactional_ddl:
-            # The old rows are converted too, and only text holds them all.
-            is_plain = is_text(field.type) and own == kind
-            return own if is_plain and not database.types.fits(kind, there.type) else None
-        if field.name in self.source_key:
-            own = database.types.key_types({field.name: own})[field.name]
-        if all(map(is_text, leaves(field.type))) and field.name in self.declared:
-            return None if own == kind and stored == field.type else own
-        is_roomy = is_wider(stored, field.type) and not pyarrow.types.is_floating(stored)
-        return None if is_roomy or database.types.fits(kind, there.type) else own
-
-    def wider_type(self, connection: Connection, field: pyarrow.Field, there: Column) -> str | None:
-        """Return the frame's type if the column is narrower, was guessed, or is empty text."""
-        database, stored = self.database, self.database.types.arrow_type(there.type)
-        given = covering(field.type, stored) if self._is_copied else field.type
-        plain = self.kind_of(given)
-        kind = self._stored_type(field.name, plain, there.type)
-        if kind == there.type or not plain:
-            return None
-        if self._is_copied and (both := long_decimal(kind, there.type, stored)):
-            kind = database.types.own_type(self.kind_of(pyarrow.string()), both)
-            return None if kind == there.type else kind
-        if is_wider(given, stored) and not database.types.fits(plain, there.type):
-            to_double = given == pyarrow.float64()
-            if to_double and (value := changed_by_double(connection, self.name, there, stored)):
-                finding = f"column {there.name} cannot become {kind}, which would change {value}"
-                self.refuse(
-                    [finding], f"Cast the column to its present type {words().in_transform}."
-                )
-            return kind
-        if all(map(is_text, leaves(given))) and has_wider_sizes(kind, there.type):
-            return kind
-        # Codes such as 10115 are guessed to be integers, until 01067 arrives.
-        is_code = is_text(given) and pyarrow.types.is_integer(stored)
-        if is_code and self._is_copied and field.name not in self.declared:
-            return kind
-        is_free = self.policy.own_types and is_placeholder(
-            connection, database, self.name, there, field.type
-        )
-        return kind if is_free else None
-
-    def _alter(self, connection: Connection, column: Column, kind: str) -> None:
-        for statement in self.database.ddl.widening_statements(connection, self.name, column, kind):
-            self._run_ddl(connection, statement, _RETYPE.format(column.name, kind))
-
-    def _warn_if_text(self, column: str, kind: str, before: str = "") -> None:
+    def warn_if_text(self, column: str, kind: str, before: str = "") -> None:
+        """Warn if a column of SQLite begins to store its decimals as text."""
         if self.planned is None and kind.startswith(AS_TEXT) and not before.startswith(AS_TEXT):
-            self._warn_of_text(column)
+            self.warn_of_text(column)
 
-    def _warn_of_text(self, column: str) -> None:
+    def warn_of_text(self, column: str) -> None:
+        """Warn that a column of SQLite stores its decimals as text."""
         text = (
             f"Column {column} of table {self.name} stores its decimals as text, since SQLite's"
             " numbers keep only 15 digits. Queries that compare or sort it need"
             f" CAST({column} AS REAL)."
         )
         warn(DecimalsAsText(text))
-
-    def retype(self, connection: Connection) -> None:
-        """Change the `retyped` columns, in the transaction that deletes all rows."""
-        for folded, wanted in self.retyped.items():
-            there = self.database.catalog.columns(connection, self.name)[folded]
-            if there.type != wanted.type:
-                change = connection, self.name, there, wanted.type
-                for statement in self.database.ddl.replacing_statements(*change):
-                    self._run_ddl(connection, statement, _RETYPE.format(there.name, wanted.type))
-
-    def keep_digits(self, connection: Connection, rows: pyarrow.Table) -> None:
-        """Change the columns that would round one of these rows, in the window's transaction."""
-        database = self.database
-        for name, known in self._stored_for(dict.fromkeys(rows.column_names, "")).items():
-            kind = database.values.exact_type(
-                known, None if name in self.mode.sums() else rows[name]
-            )
-            if kind == known.type:
-                continue
-            if fold(name) in self.retyped:
-                self.retyped[fold(name)] = replace(known, type=kind)
-            elif (
-                there := database.catalog.columns(connection, self.name)[fold(name)]
-            ).type == kind:
-                continue
-            elif statements := database.ddl.widening_statements(connection, self.name, there, kind):
-                for statement in statements:
-                    self._run_ddl(connection, statement, _RETYPE.format(name, kind))
-            else:
-                self.refuse([f"column {name} would lose digits"], _RETYPE.format(name, kind))
-            self._warn_of_text(name)
-
-    def _replace_placeholders(self, connection: Connection, schema: pyarrow.Schema) -> None:
-        """Give the frame's types to columns that were created without one."""
-        database, placeholder = self.database, self.database.types.placeholder_type
-        found, typed = self._columns(connection), []
-        for field in schema:
-            there = None if field.name == self.mode.flag else found.get(fold(field.name))
-            if there is not None and placeholder is not None and placeholder in there.type:
-                old = database.types.arrow_type(there.type)
-                if there.type == placeholder or shape_of(old):
-                    new = completed(old, field.type)
-                    typed += [field.with_type(new)] if new != old else []
-        if not typed:
-            return
-        kinds, _ = database.types.column_types(pyarrow.schema(typed))
-        if kinds.keys() & set(self.mode.key) and not self.has_rows(connection):
-            # A key column cannot be altered. It has no type only if all windows were empty.
-            self._define(connection, "DROP", "")
-            self._create(connection, {each.name: each.type for each in found.values()} | kinds)
-            return
-        for column, kind in kinds.items():
-            self._note_type(found[fold(column)], self._stored_type(column, kind))
-            change = database.ddl.retype_sql(
-                quote(connection, column), self._stored_type(column, kind)
-            )
-            self._define(connection, "ALTER", change)
 
     def _create_or_check(
         self,
@@ -605,7 +490,7 @@ class TargetTable:
     ) -> None:
         database = self.database
         found, is_table = (
-            self._columns(connection),
+            self.columns(connection),
             database.catalog.is_table(connection, self.name),
         )
         new = [name for name in kinds if fold(name) not in found and name not in self.mode.key]
@@ -635,24 +520,14 @@ class TargetTable:
                 remedy += " With evolve='add_columns', the sink adds missing columns itself."
                 fixes += [Fix("add the columns to the table", target={"evolve": ADD_COLUMNS})]
             self.refuse([*findings, *remarks], remedy, fixes)
-        if self._is_copied and self.mode.replaces_all:
-            self._note_lost_columns(connection, found.keys() - set(map(fold, kinds)), found)
         for column in new:
-            kind = self._stored_type(column, kinds[column])
+            kind = self.reload.key_types.get(column) or self.stored_type(column, kinds[column])
             definition = self._definition(connection, column, kind)
             self.changes.append(f"column {column} is added")
             if self.defers:
                 self.deferred[fold(column)] = Column(column, kind, optional=True)
             else:
-                self._add_column(connection, definition)
-
-    def _note_lost_columns(
-        self, connection: Connection, lost: Iterable[str], found: Mapping[str, Column]
-    ) -> None:
-        """Name those that still have values. They are not dropped, since views may need them."""
-        for column in (found[name] for name in sorted(lost)):
-            if not column.generated and has_values(connection, self.database, self.name, column):
-                self.changes.append(f"column {column.name} is not in the source")
+                self.add_column(connection, definition)
 
     def _option_findings(self) -> Iterator[str]:
         if self.mode.on_conflict == "ignore" and isinstance(self.database, Generic):
@@ -675,7 +550,7 @@ class TargetTable:
     def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
         self._log("creating table %s.", self.name)
         key = self.mode.key or self.source_key
-        kinds = {name: self._stored_type(name, kind) for name, kind in kinds.items()}
+        kinds = {name: self.stored_type(name, kind) for name, kind in kinds.items()}
         kinds |= self.database.types.key_types({name: kinds[name] for name in key})
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if key:
@@ -683,7 +558,7 @@ class TargetTable:
         table, statements = self.name.quoted(connection), []
         definition = f"({', '.join(definitions)}){self._options(connection)}"
         for statement in self.database.ddl.create_statements(table, definition, self.origin):
-            self._run_ddl(connection, statement)
+            self.run_ddl(connection, statement)
         for column in self.mode.added():
             statements += self.database.ddl.window_column_statements(
                 table, quote(connection, column)
@@ -700,9 +575,9 @@ class TargetTable:
         return str(compiler.post_create_table(table))
 
     def _definition(self, connection: Connection, column: str, kind: str) -> str:
-        self._plan(Column(column, kind, optional=True), kind)
+        self.plan(Column(column, kind, optional=True), kind)
         if self.origin is not Origin.OTHER:
-            self._warn_if_text(column, kind)
+            self.warn_if_text(column, kind)
             self._tell_of_numbers_as_text(column, kind)
         return f"{quote(connection, column)} {kind}"
 
@@ -716,17 +591,16 @@ class TargetTable:
             )
             tell(text, logger)
 
-    def _stored_type(self, column: str, kind: str, present: str = "") -> str:
+    def stored_type(self, column: str, kind: str, present: str = "") -> str:
+        """Return the column type for values of type `kind`, which may replace the `present` one."""
         if column in self.mode.sums():
             return self.database.types.sum_type(kind) or kind
         if self.origin is Origin.OTHER:
             return kind
         return self.database.types.own_type(kind, self.declared.get(column), present)
 
-    def _define(self, connection: Connection, verb: str, what: str) -> None:
-        self._run_ddl(connection, f"{verb} TABLE {self.name.quoted(connection)} {what}")
-
-    def _run_ddl(self, connection: Connection, statement: str, remedy: str = "") -> None:
+    def run_ddl(self, connection: Connection, statement: str, remedy: str = "") -> None:
+        """Run a statement, except in a check. Raise TargetUnsuitable if the table refuses it."""
         if self.planned is not None:
             return
         if self.in_window and not self.database.transactions.transactional_ddl:
@@ -735,7 +609,9 @@ class TargetTable:
         try:
             execute(connection, statement)
         except sql.exc.DBAPIError as error:
-            if self.database.errors.is_bad_definition(error):
+            errors = self.database.errors
+            # A stored value is at fault then, so the new rows must not become dead letters.
+            if errors.is_bad_definition(error) or (remedy and errors.is_data_error(error)):
                 self.refuse([redacted(error.orig)], remedy)
             # SQLite reports a type that a STRICT table rejects as an OperationalError.
             if "unknown datatype" not in str(error.orig):
@@ -751,11 +627,13 @@ class TargetTable:
             key = tuple(name for name in key if not self.stored[fold(name)].optional)
         refused = dict.fromkeys(key, "a key may not be NULL")
         column = self.database.catalog.numbered_column(connection, self.name) if exists else None
-        numbered = {} if column is None else {column: _NUMBERED}
+        numbered = (
+            {} if column is None or fold(column) in self.reload.nullable else {column: _NUMBERED}
+        )
         return {fold(name): reason for name, reason in {**numbered, **refused}.items()}
 
     def _column_findings(self, connection: Connection, kinds: Mapping[str, str]) -> Iterator[str]:
-        found = self._columns(connection)
+        found = self.columns(connection)
         for column, kind in kinds.items():
             there = found.get(fold(column))
             if there is None:
@@ -782,7 +660,7 @@ class TargetTable:
                 f"it has no primary key or unique constraint on exactly ({keys}): add one, or use"
                 " sql(…) to merge by a partial or expression index"
             )
-        there = self._columns(connection)
+        there = self.columns(connection)
         keys_there = [column for column in self.mode.key if fold(column) in there]
         for column in database.checks.inexact_keys(connection, self.name, keys_there):
             yield f"the collation of column {column} makes distinct keys equal: use a binary one"

@@ -1,92 +1,93 @@
-"""Finds the columns that are narrower than a frame's, and widens them for `evolve="widen"`."""
+"""Gives the answers of the rule in windowlog/rows/widening.py as a database's column types."""
 
 from __future__ import annotations
 
-import re
-from decimal import Decimal
 from typing import TYPE_CHECKING
 
 import pyarrow
 import pyarrow.types as arrow
 
-from windowlog.access.sql.databases.names import execute, quote
-from windowlog.rows.conversion import is_text
-from windowlog.rows.declared import Declared
-from windowlog.rows.widening import DIGITS_MAX, digits_of
+from jdbc_sink.writing.conversions import ordered_columns
+from jdbc_sink.writing.stored_columns import has_wider_sizes, held_type, is_exact_number
+from windowlog.rows.conversion import coarser, completed, is_text, leaves
+from windowlog.rows.declared import JSON_TYPES, Declared
+from windowlog.rows.widening import widened_type
 
 if TYPE_CHECKING:
-    from sqlalchemy import Connection
-
-    from jdbc_sink.databases.base import Database
+    from jdbc_sink.writing.table import TargetTable
     from windowlog.access.sql.databases.catalog import Column
-    from windowlog.access.sql.databases.names import TableName
 
-# A double keeps every number of this many digits.
-_DOUBLE_DIGITS = 15
-_DECIMAL = re.compile(r"(?:NUMERIC|DECIMAL)\((\d+),(\d+)\)")
-_SIZES = re.compile(r"\(([\d,]+)\)")
+_TEXT = pyarrow.string()
 
 
-def has_wider_sizes(kind: str, present: str) -> bool:
-    """Compare two SQL types by the numbers in their parentheses. Without any, there is no limit."""
-    ours, theirs = _SIZES.search(kind), _SIZES.search(present)
-    if theirs is None or _SIZES.sub("", kind) != _SIZES.sub("", present):
-        return False
-    if ours is None:
-        return True
-    (digits, places, *_), (room, scale, *_) = (
-        [*map(int, each[1].split(",")), 0] for each in (ours, theirs)
-    )
-    return places >= scale and digits - places >= room - scale
-
-
-def long_decimal(kind: str, present: str, stored: pyarrow.DataType) -> Declared | None:
-    """Like `covering`, for SQL types of which one has more digits than a frame's decimals."""
-    ours, theirs = _DECIMAL.fullmatch(kind), _DECIMAL.fullmatch(present)
-    if ours is None or not (theirs or arrow.is_integer(stored)):
+def first_type(target: TargetTable, field: pyarrow.Field, column: Column) -> str | None:
+    """Return the type for a column that was created without one, if the frame has it now."""
+    stored = held_type(target.database, column.type)
+    if stored is None:
         return None
-    digits, places = int(ours[1]) - int(ours[2]), int(ours[2])
-    room, scale = (int(theirs[1]) - int(theirs[2]), int(theirs[2])) if theirs else digits_of(stored)
-    if max(digits + places, room + scale) <= DIGITS_MAX:
+    declared = target.declared.get(field.name)
+    is_json = is_text(field.type) and declared is not None and declared.type in JSON_TYPES
+    # Empty lists are JSON too.
+    is_replaced = is_json and target.database.types.nests_as_json
+    typed = field.type if is_replaced else completed(stored, field.type)
+    kind = column_type(target, field.name, typed, column)
+    return kind if kind and typed != stored else None
+
+
+def wider_type(target: TargetTable, field: pyarrow.Field, column: Column) -> str | None:
+    """Return the type for the values of both the column and the frame, if it is another."""
+    database = target.database
+    own = column_type(target, field.name, field.type, column)
+    if own in ("", column.type):
         return None
-    places = max(places, scale)
-    return Declared("postgresql", f"numeric({max(digits, room) + places},{places})")
-
-
-def is_placeholder(
-    connection: Connection,
-    database: Database,
-    table: TableName,
-    column: Column,
-    given: pyarrow.DataType,
-) -> bool:
-    """Return whether this is an empty column of plain text, as an input makes it of NULLs."""
-    [plain] = database.types.column_types(pyarrow.schema([("text", pyarrow.string())]))[0].values()
-    if column.type != plain or is_text(given) or arrow.is_null(given):
-        return False
-    return not has_values(connection, database, table, column)
-
-
-def has_values(
-    connection: Connection, database: Database, table: TableName, column: Column
-) -> bool:
-    """Return whether the column has anything but NULL."""
-    name = quote(connection, column.name)
-    query = f"SELECT 1 FROM {table.quoted(connection)} WHERE {name} IS NOT NULL"
-    return execute(connection, database.statements.first_row_sql(query)).first() is not None
-
-
-def changed_by_double(
-    connection: Connection, table: TableName, column: Column, stored: pyarrow.DataType
-) -> str | None:
-    """Return a stored whole number or decimal that would change as a double, if there is one."""
-    if arrow.is_floating(stored):
+    given = field.type
+    if all(map(is_text, leaves(given))):
+        # Numbers and times that Arrow cannot hold travel as text.
+        if has_wider_sizes(own, column.type):
+            return own
+        if has_wider_sizes(column.type, own):
+            return None
+        parsed = held_type(database, own)
+        given = given if parsed is None else parsed
+    stored = held_type(database, column.type)
+    if stored is None or database.types.fits(target.kind_of(field.type), column.type):
         return None
-    name, limit = quote(connection, column.name), _DOUBLE_DIGITS - digits_of(stored)[1]
-    # On SQLite, a decimal is text until it is added to.
-    large = f"{name} + 0 NOT BETWEEN -1e{limit} AND 1e{limit}"
-    query = f"SELECT DISTINCT {name} FROM {table.quoted(connection)} WHERE {large}"
-    for (value,) in execute(connection, query):
-        if Decimal(repr(float(value))) != Decimal(str(value)):
-            return str(value)
-    return None
+    to_text = may_become_text(target, field.name) and not arrow.is_duration(stored)
+    # Nanoseconds are rounded, since a type that has them ends in the year 2262.
+    wider = widened_type(stored, coarser(given), to_text=to_text)
+    if wider == stored:
+        return None
+    if is_text(wider):
+        return text_type(target, field.name, column)
+    kind = column_type(target, field.name, wider, column)
+    if not kind and arrow.is_decimal(given) and given.scale == wider.scale:
+        return own  # The database has no decimal that long, but the stored values may be shorter.
+    return None if kind in ("", column.type) else kind
+
+
+def may_become_text(target: TargetTable, name: str) -> bool:
+    """Tell whether the column is a copy's own, and the mode neither adds nor sorts it."""
+    return target.is_copied and name not in {*target.mode.sums(), *ordered_columns(target.mode)}
+
+
+def text_type(target: TargetTable, name: str, column: Column) -> str:
+    """Return the type for values that only text holds in Arrow. Some databases have a number."""
+    text = target.kind_of(_TEXT)
+    declared = target.declared.get(name)
+    stored = held_type(target.database, column.type)
+    if declared is None or not declared.is_decimal or stored is None or not is_exact_number(stored):
+        return text
+    unlimited = Declared(declared.database, declared.type.partition("(")[0])
+    return target.database.types.own_type(text, unlimited, column.type)
+
+
+def column_type(target: TargetTable, name: str, kind: pyarrow.DataType, column: Column) -> str:
+    """Return the type that a column gets for values of this Arrow type, or "" if there is none."""
+    if plain := target.kind_of(kind):
+        return target.stored_type(name, plain, column.type)
+    if not arrow.is_decimal256(kind):
+        return ""
+    text = target.kind_of(_TEXT)
+    long = Declared("postgresql", f"numeric({kind.precision},{kind.scale})")
+    own = target.database.types.own_type(text, long, column.type)
+    return "" if own == text else own

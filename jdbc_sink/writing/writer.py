@@ -161,6 +161,7 @@ class Writer:
         for column, value, reason in self._findings(rows)[:1]:
             raise BadValue(
                 sink=self.target.sink,
+                table=str(self.target.name),
                 column=column,
                 value=value,
                 window_id=window.id,
@@ -421,7 +422,9 @@ class Writer:
         if any(len(plan.parts) > 1 for plan in window.plans.values()):
             combine += _LATER_WINS
         choices = [(combine, ""), change_of_mode(advice, sink, window)]
-        error = AmbiguousKey(sink=sink, key=key, window_id=window.id, choices=choices)
+        error = AmbiguousKey(
+            sink=sink, table=str(self.target.name), key=key, window_id=window.id, choices=choices
+        )
         return error.fixed_by(*self._orderings())
 
     def _orderings(self) -> list[Fix]:

@@ -189,9 +189,8 @@ def test_a_replaced_table_can_lose_the_key_that_its_source_has_lost(copy):
     copy(line := f"{app} {LITE} --table orders --replace")
     ask(app, "DROP TABLE orders", "CREATE TABLE orders (id INTEGER, item TEXT)")
     ask(app, "INSERT INTO orders VALUES (1, 'pen'), (1, 'ink')")
-    copy(line, 1)
-    copy.choose("--start-over")
-    copy.paste()
+    copy(line)
+    assert "its key is dropped" in copy.said
     assert rows() == [(1, "ink"), (1, "pen")]
 
 

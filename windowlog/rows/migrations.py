@@ -7,9 +7,11 @@ from dataclasses import replace
 from itertools import count
 
 import pyarrow
+import pyarrow.types as arrow
 
+from windowlog.rows.conversion import inner_types, normalized, shape_of
 from windowlog.rows.news import Migration
-from windowlog.rows.widening import is_wider
+from windowlog.rows.widening import common_type, digits_of
 
 # PostgreSQL's limit is the lowest.
 _NAME_BYTES_MAX = 63
@@ -36,8 +38,19 @@ def confirmed(migration: Migration, names: Sequence[str]) -> Migration:
 
 
 def holds_type(stored: pyarrow.DataType, new: pyarrow.DataType) -> bool:
-    """Tell whether a column has room for all values of another type."""
-    return is_wider(stored, new) and not pyarrow.types.is_floating(stored)
+    """Tell whether a column keeps every value of another type, so that none need be checked."""
+    stored = normalized(stored)
+    new = normalized(new)
+    if stored == new or arrow.is_null(new):
+        return True
+    if shape_of(stored) and shape_of(stored) == shape_of(new):
+        known = inner_types(stored)
+        given = inner_types(new).items()
+        return all(name in known and holds_type(known[name], kind) for name, kind in given)
+    if common_type(stored, new) != stored or arrow.is_floating(stored):
+        return False
+    # A decimal of the greatest size gains places at the cost of digits.
+    return not arrow.is_decimal(stored) or digits_of(stored)[0] >= digits_of(new)[0]
 
 
 def kept_name(name: str, taken: Collection[str]) -> str:

@@ -12,6 +12,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
+from windowlog.rows.canonical import value_texts
 from windowlog.rows.conversion import (
     Changed,
     convert,
@@ -30,6 +31,8 @@ from windowlog.rows.conversion import (
 DIGITS_MAX = 38
 # Inference leaves this many digits before the point, however many places it has seen.
 _INFERRED_DIGITS = 29
+# A double keeps every number of this many digits.
+DOUBLE_DIGITS = 15
 _UNITS = ("s", "ms", "us", "ns")
 _SIGNED = (pyarrow.int16(), pyarrow.int32(), pyarrow.int64())
 
@@ -135,7 +138,7 @@ def widened_type(
     def widen(old: pyarrow.DataType, new: pyarrow.DataType) -> pyarrow.DataType:
         if to_text and is_text(new) and not (is_text(old) or is_bytes(old) or shape_of(old)):
             return pyarrow.string()
-        if arrow.is_floating(new) and _is_chosen_decimal(old):
+        if _is_chosen(old, new):
             return old
         wider = common_type(old, new)
         if wider is not None and arrow.is_timestamp(old):
@@ -145,11 +148,15 @@ def widened_type(
     return merge_nested(stored, given, widen)
 
 
-def _is_chosen_decimal(kind: pyarrow.DataType) -> bool:
-    """Money in a decimal(12,2) stays exact, even if a frame has it as floats."""
-    if not arrow.is_decimal(kind):
+def _is_chosen(stored: pyarrow.DataType, given: pyarrow.DataType) -> bool:
+    """Tell whether a column has its type for a purpose that the frame's type does not show."""
+    if arrow.is_unsigned_integer(stored) and arrow.is_signed_integer(given):
+        # Spark has no unsigned integers, so it sends the ids of a BIGINT UNSIGNED as bigint.
+        return bool(given.bit_width <= stored.bit_width)
+    if not (arrow.is_decimal(stored) and arrow.is_floating(given)):
         return False
-    return bool(kind.precision != DIGITS_MAX and digits_of(kind)[0] != _INFERRED_DIGITS)
+    # Money in a decimal(12,2) stays exact, even if a frame has it as floats.
+    return bool(stored.precision != DIGITS_MAX and digits_of(stored)[0] != _INFERRED_DIGITS)
 
 
 def widen_values(values: pyarrow.ChunkedArray, kind: pyarrow.DataType) -> pyarrow.ChunkedArray:
@@ -164,14 +171,29 @@ def _widen_array(values: pyarrow.Array, kind: pyarrow.DataType) -> pyarrow.Array
         return unchanged(values, kind)
     try:
         if not is_double:
-            return values.cast(kind)
-        doubles = values.cast("string").cast(kind)
-        printed = doubles.cast("string").cast(values.type)
+            return (_spelled(values) if is_text(kind) else values).cast(kind)
     except pyarrow.ArrowInvalid:
         raise Changed(first_value(values)) from None
-    if len(changed := values.filter(compute.not_equal(printed, values))):
-        raise Changed(first_value(changed))
+    texts = value_texts(values)
+    doubles = texts.cast(kind)
+    is_long = compute.greater(compute.binary_length(texts), DOUBLE_DIGITS)
+    long = texts.filter(is_long)
+    if len(changed := long.filter(compute.not_equal(value_texts(doubles.filter(is_long)), long))):
+        raise Changed(changed[0].as_py())
     return doubles
+
+
+def _spelled(values: pyarrow.Array) -> pyarrow.Array:
+    """Print values without the zeros that only their column's type has added."""
+    kind = values.type
+    if arrow.is_decimal(kind):
+        return value_texts(values)
+    if not (arrow.is_timestamp(kind) or arrow.is_time(kind)):
+        return values
+    if arrow.is_timestamp(kind) and kind.tz is not None:
+        in_utc = _spelled(values.view(pyarrow.timestamp(kind.unit)))
+        return compute.binary_join_element_wise(in_utc, "+00:00", "")
+    return compute.replace_substring_regex(values.cast("string"), r"\.0+$|(\.\d*[1-9])0+$", r"\1")
 
 
 def is_wider(given: pyarrow.DataType, stored: pyarrow.DataType) -> bool:

@@ -7,7 +7,6 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.create_text import renamed_index
-from jdbc_sink.databases.parts.ddl import widened_sql
 from jdbc_sink.databases.rebuilding import RebuildingDdl
 from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.duckdb.cache import INDEXES, list_for_table
@@ -34,16 +33,22 @@ class DuckDbDdl(RebuildingDdl):
     renames_in_views = False
     converted_sql = staticmethod(converted_sql)
 
-    def widening_statements(
-        self, connection: Connection, table: TableName, column: Column, kind: str
+    def _widened_sql(self, value: str, old: str, kind: str) -> str:
+        """Leave the cast implied if it would name the placeholder, which the WAL cannot store."""
+        is_untyped = self._types.is_untyped(old) or self._types.is_untyped(kind)
+        if is_untyped and not ("DECIMAL" in old and "DOUBLE" in kind):
+            return value
+        return super()._widened_sql(value, old, kind)
+
+    def _altering_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str, value: str
     ) -> list[str]:
-        """Make the table again if an index is in the way of ALTER TABLE."""
-        altering = super().widening_statements(connection, table, column, kind)
+        """Make the table again if an index or a placeholder is in the way of ALTER TABLE."""
+        altering = super()._altering_statements(connection, table, column, kind, value)
         keyed = {fold(name) for key in self._catalog.unique_keys(connection, table) for name in key}
         has_index = list_for_table(connection, INDEXES, table)
-        if not (has_index or fold(column.name) in keyed):
+        if not (has_index or fold(column.name) in keyed or self._types.is_untyped(value)):
             return altering
-        value = widened_sql(connection, column, kind)
         return self._rebuild_with_type(connection, table, column, kind, value) or altering
 
     def replacing_statements(

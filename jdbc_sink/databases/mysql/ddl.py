@@ -7,7 +7,10 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any, ClassVar
 
-from jdbc_sink.databases.parts.ddl import Ddl
+import pyarrow
+import pyarrow.types as arrow
+
+from jdbc_sink.databases.parts.ddl import Ddl, Spelling
 from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.mysql.catalog import unique_indexes
 from windowlog.access.sql.databases.mysql.types import EXACT_COLLATION, TEXT, family
@@ -24,6 +27,10 @@ _TABLE_OPTIONS = {
 }
 TABLE_OPTIONS_SQL = " ".join(map("=".join, _TABLE_OPTIONS.items()))
 _TRIED = "windowed_tried_values"
+# A column has one of these types, with this collation, while its values are spelled as text.
+_PRINTED_FLAGS = "VARCHAR(97)"
+_PRINTED_DIGITS = "VARCHAR(98)"
+_PRINTED_COLLATION = "ascii_bin"
 
 
 class MySqlDdl(Ddl):
@@ -44,9 +51,38 @@ class MySqlDdl(Ddl):
         """Add an index, without which the DELETE would read and lock all rows."""
         return [f"ALTER TABLE {table} ADD INDEX ({column})"]
 
-    def retype_sql(self, column: str, kind: str) -> str:
-        """Return the clause that replaces the placeholder type."""
-        return f"MODIFY COLUMN {column} {kind}"
+    def printing_statements(
+        self,
+        connection: Connection,
+        table: TableName,
+        column: Column,
+        kind: str,
+        spelling: Spelling,
+    ) -> list[str]:
+        """Go through a type by which the next run knows after a kill that it must repeat this."""
+
+        def modify(new: str) -> list[str]:
+            return self._modifying_statements(connection, table, column, lambda _, rest: new + rest)
+
+        if arrow.is_integer(spelling.stored) or arrow.is_date(spelling.stored):
+            return modify(kind)
+        name = quote(connection, column.name)
+        mark = _PRINTED_FLAGS if arrow.is_boolean(spelling.stored) else _PRINTED_DIGITS
+        return modify(kind) and [
+            # The text of a FLOAT has only six digits.
+            *(modify("DOUBLE") if column.type == "FLOAT" else ()),
+            *modify(f"{mark} COLLATE {_PRINTED_COLLATION}"),
+            f"UPDATE {table.quoted(connection)} SET {name} = {self._spelled_sql(name, spelling)}",
+            *modify(kind),
+        ]
+
+    def unfinished_text(self, column: Column) -> pyarrow.DataType | None:
+        """Look for the types of `printing_statements`. Times are trimmed as numbers are."""
+        marks = {_PRINTED_FLAGS: pyarrow.bool_(), _PRINTED_DIGITS: pyarrow.float64()}
+        return marks.get(column.type) if column.collation == _PRINTED_COLLATION else None
+
+    def _trimmed_sql(self, text: str, character: str) -> str:
+        return f"TRIM(TRAILING '{character}' FROM {text})"
 
     def widening_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str

@@ -6,7 +6,10 @@ import logging
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
+
+import pyarrow
+import pyarrow.types as arrow
 
 from windowlog.access.sql.databases.catalog import Catalog, Column, Origin
 from windowlog.access.sql.databases.names import TableName, execute, quote
@@ -17,6 +20,18 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
 logger = logging.getLogger(__name__)
+
+
+class Spelling(NamedTuple):
+    """How stored values become text: as in `widen_values`, without the zeros of their type.
+
+    Attributes:
+        stored: The type that the values have now.
+        has_digit_flags: The source spells its booleans as 1 and 0.
+    """
+
+    stored: pyarrow.DataType
+    has_digit_flags: bool
 
 
 class Ddl:
@@ -65,18 +80,64 @@ class Ddl:
         """Return what a new table without a key needs before rows can be deleted from it."""
         return []
 
-    def retype_sql(self, column: str, kind: str) -> str:
-        """Return the clause of ALTER TABLE that replaces the placeholder type of a column."""
-        # Without USING, DuckDB cannot write the implied cast of a nested type to its WAL.
-        return f"ALTER COLUMN {column} TYPE {kind} USING {column}"
-
     def widening_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
         """Return the statements that give a column a wider type, and keep all else about it."""
-        value = widened_sql(connection, column, kind)
+        value = self._widened_sql(quote(connection, column.name), column.type, kind)
+        return self._altering_statements(connection, table, column, kind, value)
+
+    def printing_statements(
+        self,
+        connection: Connection,
+        table: TableName,
+        column: Column,
+        kind: str,
+        spelling: Spelling,
+    ) -> list[str]:
+        """Return the statements that make text of a column's numbers, times or booleans."""
+        text = self._printed_sql(quote(connection, column.name), column.type)
+        value = self._spelled_sql(text, spelling)
+        return self._altering_statements(connection, table, column, kind, value)
+
+    def unfinished_text(self, column: Column) -> pyarrow.DataType | None:
+        """Return a type with the column's spelling, if its `printing_statements` were cut short."""
+        return None
+
+    def _altering_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str, value: str
+    ) -> list[str]:
+        """Give a column this type, and the values of the SQL expression `value`."""
         change = f"ALTER COLUMN {quote(connection, column.name)} TYPE {kind} USING {value}"
         return [f"ALTER TABLE {table.quoted(connection)} {change}"]
+
+    def _widened_sql(self, value: str, old: str, kind: str) -> str:
+        """Convert decimals through text, since the direct cast can miss the nearest double."""
+        printed = re.sub(r"\b(DECIMAL|NUMERIC)\([\d,]+\)", "TEXT", old)
+        return f"CAST(CAST({value} AS {printed}) AS {kind})"
+
+    def _printed_sql(self, value: str, old: str) -> str:
+        """Print all digits of a value. An instant is printed in UTC, without an offset."""
+        local = f"timezone('UTC', {value})" if old == "TIMESTAMP WITH TIME ZONE" else value
+        return f"CAST({local} AS TEXT)"
+
+    def _spelled_sql(self, text: str, spelling: Spelling) -> str:
+        stored = spelling.stored
+        if arrow.is_boolean(stored):
+            yes, no = ("1", "0") if spelling.has_digit_flags else ("true", "false")
+            return (
+                f"CASE WHEN {text} IN ('1', 'true') THEN '{yes}'"
+                f" WHEN {text} IN ('0', 'false') THEN '{no}' ELSE {text} END"
+            )
+        trimmed = self._trimmed_sql(self._trimmed_sql(text, "0"), ".")
+        has_fraction = f"{text} LIKE '%.%' AND {text} NOT LIKE '%e%'"
+        short = f"CASE WHEN {has_fraction} THEN {trimmed} ELSE {text} END"
+        if arrow.is_timestamp(stored) and stored.tz is not None:
+            return f"{short} || CASE WHEN {text} LIKE '%infinity' THEN '' ELSE '+00:00' END"
+        return short
+
+    def _trimmed_sql(self, text: str, character: str) -> str:
+        return f"rtrim({text}, '{character}')"
 
     def replacing_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
@@ -139,14 +200,6 @@ class Ddl:
     ) -> list[str]:
         """Add what the column's views need to the statements that change its type."""
         return statements
-
-
-def widened_sql(connection: Connection, column: Column, kind: str) -> str:
-    """Return SQL for a column's values in a wider type."""
-    name = quote(connection, column.name)
-    # The direct cast of a wide decimal can miss the nearest double.
-    is_printed = re.match(r"(DECIMAL|NUMERIC)[^\[]*$|TEXT$", column.type)
-    return f"CAST(CAST({name} AS TEXT) AS {kind})" if is_printed else f"CAST({name} AS {kind})"
 
 
 def key_sql(connection: Connection, key: Sequence[str], *, is_primary: bool) -> str:

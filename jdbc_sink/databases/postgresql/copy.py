@@ -27,8 +27,8 @@ _JSONB_VERSION = b"\x01"
 _DATE_OID = 1082
 _TIMESTAMP_OID = 1114
 _TIMESTAMPTZ_OID = 1184
-# Columns that have no type yet are bit strings.
-_VARBIT_OID = 1562
+# Columns that have no type yet are varchar.
+_VARCHAR_OID = 1043
 _YEAR_2000_US = 946_684_800 * 10**6
 _NULL = struct.pack("!i", -1)
 
@@ -202,7 +202,7 @@ def _arrays(lists: pyarrow.Array) -> pyarrow.Array:
     kind = items.type
     oid = None
     if arrow.is_null(kind):
-        oid = _VARBIT_OID
+        oid = _VARCHAR_OID
     elif arrow.is_timestamp(kind) and kind.tz is not None:
         # pgpq labels these items as timestamps without a zone, which the server rejects.
         oid = _TIMESTAMPTZ_OID

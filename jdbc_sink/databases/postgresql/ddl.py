@@ -40,10 +40,18 @@ class PostgreSqlDdl(Ddl):
         """Add the identity without which a published table refuses any DELETE."""
         return [f"ALTER TABLE {table} REPLICA IDENTITY FULL"]
 
-    def retype_sql(self, column: str, kind: str) -> str:
-        """Keep the NULLs, and the lists of NULLs, that the column holds."""
-        value = cast_sql(column, f"{PLACEHOLDER}[]", kind)
-        return f"ALTER COLUMN {column} TYPE {kind} USING {value}"
+    def _widened_sql(self, value: str, old: str, kind: str) -> str:
+        """Keep the NULLs, and the lists of NULLs, of a column that has had no type."""
+        if self._types.is_untyped(old):
+            return cast_sql(value, f"{PLACEHOLDER}[]", kind)
+        return super()._widened_sql(value, old, kind)
+
+    def _printed_sql(self, value: str, old: str) -> str:
+        """Print dates as JSON has them, which does not depend on the session's DateStyle."""
+        if not old.startswith(("DATE", "TIMESTAMP")):
+            return f"CAST({value} AS TEXT)"
+        local = f"timezone('UTC', {value})" if old.endswith("WITH TIME ZONE") else value
+        return f"replace(to_json({local}) #>> '{{}}', 'T', ' ')"
 
     def unkeying_statements(
         self, connection: Connection, table: TableName, key: Sequence[str]

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.parts.loader import RELATION
 from jdbc_sink.databases.rebuilding import RebuildingDdl
-from jdbc_sink.databases.sqlite.decimals import printed_sql
+from jdbc_sink.databases.sqlite.decimals import FULL_TEXT, printed_sql
 from windowlog.access.sql.databases.catalog import Column, Origin
-from windowlog.access.sql.databases.names import TableName, quote
-from windowlog.access.sql.databases.sqlite.catalog import read_pragma
+from windowlog.access.sql.databases.names import TableName, fold, quote
+from windowlog.access.sql.databases.sqlite.catalog import index_columns, read_pragma
 from windowlog.access.sql.databases.sqlite.types import AS_NUMBER, AS_TEXT, TIME_FORMS
 
 if TYPE_CHECKING:
@@ -21,23 +21,40 @@ if TYPE_CHECKING:
 class SqliteDdl(RebuildingDdl):
     """Rebuilds a table to change a column."""
 
-    def widening_statements(
-        self, connection: Connection, table: TableName, column: Column, kind: str
+    def _widened_sql(self, value: str, old: str, kind: str) -> str:
+        return self.converted_sql(value, old, kind)
+
+    def _printed_sql(self, value: str, old: str) -> str:
+        if old.startswith(AS_NUMBER):
+            return printed_sql(value, old)
+        return f"replace({FULL_TEXT}({value}), '+00:00', '')"
+
+    def _altering_statements(
+        self, connection: Connection, table: TableName, column: Column, kind: str, value: str
     ) -> list[str]:
         """Make the table again, or else copy the values to a new last column.
 
-        In the second way, a column with a default or NOT NULL stays as it is, and SQLite refuses to
-        drop one that is indexed.
+        A user's table keeps its row ids in the second way, which fails for a column that has a
+        default, NOT NULL or an index. Making a table again would reset its AUTOINCREMENT.
         """
         target = table.quoted(connection)
         name = quote(connection, column.name)
-        value = self.converted_sql(name, column.type, kind)
-        if self._catalog.origin(connection, table) is not Origin.OTHER and (
+        stored = read_pragma(connection, table, "table_xinfo")
+        own = next(row for row in stored if row.name == column.name)
+        has_rules = own.notnull or own.dflt_value
+        indexed = {
+            indexed_name
+            for index in read_pragma(connection, table, "index_list")
+            for indexed_name, _ in index_columns(connection, table, index)
+        }
+        is_bound = has_rules or own.pk or fold(column.name) in indexed
+        has_counter = "AUTOINCREMENT" in self._catalog.definition(connection, table).upper()
+        is_ours = self._catalog.origin(connection, table) is not Origin.OTHER
+        if (is_ours or (is_bound and not has_counter)) and (
             statements := self._rebuild_with_type(connection, table, column, kind, value)
         ):
             return statements
-        stored = read_pragma(connection, table, "table_xinfo")
-        if any(row.name == column.name and (row.notnull or row.dflt_value) for row in stored):
+        if has_rules:
             return []
         return [
             f"ALTER TABLE {target} ADD COLUMN {RELATION} {kind}",

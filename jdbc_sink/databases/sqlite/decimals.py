@@ -11,6 +11,7 @@ COLLATION = "windowed_decimal"
 DECIMAL_PLUS = "windowed_decimal_plus"
 DECIMAL_TOTAL = "windowed_decimal_total"
 DECIMAL_TEXT = "windowed_decimal_text"
+FULL_TEXT = "windowed_full_text"
 # SQLite's floats keep every number of this many digits.
 FLOAT_DIGITS = 15
 # A sum that needs more than 38 digits fails instead of being rounded.
@@ -23,6 +24,12 @@ def install_functions(driver: Any) -> None:
     driver.create_function(DECIMAL_PLUS, 2, _decimal_plus, deterministic=True)
     driver.create_aggregate(DECIMAL_TOTAL, 1, _DecimalTotal)
     driver.create_function(DECIMAL_TEXT, 2, _decimal_text, deterministic=True)
+    driver.create_function(FULL_TEXT, 1, _full_text, deterministic=True)
+
+
+def _full_text(value: object) -> object:
+    """Print a float with all of its digits, of which SQLite's own text has only 15."""
+    return repr(value) if isinstance(value, float) else value
 
 
 def printed_sql(column: str, kind: str) -> str:

@@ -81,9 +81,7 @@ def test_an_overwrite_follows_gained_lost_and_retyped_columns(path, database, ca
         window, keyed(id=[2, 3], code=["a", "007"], size=[38, 40], gained=[True, False])
     )
     copy.sink.hold(window)
-    # MySQL cannot alter a table in the transaction that deletes its rows.
-    size = "38" if database == "mariadb" else 38
-    assert copy.ask("SELECT * FROM words WHERE id = 2") == [(2, "a", size, None, True)]
+    assert copy.ask("SELECT * FROM words WHERE id = 2") == [(2, "a", 38, None, True)]
     copy.hold_all(keyed(id=[3], code=["b"], size=[1], gained=[True]))
     assert copy.ask("SELECT * FROM ids") == [(3,)]
     with pytest.raises(Exception, match=r"(?i)unique|duplicate"):

@@ -10,7 +10,7 @@ import pyarrow
 import pyarrow.types as arrow
 
 from windowlog.rows.declared import declared_type
-from windowlog.rows.widening import is_wider
+from windowlog.rows.migrations import holds_type
 
 # The ids of PostgreSQL's types. The integers are in the order of their sizes.
 INTEGERS = (21, 23, 20)  # smallint, integer, bigint
@@ -138,12 +138,9 @@ class FrameColumn(NamedTuple):
         other_frame_type = other.field.type
         if self.column.type is None or other.column.type is None:
             # Old positions lack the source's types. Only integers can be judged without them.
-            if arrow.is_floating(frame_type) or not arrow.is_integer(other_frame_type):
-                return False
-            return is_wider(frame_type, other_frame_type)
-        if not self.column.type.holds(other.column.type):
-            return False
-        return frame_type == other_frame_type or is_wider(frame_type, other_frame_type)
+            return arrow.is_integer(other_frame_type) and holds_type(frame_type, other_frame_type)
+        is_held = self.column.type.holds(other.column.type)
+        return is_held and holds_type(frame_type, other_frame_type)
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,6 +30,7 @@ class Column:
         collation: The collation of a text, if a search in the column's index needs it.
         serial: An INSERT that omits it takes a number from a sequence, even if it only updates.
         refuses_null: An INSERT of NULL fails. Only a check uses it.
+        is_flag: It was declared as BOOLEAN, although its type is an integer.
     """
 
     name: str
@@ -39,6 +40,7 @@ class Column:
     collation: str | None = None
     serial: bool = False
     refuses_null: bool = dataclass_field(default=False, compare=False)
+    is_flag: bool = dataclass_field(default=False, compare=False)
 
 
 class Origin(Enum):

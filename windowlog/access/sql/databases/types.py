@@ -117,6 +117,10 @@ class Types:
         """Return the type of the ledger's long texts that occur in a WHERE clause."""
         return self.exact_text(None)
 
+    def is_untyped(self, kind: str) -> bool:
+        """Tell whether this column type, or a part of it, stands for "no value yet"."""
+        return self.placeholder_type is not None and self.placeholder_type in kind
+
     def has_order(self, kind: str) -> bool:
         """Return whether values of this type sort as they do in Spark."""
         return True

@@ -129,6 +129,7 @@ class MySqlCatalog(Catalog):
                 collation,
                 "auto_increment" in extra,
                 refuses_null=nullable != "YES" and not may_fill,
+                is_flag=declared == "tinyint(1)",
             )
         return columns
 

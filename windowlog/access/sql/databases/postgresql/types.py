@@ -17,8 +17,10 @@ from windowlog.rows.declared import MARIADB_JSON, Declared
 from windowlog.rows.special import PRINTED
 
 NAME_BYTES_MAX = 63
-# Stands for Arrow's null type. Tables contain it, so never change it.
-PLACEHOLDER = "BIT VARYING(404)"
+# Stands for Arrow's null type. Queries can use it as a text, and nobody would choose its length.
+# Tables contain both of these types, so never change them.
+PLACEHOLDER = "CHARACTER VARYING(10400404)"
+_PLACEHOLDER_BEFORE_0_5 = "BIT VARYING(404)"
 DOUBLE = "DOUBLE PRECISION"
 TIMESTAMPTZ = "TIMESTAMP WITH TIME ZONE"
 TIMESTAMP = "TIMESTAMP WITHOUT TIME ZONE"
@@ -243,6 +245,8 @@ def arrow_type(kind: str) -> pyarrow.DataType:
     """Return the Arrow type whose values fit a column, or else the null type."""
     if _is_array(kind):
         return pyarrow.list_(arrow_type(kind.removesuffix("[]")))
+    if kind == PLACEHOLDER:
+        return pyarrow.null()
     name, numbers = split_type(kind)
     if name == "NUMERIC" and numbers:
         return pyarrow.decimal128(*(min(number, DECIMAL_DIGITS_MAX) for number in numbers))
@@ -299,6 +303,10 @@ class PostgreSqlTypes(Types):
     own_type = staticmethod(own_type)
     fits = staticmethod(fits)
     sum_type = staticmethod(sum_type)
+
+    def is_untyped(self, kind: str) -> bool:
+        """Also know the placeholder of earlier versions."""
+        return kind.startswith((PLACEHOLDER, _PLACEHOLDER_BEFORE_0_5))
 
     def has_order(self, kind: str) -> bool:
         """Exclude jsonb, and arrays, in which PostgreSQL sorts NULL last and Spark first."""

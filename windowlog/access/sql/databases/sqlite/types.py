@@ -99,7 +99,7 @@ class SqliteTypes(Types):
         if kind != "TEXT" or declared is None:
             return kind
         if re.fullmatch(r"(numeric|decimal) ?(\([-0-9, ]+\))?|bool(ean)?", declared.type):
-            return "TEXT" if present == "TEXT" else AS_NUMBER
+            return "TEXT" if present.startswith(("TEXT", AS_TEXT)) else AS_NUMBER
         if declared.database == "sqlite":
             return kind  # It enforces none of its types.
         # A column of type JSON would turn the document 1.10 into a number.
@@ -134,6 +134,10 @@ class SqliteTypes(Types):
             if affinity(kind) == "INTEGER" and kind not in _SINK_TYPES
             else pyarrow.null()
         )
+
+    def is_untyped(self, kind: str) -> bool:
+        """Look for a column that declares no type."""
+        return not kind
 
     def has_order(self, kind: str) -> bool:
         """Exclude JSON, which would sort as text."""
