@@ -360,7 +360,7 @@ class Tables:
             for key, own in given.items()
         ):
             return False
-        if any(self.ready.writers[key].target.reload.is_committed for key in given):
+        if any(self.ready.writers[key].target.reload.has_begun for key in given):
             return False
         return all(
             each.upsert(by_frame(schema)[key])[0] == self.ready.writers[key].target.mode

@@ -27,7 +27,7 @@ from jdbc_sink.mirrors.changes import SEE_EXISTING
 from jdbc_sink.modes import Overwrite, ReplaceWindow
 from jdbc_sink.owners import Owners, count_rows
 from jdbc_sink.rows import large_bytes
-from jdbc_sink.tables import IN_TABLE, Tables, deletes_rows
+from jdbc_sink.tables import IN_TABLE, Tables
 from jdbc_sink.writing.rejects import Staged, sift_window
 from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
@@ -215,16 +215,13 @@ class Committer:
         self._seen = window.id
         self.owners.window_held()
         self._count(window, staged)
-        self._finish_reloads(window, staged)
+        self._finish_reloads(staged)
 
-    def _finish_reloads(self, window: Window, staged: Staged) -> None:
+    def _finish_reloads(self, staged: Staged) -> None:
         """Make the changes of a full load that its transaction could not include."""
         for frame, rows in staged.rows.items():
             target = self.tables.writer_of(frame).target
-            if not (target.reload.alters and deletes_rows(target.mode, rows.num_rows, window)):
-                continue
-            target.reload.is_committed = True
-            if self.database.transactions.transactional_ddl:
+            if self.database.transactions.transactional_ddl or not target.reload.has_begun:
                 continue
             try:
                 self.connections.run(partial(self._tighten, target, rows.num_rows))

@@ -135,6 +135,10 @@ class Altering:
         """Warn that a column becomes text, or refuse that for a key whose rows would be lost."""
         target = self.target
         stored = target.database.types.arrow_type(column.type)
+        is_asked = self.preview is not None and not self.preview.is_guessed(field.name)
+        is_code = arrow.is_integer(stored) and is_text(field.type)
+        if is_asked and is_code and field.name not in target.declared:
+            return  # The user has corrected a guess, as with types.zip=string.
         text = (
             f"Column {column.name} of table {target.name} changes from {column.type} to text,"
             " because no other type holds all of its values. Queries that compare, sort or add it"
@@ -266,7 +270,7 @@ class Altering:
 
 def is_outdated(target: TargetTable, preview: Preview) -> bool:
     """Return whether the table must be prepared again for these rows of the same columns."""
-    if target.deferred or target.reload.is_committed or target.reload.keeps_other_key:
+    if target.deferred or target.reload.has_begun or target.reload.keeps_other_key:
         return True
     return not all(
         _is_needless(target, field, target.stored[fold(field.name)], preview)

@@ -190,6 +190,7 @@ class Replacing(Altering):
     def apply_to_empty_table(self) -> None:
         """Make the planned changes in the window's transaction, if the database allows that."""
         target = self.target
+        target.reload.has_begun = target.reload.alters
         if not (target.reload.alters and target.database.transactions.transactional_ddl):
             return
         if target.reload.key is not None or target.reload.nullable:

@@ -64,7 +64,7 @@ class Reload:
         key: The new primary key, which may be empty. With None, the key stays.
         key_types: The types of that key's columns, for those that must be added.
         keeps_other_key: The table keeps a key that its source lacks, because the rows suit it.
-        is_committed: The changes are made, so the table must be prepared again.
+        has_begun: A window has deleted the rows for these changes, so the next must plan again.
     """
 
     types: dict[str, Column] = dataclass_field(default_factory=dict)
@@ -72,7 +72,7 @@ class Reload:
     key: Sequence[str] | None = None
     key_types: Mapping[str, str] = dataclass_field(default_factory=dict)
     keeps_other_key: bool = False
-    is_committed: bool = False
+    has_begun: bool = False
 
     @property
     def alters(self) -> bool:

@@ -93,6 +93,7 @@ def test_rewritten_columns_get_their_types_with_the_old_rows_in_place(tmp_path, 
 
 
 @everywhere
+@pytest.mark.filterwarnings("ignore::jdbc_sink.errors.ColumnBecomesText")
 def test_limits_go_that_the_frames_types_do_not_show(tmp_path, database):
     table = Table(tmp_path, database)
     table.write({"id": "integer", "a": "jsonb", "b": "numeric(8,2)"}, (1, "[1]", Decimal("1.25")))
@@ -144,6 +145,17 @@ def test_a_history_gets_no_version_for_a_row_that_stays_the_same(tmp_path, datab
         (2, "other", False, None),
         (2, "other", True, "b"),
     ]
+
+
+@everywhere
+@pytest.mark.sample(2)
+def test_decimals_that_widen_by_their_values_keep_the_stored_rows(tmp_path, database):
+    table = Table(tmp_path, database)
+    table.write({"id": "numeric(8,2)", "a": "numeric(8,2)"}, (Decimal("1.5"), Decimal("2.5")))
+    table.write({"id": "numeric(14,4)", "a": "numeric(8,2)"}, (Decimal("0.0625"), Decimal(1)))
+    wide = {"id": "numeric(14,4)", "a": "numeric(14,4)"}
+    table.write(wide, (Decimal("1.5"), Decimal("0.125")), is_copied=True)
+    assert table.rows("*") == [(0.0625, 1), (1.5, 0.125)]
 
 
 class Killed(BaseException):

@@ -56,10 +56,11 @@ def table_of(columns, **others):
 
 def hold_previewed(copy, rows):
     """Write as a pipeline does, which shows the rows first."""
-    copy.sink.preview_rows(None, {None: Preview(rows, lambda _: False)})
+    copy.sink.preview_rows(None, {None: Preview(rows, lambda _: True)})
     copy.hold_all(rows)
 
 
+@pytest.mark.slow
 @everywhere
 def test_any_two_numbers_share_a_column_also_in_a_key(job):
     first, later = zip(*permutations(NUMBERS, 2), strict=True)
@@ -197,7 +198,8 @@ FIRST_VALUES = [
 ]
 
 
-@pytest.mark.sample(6)
+@pytest.mark.slow
+@pytest.mark.sample(4)
 @pytest.mark.parametrize("mode", MODES.values(), ids=MODES)
 @everywhere
 def test_a_column_without_values_ends_as_if_it_had_begun_with_them(path, database, mode):

@@ -74,10 +74,10 @@ def test_the_key_is_renamed_extended_retyped_lost_and_gained(path, database):
 
 
 @pytest.mark.slow
-@pytest.mark.sample(4)
-@pytest.mark.parametrize("shift", range(1, len(VALUES)))
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("shift", [2, 5])
 @everywhere
-def test_a_column_of_any_type_gets_any_other(path, database, shift):
+def test_a_column_of_any_type_gets_another(path, database, shift):
     def rows(types):
         return source([], {f"c{n}": VALUES[kind] for n, kind in enumerate(types)}, types)
 

@@ -8,6 +8,7 @@ import pyarrow
 import pytest
 
 from windowlog.rows.conversion import Changed
+from windowlog.rows.migrations import holds_type
 from windowlog.rows.widening import common_type, widen_values, widened_type
 
 EXACT_NUMBERS = {
@@ -81,3 +82,17 @@ def test_a_column_becomes_text_only_where_that_is_allowed():
     assert widened_type(pyarrow.int64(), pyarrow.string()) == pyarrow.int64()
     assert widened_type(pyarrow.int64(), pyarrow.string(), to_text=True) == pyarrow.string()
     assert widened_type(pyarrow.string(), pyarrow.int64(), to_text=True) == pyarrow.string()
+
+
+def test_a_type_is_said_to_hold_another_only_if_it_keeps_its_extremes():
+    fine = pyarrow.decimal128(38, 30)
+    for stored in [fine, pyarrow.float64(), *(column.type for _, column in COLUMNS)]:
+        for _, given in COLUMNS:
+            if holds_type(stored, given.type):
+                assert widen_values(given, stored).to_pylist() == given.to_pylist()
+    assert holds_type(pyarrow.list_(fine), pyarrow.list_(pyarrow.int16()))
+
+
+def test_an_unsigned_column_stays_for_sparks_signed_integers_of_its_size():
+    assert widened_type(pyarrow.uint64(), pyarrow.int64()) == pyarrow.uint64()
+    assert widened_type(pyarrow.uint32(), pyarrow.int64()) == pyarrow.int64()
