@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
-from functools import cached_property
+from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
 from windowed.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
-from windowlog.contracts import ReadsTables, ReadsTopics, with_ability
+from windowlog.contracts import ReadsTables, ReadsTopics, has_ability, with_ability
 from windowlog.contracts.asking import columns_of_target
 from windowlog.contracts.sink import modes_of
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import BadArgument, warn
 from windowlog.location import NO_DATABASE, ResolvedLocation
 from windowlog.stored_modes import modes_by_table
@@ -20,6 +21,8 @@ from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
+    import pyarrow
+
     from windowed.components import Parts
     from windowlog.contracts import Frame, Output, Sink
     from windowlog.wiring import SinkIdentity
@@ -258,11 +261,12 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
     own = source.named_frames or [name]
     if not parts.is_copy or (frame is None and (len(own) > 1 or source.frames_vary)):
         return TargetColumns()
-    found = [
-        columns_of_target(sink, table)
+    targets = [
+        (sink, table)
         for sink_name, sink in parts.sinks.items()
         for table in tables_of_frame(parts, name, frame or own[0], sink_name)
     ]
+    found = [columns_of_target(sink, table) for sink, table in targets]
     if not found:
         return TargetColumns()
     types = {
@@ -277,7 +281,25 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         nests_as_json=all(each.nests_as_json for each in found),
         filled=tuple(names for each in found for names in each.filled),
         is_typed=all(each.is_typed for each in found),
+        dialect=_common_dialect({each.dialect for each in found}),
+        read_column=partial(_read_column, targets),
     )
+
+
+def _common_dialect(dialects: set[str]) -> str:
+    if "" in dialects:
+        return ""
+    return next(iter(dialects)) if len(dialects) == 1 else "other"
+
+
+def _read_column(
+    targets: Sequence[tuple[Sink, str | None]], field: pyarrow.Field
+) -> Iterator[pyarrow.Table]:
+    import pyarrow
+
+    for sink, table in targets:
+        if has_ability(sink, KnowsOwners):
+            yield from sink.read_target(table, pyarrow.schema([field])) or ()
 
 
 def is_full_load(parts: Parts) -> bool:

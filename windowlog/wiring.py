@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -121,6 +121,9 @@ class TargetColumns:
         is_typed: True if it stores each column with a type and reports it in `types`, as a table
             or a Parquet folder does, even before it exists. It then takes Arrow's null type for
             "no value yet", and leaves such a column out of `types`.
+        dialect: For a table in a database, "postgresql", "mysql", "duckdb", "sqlite" or "other".
+        read_column: `read_column(field)` yields the stored values of a frame's column, if the sink
+            can read its target. The pipeline sets it.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
@@ -129,6 +132,10 @@ class TargetColumns:
     nests_as_json: bool = False
     filled: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
     is_typed: bool = field(default=False, compare=False)
+    dialect: str = field(default="", compare=False)
+    read_column: Callable[[pyarrow.Field], Iterable[pyarrow.Table]] = field(
+        default=lambda _: (), compare=False, repr=False
+    )
 
     def type_of(self, column: str) -> pyarrow.DataType | None:
         """Return the type of the column with this name, in any letter case, if it has one."""

@@ -21,6 +21,7 @@ class Database(Description):
     take a connection run inside the caller's transaction, unless stated otherwise.
 
     Attributes:
+        dialect: Tells a copy's input which of the kit's own databases has the same types.
         in_file: The URL names a local file. Spools are then placed beside it.
         catalog: Finds schemas, tables, columns and keys. TableInput uses the same class.
         types: Translates between Arrow's types and column types. TableInput uses the same class.
@@ -34,6 +35,7 @@ class Database(Description):
         loader: Sends rows.
     """
 
+    dialect = "other"
     in_file = False
     sessions_class: type[Sessions] = Sessions
     transactions_class: type[Transactions] = Transactions

@@ -190,6 +190,7 @@ class TargetTable:
             types,
             filled=(names,) if is_filled else (),
             is_typed=database.types.is_untyped(self.kind_of(pyarrow.null())),
+            dialect=database.dialect,
             follows=is_table and target.evolve == WIDEN and database.ddl.can_widen,
             adds=is_table and target.evolve != FAIL,
             nests_as_json=database.types.nests_as_json

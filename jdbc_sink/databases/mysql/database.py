@@ -22,6 +22,7 @@ class MySql(Database):
 
     sessions: MySqlSessions
 
+    dialect = "mysql"
     types_class = MySqlTypes
     catalog_class = MySqlCatalog
     sessions_class = MySqlSessions

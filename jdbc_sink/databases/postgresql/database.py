@@ -23,6 +23,7 @@ from windowlog.arguments import known_arguments
 class PostgreSql(Database):
     """A PostgreSQL database."""
 
+    dialect = "postgresql"
     types_class = PostgreSqlTypes
     catalog_class = PostgreSqlCatalog
     sessions_class = PostgreSqlSessions

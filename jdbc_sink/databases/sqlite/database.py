@@ -21,6 +21,7 @@ class Sqlite(Database):
     """A SQLite database. A schema is an attached database."""
 
     in_file = True
+    dialect = "sqlite"
     types_class = SqliteTypes
     catalog_class = SqliteCatalog
     sessions_class = SqliteSessions
