@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from dataclasses import field as dataclass_field
 
 import pyarrow
 
@@ -15,7 +16,11 @@ from windowlog.errors import tell
 
 _TYPE = b"windowed.type"
 _KEY = b"windowed.key"
-_MARKS = _TYPE, _KEY
+_TRAIT = b"windowed.trait"
+_MARKS = _TYPE, _KEY, _TRAIT
+# The traits. Positions store them.
+ENUM = "enum"
+IGNORES_CASE = "ignores case"
 # MariaDB's JSON is a checked text, and so keeps numbers that MySQL's would round.
 MARIADB_JSON = "json text"
 JSON_TYPES = ("json", "jsonb", MARIADB_JSON)
@@ -30,10 +35,12 @@ class Declared:
         type: The type as that database prints it, in lower case, such as "numeric", "uuid",
             "time(3) without time zone" or "jsonb[]". A domain is given as its base type. It comes
             from another system, so a sink looks it up and never pastes it into a statement.
+        trait: How the source compares the values, if the type's name does not show that.
     """
 
     database: str
     type: str
+    trait: str = dataclass_field(default="", compare=False)
 
     @property
     def is_decimal(self) -> bool:
@@ -43,13 +50,15 @@ class Declared:
 
 def with_declared(field: pyarrow.Field, declared: Declared) -> pyarrow.Field:
     """Return the field with its source's type."""
-    return _with(field, _TYPE, f"{declared.database}:{declared.type}")
+    typed = _with(field, _TYPE, f"{declared.database}:{declared.type}")
+    return _with(typed, _TRAIT, declared.trait) if declared.trait else typed
 
 
 def declared_type(field: pyarrow.Field) -> Declared | None:
     """Return the type that the field has in its source, if it carries one."""
-    database, colon, name = (field.metadata or {}).get(_TYPE, b"").decode().partition(":")
-    return Declared(database, name) if colon else None
+    marks = field.metadata or {}
+    database, colon, name = marks.get(_TYPE, b"").decode().partition(":")
+    return Declared(database, name, marks.get(_TRAIT, b"").decode()) if colon else None
 
 
 def with_key_position(field: pyarrow.Field, position: int) -> pyarrow.Field:

@@ -14,7 +14,7 @@ from windowlog.access.sql.databases.mysql.result_types import result_column, res
 from windowlog.access.sql.databases.mysql.types import normalize_type
 from windowlog.access.sql.databases.names import TableName, execute, fold, mentions, quote
 from windowlog.access.sql.databases.types import ResultColumn
-from windowlog.rows.declared import MARIADB_JSON, Declared
+from windowlog.rows.declared import IGNORES_CASE, MARIADB_JSON, Declared
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -34,7 +34,7 @@ _PRIMARY_KEY = sql.text(
     " AND table_schema = COALESCE(:schema, DATABASE()) AND table_name = :name ORDER BY seq_in_index"
 )
 _DECLARED = sql.text(
-    "SELECT column_name, column_type FROM information_schema.columns"
+    "SELECT column_name, column_type, collation_name FROM information_schema.columns"
     " WHERE table_schema = COALESCE(:schema, DATABASE()) AND table_name = :name"
 )
 # MariaDB's JSON is a text with this check.
@@ -187,21 +187,24 @@ class MySqlCatalog(Catalog):
         declared_types = {} if table is None else _declared_types(connection, table)
         columns = []
         for field in fields:
-            type_name = declared_types.get(field.name.lower()) or result_type_name(field)
-            columns.append(replace(result_column(field), declared=Declared("mysql", type_name)))
+            shown = Declared("mysql", result_type_name(field))
+            declared = declared_types.get(field.name.lower(), shown)
+            columns.append(replace(result_column(field), declared=declared))
         return columns
 
 
-def _declared_types(connection: Connection, table: TableName) -> dict[str, str]:
+def _declared_types(connection: Connection, table: TableName) -> dict[str, Declared]:
     """Return a table's types by the names of its columns, both in lower case."""
     place = {"name": table.name, "schema": table.schema}
-    types = {row[0].lower(): row[1].lower() for row in connection.execute(_DECLARED, place)}
+    rows = connection.execute(_DECLARED, place).all()
+    types = {row[0].lower(): row[1].lower() for row in rows}
+    traits = {row[0].lower(): IGNORES_CASE for row in rows if str(row[2]).endswith("_ci")}
     if getattr(connection.dialect, "is_mariadb", False) and "longtext" in types.values():
         checks = {check.lower() for check in connection.scalars(_JSON_CHECKS, place)}
         for column, kind in types.items():
             if kind == "longtext" and f"json_valid(`{column}`)" in checks:
                 types[column] = MARIADB_JSON
-    return types
+    return {name: Declared("mysql", kind, traits.get(name, "")) for name, kind in types.items()}
 
 
 def error_number(error: Exception) -> int | None:

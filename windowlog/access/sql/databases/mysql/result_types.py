@@ -44,7 +44,10 @@ def _precision(field: Any) -> int:
 
 
 def result_type_name(field: Any) -> str:
-    """Name the types that a query's result shows, and that arrive as text."""
+    """Name the types that a query's result shows, and that are read as text or bytes."""
+    # MariaDB sends the digits of a computed BIT, and only one bit tells those from its bytes.
+    if field.type_code == _BIT and (field.length == 1 or field.org_table):
+        return f"bit({field.length})"
     if field.type_code in _DECIMALS:
         return f"decimal({_precision(field)},{field.scale})"
     return {_JSON: "json", _TIME: f"time({min(field.scale, 6)})"}.get(field.type_code, "")

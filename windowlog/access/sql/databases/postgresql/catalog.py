@@ -15,7 +15,7 @@ from windowlog.access.sql.databases.catalog import Catalog, Column, Listed, Orig
 from windowlog.access.sql.databases.names import TableName, execute, fold
 from windowlog.access.sql.databases.postgresql.types import read_type_of_id
 from windowlog.access.sql.databases.types import ResultColumn, decimal_or_text
-from windowlog.rows.declared import Declared
+from windowlog.rows.declared import ENUM, Declared
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, CursorResult
@@ -104,7 +104,7 @@ _ELEMENTS = sql.text(
 _TYPE_NAMES = sql.text("""
     SELECT CASE WHEN element.typtype = 'd'
         THEN format_type(element.typbasetype, element.typtypmod) || '[]'
-        ELSE format_type(id, modifier) END
+        ELSE format_type(id, modifier) END, whole.typtype = 'e'
     FROM unnest(CAST(:ids AS oid[]), CAST(:modifiers AS int[]))
       WITH ORDINALITY AS given (id, modifier, place)
     LEFT JOIN pg_type whole ON whole.oid = id
@@ -246,9 +246,9 @@ class PostgreSqlCatalog(Catalog):
         modifiers = [_modifier(cursor, index) for index in range(len(fields))]
         arrays = connection.execute(_ELEMENTS, {"types": type_ids})
         element_ids = {row[0]: row[1] for row in arrays}
-        type_names = connection.scalars(_TYPE_NAMES, {"ids": type_ids, "modifiers": modifiers})
+        type_names = connection.execute(_TYPE_NAMES, {"ids": type_ids, "modifiers": modifiers})
         columns = []
-        for index, type_name in enumerate(type_names.all()):
+        for index, (type_name, is_enum) in enumerate(type_names.all()):
             element_id = element_ids.get(type_ids[index], type_ids[index])
             if element_id == _NUMERIC:
                 kind = decimal_or_text(*_precision_and_scale(cursor, index))
@@ -256,7 +256,7 @@ class PostgreSqlCatalog(Catalog):
                 kind = read_type_of_id(element_id)
             if element_id != type_ids[index]:
                 kind = pyarrow.list_(kind)
-            declared = Declared("postgresql", type_name.lower())
+            declared = Declared("postgresql", type_name.lower(), ENUM if is_enum else "")
             columns.append(ResultColumn(fields[index].name, kind, declared=declared))
         result.close()
         return columns
