@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
+from connectors.table.meaning.step import Converter, Meanings, converted
 from connectors.tasks import Handover, as_dataframe
 from windowlog.arguments import check_count
 from windowlog.contracts import NeedsWhole
@@ -60,6 +61,7 @@ class FullLoads:
         tables: Mapping[str, str],
         refresh_s: float | None,
         aside: Aside,
+        meanings: Meanings,
         max_connections: int | None,
     ) -> None:
         from connectors.table.snapshot import Snapshot
@@ -72,6 +74,7 @@ class FullLoads:
         parts: Mapping[str, str | None] = tables or {_ONLY: source.settings.table}
         self._source, self._snapshot = source, Snapshot(source, parts)
         self._aside = aside
+        self._meanings = meanings
         # Each part's table and frame, as `Aside` takes them.
         self._names = {part: (table, part if tables else None) for part, table in parts.items()}
         self._handovers = {part: Handover() for part in parts}
@@ -111,7 +114,7 @@ class FullLoads:
         if bounds.detail <= self._loaded_count:
             return Plan((), after, bytes=0, records=0)
         context = self._opened
-        end: Json = {"full": True}
+        end = self._meanings.with_mark({"full": True}, after, self._schemas_by_frame)
         self._is_fresh = True
         if not context.replays_exactly:
             # A misspelled table must fail before its window is logged.
@@ -124,6 +127,13 @@ class FullLoads:
         parts = [Part(name, {"rows": context.recorder.record(t)}) for name, t in tables.items()]
         size_bytes = sum(rows.nbytes for rows in tables.values())
         return Plan(tuple(parts), end, size_bytes, sum(map(len, tables.values())))
+
+    def _schemas_by_frame(self) -> dict[str | None, pyarrow.Schema]:
+        return {self._names[part][1]: schema for part, schema in self._snapshot.schemas().items()}
+
+    def _converter(self, plan: Plan, part: str) -> Converter:
+        _, frame = self._names[part]
+        return self._meanings.converter(frame, plan.end)
 
     def unrecorded(self, plan: Plan) -> str | None:
         """Say why another read of this plan may give other rows."""
@@ -141,7 +151,7 @@ class FullLoads:
         skipped = self._skipped(skips)
         tables = self._read_in_tasks(plan, skipped) or self._tables(plan, skipped)
         self.row_count = sum(rows.num_rows for rows in tables.values())
-        return {part: self._as_frame(part, rows) for part, rows in tables.items()}
+        return {part: self._as_frame(plan, part, rows) for part, rows in tables.items()}
 
     def _read_in_tasks(
         self, plan: Plan, skipped: set[str]
@@ -152,10 +162,13 @@ class FullLoads:
         self._is_fresh = True
         return self._tasks.read()
 
-    def _as_frame(self, part: str, rows: StoredRows | pyarrow.Table) -> Frame:
+    def _as_frame(self, plan: Plan, part: str, rows: StoredRows | pyarrow.Table) -> Frame:
+        in_driver = rows if isinstance(rows, pyarrow.Table) else rows.special
+        conversions = self._converter(plan, part).choose(in_driver)
+        fitted = self._fitted(part, converted(in_driver, conversions))
+        self._meanings.tell_of_differences(*self._names[part], fitted.schema)
         if not isinstance(rows, pyarrow.Table):
-            return rows.as_frame(self._fitted(part, rows.special))
-        fitted = self._fitted(part, rows)
+            return rows.as_frame(fitted, conversions)
         if (spark := self._opened.spark) is None:
             return fitted
         frame = as_dataframe(spark, fitted, spark_schema(fitted.schema))
@@ -183,17 +196,26 @@ class FullLoads:
         is_whole = self.unrecorded(plan) and not self._skipped(skips)
         if not (is_whole and self._source.fetcher.streams and len(self._handovers) == 1):
             return None
-        (schema,) = self._snapshot.schemas().values()
-        return schema, self._counted(schema)
+        [(part, schema)] = self._snapshot.schemas().items()
+        converter = self._converter(plan, part).for_batches()
+        if converter.needs_values(schema):
+            return None
+        offered = converter.convert(schema.empty_table()).schema
+        self._meanings.tell_of_differences(*self._names[part], offered)
+        return offered, self._stream(schema, converter, offered)
 
-    def _counted(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
+    def _stream(
+        self, schema: pyarrow.Schema, converter: Converter, offered: pyarrow.Schema
+    ) -> Generator[pyarrow.RecordBatch, None, None]:
         self.row_count = 0
         with closing(self._snapshot.batches(schema)) as batches:
             for batch in batches:
-                if self._aside.may_object(pyarrow.table(batch)):
+                rows = converter.convert(pyarrow.table(batch))
+                is_as_offered = rows.schema.equals(offered, check_metadata=True)
+                if self._aside.may_object(rows) or not is_as_offered:
                     raise NeedsWhole
-                self.row_count += len(batch)
-                yield batch
+                self.row_count += len(rows)
+                yield from rows.to_batches()
         self._is_fresh = True
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:

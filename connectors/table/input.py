@@ -17,6 +17,7 @@ from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.full import FullLoads, refuse_arguments
 from connectors.table.holdback import HoldBack, Top
+from connectors.table.meaning.step import Meanings, converted
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
 from connectors.table.settings import (
@@ -216,9 +217,10 @@ class TableInput(
         self._source = source_of(database, password, self._settings)
         self._aside = aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
+        self._meanings = meanings = Meanings()
         self._full: FullLoads | None = None
         if self.is_full:
-            self._full = FullLoads(self._source, named, refresh_s, aside, max_connections)
+            self._full = FullLoads(self._source, named, refresh_s, aside, meanings, max_connections)
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
         self._reset_state()
@@ -294,6 +296,7 @@ class TableInput(
         self._source.link.input = context.name
         self._reset_state()
         self._aside.open(context)
+        self._meanings.open(context)
         if self._full:
             self._full.open(context)
         if self._settings.deletes and context.in_run:
@@ -352,6 +355,13 @@ class TableInput(
         """Fetch and record the next rows that no open transaction can precede."""
         if self._full:
             return self._full.plan(after, bounds)
+        plan = self._plan_by_cursor(after, bounds)
+        return replace(plan, end=self._with_mark(plan.end, after))
+
+    def _with_mark(self, end: Json, after: Json) -> Json:
+        return self._meanings.with_mark(end, after, lambda: {None: Position.from_json(end).schema})
+
+    def _plan_by_cursor(self, after: Json, bounds: Bounds) -> Plan:
         with self._in_use():
             self._widen()
             after = self._resumed(after)
@@ -525,7 +535,10 @@ class TableInput(
             rows = end.schema.empty_table()
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
-        rows = self._aside.fitted(self._settings.table, None, _listed(rows, end), end.order)
+        rows = _listed(rows, end)
+        rows = converted(rows, self._meanings.converter(None, plan.end).choose(rows, end.order))
+        rows = self._aside.fitted(self._settings.table, None, rows, end.order)
+        self._meanings.tell_of_differences(self._settings.table, None, rows.schema)
         if context.spark is None:
             return rows
         return self._handover.keep(_frame(context.spark, rows), rows)
@@ -605,7 +618,8 @@ class TableInput(
         with self._in_use():
             self._follow_declarations(after)
             position = self._position_at(to, "to")
-            start, end = position.start, position.to_json()
+            start = position.start
+            end = self._with_mark(position.to_json(), after)
             before = None if after is None else Position.from_json(after)
             if before is not None and (
                 list(before.order) != source.columns.order or self._has_other_time_type(before)

@@ -77,6 +77,15 @@ def with_change_columns(rows: pyarrow.Table, key: Sequence[str], *values: Any) -
     return rows.append_column(KEY, keys)
 
 
+def with_current_key(rows: pyarrow.Table) -> pyarrow.Table:
+    """Give the key of changes the types and values that its columns have now."""
+    names = key_of(rows.schema)
+    if not names or not {OPERATION, *names} <= set(rows.column_names):
+        return rows
+    keys = pyarrow.StructArray.from_arrays([rows[name].combine_chunks() for name in names], names)
+    return rows.set_column(rows.column_names.index(KEY), rows.field(KEY).with_type(keys.type), keys)
+
+
 def as_records(changes: pyarrow.Table) -> pyarrow.Table:
     """Mark changes as the records of a keyed topic, as opposed to those of a database's table."""
     at = changes.column_names.index(OPERATION)

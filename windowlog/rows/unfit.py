@@ -46,7 +46,7 @@ def own_field(field: pyarrow.Field) -> pyarrow.Field:
 def mixed_like(schema: pyarrow.Schema, kinds: Iterable[pyarrow.DataType]) -> pyarrow.Schema:
     """Make those columns mixed whose counterparts in `kinds` are."""
     return pyarrow.schema(
-        field.with_type(_mixed_type(field.type)) if is_mixed(kind) else field
+        field.with_type(mixed_type(field.type)) if is_mixed(kind) else field
         for field, kind in zip(schema, kinds, strict=True)
     )
 
@@ -73,7 +73,8 @@ def joined(pieces: Sequence[pyarrow.RecordBatch | pyarrow.Table]) -> pyarrow.Tab
     return Spill(pyarrow.table(each, schema=schema) for each in arrays).table(schema)
 
 
-def _mixed_type(kind: pyarrow.DataType) -> pyarrow.DataType:
+def mixed_type(kind: pyarrow.DataType) -> pyarrow.DataType:
+    """Return the type of a mixed column whose fitting values have this type."""
     return pyarrow.struct(zip(_NAMES, (kind, pyarrow.binary()), strict=True))
 
 

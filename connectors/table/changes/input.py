@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import re
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -28,6 +28,7 @@ from connectors.table.changes.window.news import (
     news_to_json,
 )
 from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable, UnchangedValues
+from connectors.table.meaning.step import Conversions, Meanings, converted, with_converted_defaults
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
 from windowlog.contracts import (
@@ -58,6 +59,7 @@ if TYPE_CHECKING:
     from connectors.table.changes.window.rows import TableRows
     from windowlog.access.sql.servers import Password
     from windowlog.contracts import Frame, FrameNews, InputContext, Original, ProposedChange
+    from windowlog.rows.news import Migration
 
 # The part of a window that has no rows, and only moves the position.
 _NO_ROWS = "(position)"
@@ -160,6 +162,7 @@ class ChangeInput(
         self._server = Server(_make_engine(database, password), lock_wait_s)
         self._aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
+        self._meanings = Meanings()
         self._tables: Tables
         self._positions = Positions()
         self._frames = Frames(None)
@@ -224,6 +227,7 @@ class ChangeInput(
         self._positions = Positions(context.memory)
         self._frames = Frames(context.spark)
         self._aside.open(context)
+        self._meanings.open(context)
         self._reset_state()
 
     def bounds(self) -> Bounds:
@@ -295,9 +299,16 @@ class ChangeInput(
                 break
             if planner is not None:
                 self._waiting = [*self._tables.waiting, *planner.waiting]
-                return self._record_window(planner, before) or Plan((), after, bytes=0, records=0)
+                plan = self._record_window(planner, before) or Plan((), after, bytes=0, records=0)
+                return replace(plan, end=self._with_mark(plan.end, after))
         self._waiting = ["the end of a migration, or of another lock on a table"]
         return Plan((), after, bytes=0, records=0)
+
+    def _with_mark(self, end: Json, after: Json) -> Json:
+        def schemas() -> dict[str | None, pyarrow.Schema]:
+            return {frame: table.schema for frame, table in self._read_position(end).tables.items()}
+
+        return self._meanings.with_mark(end, after, schemas)
 
     def _fetch_window(self, before: Position, bounds: Bounds) -> Planner | None:
         """Fetch the rows of a window. Return None if a migration has come meanwhile."""
@@ -425,21 +436,38 @@ class ChangeInput(
         self._frames.clear()
         self._aside.begin()
         frames: dict[str, Frame] = {}
+        migrations = {frame: news.migration for frame, news in news_of(plan, skipped).items()}
         for frame in names:
-            no_rows = partial(self._empty_rows, position, frame)
-            if frame not in parts:
-                frames[frame] = self._frames.idle_frame(frame, position.tables.get(frame), no_rows)
-            elif "rows" in parts[frame]:
-                rows = context.recorder.rows(parts[frame]["rows"])
-                frames[frame] = self._make_frame(position, frame, rows)
+            read = partial(self._read_part, plan, frame, parts.get(frame), migrations.get(frame))
+            if frame in parts:
+                frames[frame] = self._make_frame(position, frame, converted(*read()))
             else:
-                frames[frame] = self._make_frame(position, frame, no_rows())
+                frames[frame] = self._idle_frame(position, frame, read)
         return frames | {REJECTS: self._aside.rejects()} if self.sets_aside else frames
+
+    def _read_part(
+        self, plan: Plan, frame: str, detail: Any, migration: Migration | None
+    ) -> tuple[pyarrow.Table, Conversions]:
+        """Return a table's recorded rows, which may be none, and the conversions that they need."""
+        if detail and "rows" in detail:
+            rows = self._open_context.recorder.rows(detail["rows"])
+        else:
+            rows = self._empty_rows(self._read_position(plan.end), frame)
+        converter = self._meanings.converter(frame, plan.end)
+        return rows, converter.choose(rows, key_of(rows.schema), migration)
+
+    def _idle_frame(
+        self, position: Position, frame: str, read: Callable[[], tuple[pyarrow.Table, Conversions]]
+    ) -> Frame:
+        state = position.tables.get(frame)
+        return self._frames.idle_frame(frame, state, lambda: converted(*read()))
 
     def _make_frame(self, position: Position, frame: str, rows: pyarrow.Table) -> Frame:
         """Make a frame from recorded rows, after handling the values that sinks cannot store."""
         text_columns = position.text_column_names(frame)
         rows = self._aside.fitted(frame, frame, rows, key_of(rows.schema), text_columns)
+        self._meanings.tell_of_differences(frame, frame, rows.schema)
+        self._frames.forget_idle(frame)
         return self._frames.make_frame(rows)
 
     def record_counts(self) -> RecordCounts:
@@ -458,7 +486,14 @@ class ChangeInput(
                     f" lack its rows, and may keep rows that the source lacks. Run `{reset}`."
                 )
                 warn(OtherRowsKept(text))
-        return news_of(plan, skipped)
+        found = news_of(plan, skipped)
+        parts = {part.id: part.detail for part in plan.parts if part.id not in skipped}
+        for frame, news in found.items():
+            if news.migration and news.migration.added and self._open_context.is_copy:
+                _, conversions = self._read_part(plan, frame, parts.get(frame), news.migration)
+                migration = with_converted_defaults(news.migration, conversions)
+                found[frame] = replace(news, migration=migration)
+        return found
 
     def _empty_rows(self, position: Position, frame: str) -> pyarrow.Table:
         """Return a table's columns without rows, from the catalog if the position lacks them."""
@@ -535,7 +570,8 @@ class ChangeInput(
             )
         is_altered = partial(self._tables.have_changed, held, [frame])
         with open_original(self._server, copier, tables[frame], held, is_altered) as original:
-            yield self._aside.expected(frame, original)
+            meant = self._meanings.converter(frame, position).expected(original)
+            yield self._aside.expected(frame, meant)
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning" copies all tables again, and "copy:TABLE" one."""
@@ -558,7 +594,8 @@ class ChangeInput(
             " history() closes the keys that it did not see"
         )
         versions = "history() keeps its versions, but gets none for the changes that are unread"
-        return Seek(self._positions.write(end, is_whole=True), None, None, (note, versions))
+        stored = self._with_mark(self._positions.write(end, is_whole=True), after)
+        return Seek(stored, None, None, (note, versions))
 
     def removal(self, position: Json) -> ProposedChange:
         """Offer to drop the slot, and the publication unless its name was given."""

@@ -27,6 +27,7 @@ class Column:
         declared: Its type in the source.
         stored: Its type in the target, which is of the meaning's family. None if it has none yet.
         values: Yields the window's values, in pieces that fit into memory.
+        stored_values: Does the same for the target's values, which is slow.
         is_key: Stored rows are found by its values, so their spelling must not change.
         may_be_mixed: It may get a mixed type, whose unfit values stop the run or are set aside.
     """
@@ -36,6 +37,7 @@ class Column:
     stored: pyarrow.DataType | None
     target: TargetColumns
     values: Callable[[], Iterator[pyarrow.Array]]
+    stored_values: Callable[[], Iterator[pyarrow.Array]]
     is_key: bool = False
     may_be_mixed: bool = False
 
@@ -96,3 +98,10 @@ def items_of(rows: pyarrow.Table, name: str) -> Iterator[pyarrow.Array]:
     for piece in slices(rows.select([name])):
         values, _ = unmixed(piece[0].combine_chunks())
         yield values.flatten() if arrow.is_list(values.type) else values
+
+
+def stored_items(target: TargetColumns, field: pyarrow.Field) -> Iterator[pyarrow.Array]:
+    """Yield the same for the rows that a target has."""
+    for rows in target.read_column(field):
+        for name in rows.column_names:
+            yield from items_of(rows, name)

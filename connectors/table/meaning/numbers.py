@@ -10,7 +10,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from connectors.table.meaning.base import Column, Meaning, items_of
+from connectors.table.meaning.base import Column, Meaning
 from windowlog.errors import KitError
 from windowlog.rows.canonical import value_texts
 from windowlog.rows.declared import Declared, with_declared
@@ -186,10 +186,8 @@ def _widened(column: Column, stored: Digits, needed: Digits, limit: _Limit) -> D
     tight = Digits(limit.precision - both.places, both.places)
     if limit.allows(both) or needed.whole > tight.whole or not limit.allows(tight):
         return both
-    name = column.field.name
-    rows = column.target.read_column(name)
     try:
-        used = measure(value_texts(items) for some in rows for items in items_of(some, name))
+        used = measure(map(value_texts, column.stored_values()))
     except KitError as error:
         if error.passing:
             raise

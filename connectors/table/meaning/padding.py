@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.table.meaning.base import Conversion, items_of
+from connectors.table.meaning.base import Conversion, stored_items
 from windowlog.errors import KitError
 from windowlog.rows.conversion import is_text
 from windowlog.rows.declared import Declared, declared_type, with_declared
@@ -39,15 +39,15 @@ def wants_trimming(target: TargetColumns, schema: pyarrow.Schema) -> bool:
     """Tell whether a target would compare the padding, and has no rows that were given it."""
     if not target.is_typed or target.dialect == "postgresql":
         return False
-    names = [field.name for field in schema if is_padded(field)] if target.filled else []
+    fields = filter(is_padded, schema) if target.filled else ()
     try:
-        return not any(_has_padding(target, name) for name in names)
+        return not any(_has_padding(target, field) for field in fields)
     except KitError as error:
         if error.passing:
             raise
         return False  # A sink that appends needs no right to read.
 
 
-def _has_padding(target: TargetColumns, name: str) -> bool:
-    pieces = (items for rows in target.read_column(name) for items in items_of(rows, name))
+def _has_padding(target: TargetColumns, field: pyarrow.Field) -> bool:
+    pieces = stored_items(target, field)
     return any(is_text(items.type) and compute.ends_with(items, " ").true_count for items in pieces)

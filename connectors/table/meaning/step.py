@@ -2,7 +2,7 @@
 
 Readers and recordings keep such values as text or bytes. The target's present types decide what a
 window gets, and a mark in the input's position has what a target cannot show. Only a job that began
-as a copy, with version 0.5.0 or later, has that mark. Ledgers store positions, so it outlasts a log.
+as a copy with version 0.5.0 or later has that mark. Ledgers store positions, so it outlasts a log.
 """
 
 from __future__ import annotations
@@ -17,18 +17,19 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.types as arrow
 
-from connectors.table.meaning.base import Column, Conversion, Meaning, items_of
+from connectors.table.meaning.base import Column, Conversion, Meaning, items_of, stored_items
 from connectors.table.meaning.by_type import MEANINGS, Rules, find_difference, find_meaning
 from connectors.table.meaning.padding import is_padded, trimming, wants_trimming
+from windowlog.contracts import NeedsWhole
 from windowlog.errors import tell
 from windowlog.rows.changes import with_current_key
-from windowlog.rows.declared import declared_type
+from windowlog.rows.declared import declared_type, with_declarations
 from windowlog.rows.news import Migration
 from windowlog.rows.pieces import map_slices
 from windowlog.rows.unfit import is_mixed, mixed, own_field, unmixed
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowlog.contracts import InputContext, Original
     from windowlog.values import Json
     from windowlog.wiring import TargetColumns
 
@@ -145,6 +146,31 @@ class Converter:
                     conversions[field.name] = Conversion(chosen.with_type(kind), meaning.convert)
         return conversions
 
+    def expected(self, original: Original) -> Original:
+        """Return a source's table as `compare` should find it in the mirror."""
+
+        def convert_all(read: Callable[[], Iterator[pyarrow.Table]]) -> Iterator[pyarrow.Table]:
+            for rows in read():
+                schema = with_declarations(rows.schema, original.schema)
+                yield self.convert(pyarrow.table(rows.columns, schema=schema))
+
+        if original.rows is None:
+            return original
+        return replace(
+            original,
+            schema=self.convert(original.schema.empty_table()).schema,
+            rows=partial(convert_all, original.rows),
+            changed=partial(convert_all, original.changed),
+        )
+
+    def for_batches(self) -> Converter:
+        """Return the converter for rows that the sink writes meanwhile, so it cannot be read."""
+
+        def refuse(_: pyarrow.Field) -> Iterator[pyarrow.Table]:
+            raise NeedsWhole
+
+        return replace(self, target=lambda: replace(self.target(), read_column=refuse))
+
     def needs_values(self, schema: pyarrow.Schema) -> bool:
         """Tell whether a column's first type will depend on its values."""
         no_rows = schema.empty_table()
@@ -178,6 +204,7 @@ class Converter:
             stored=_item_type(stored) if is_family else None,
             target=target,
             values=partial(_values, rows, field.name, migration),
+            stored_values=partial(stored_items, target, field),
             is_key=field.name in (key or ()),
             may_be_mixed=key is not None and not arrow.is_list(field.type),
         )

@@ -43,12 +43,17 @@ class Frames:
             cached_state, cached_frame = self._idle_frames[name]
             if cached_state is state:
                 return cached_frame
-            self._idle_rows.pop(id(cached_frame), None)
+            self.forget_idle(name)
         frame = self.make_frame(empty_rows())
         self._idle_frames[name] = (state, frame)
         if (rows := self.take_rows(frame)) is not None:
             self._idle_rows[id(frame)] = rows
         return frame
+
+    def forget_idle(self, name: str) -> None:
+        """Have a table's empty frame made anew, because its rows may change the target's types."""
+        _, frame = self._idle_frames.pop(name, (None, None))
+        self._idle_rows.pop(id(frame), None)
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Return the rows that a DataFrame was made from, and forget them unless it is idle."""
