@@ -22,7 +22,7 @@ from connectors.table.errors import InfinityAsNumber, ValueUnsupported
 from connectors.tasks import as_dataframe
 from windowlog.arguments import check_choice
 from windowlog.errors import warn
-from windowlog.rows.changes import KEY, OPERATION, POSITION, UNCHANGED, key_of
+from windowlog.rows.changes import KEY, OPERATION, POSITION, UNCHANGED, key_of, with_current_key
 from windowlog.rows.conversion import is_text
 from windowlog.rows.declared import Declared, declared_type, with_declared
 from windowlog.rows.pieces import ROW_BYTES, slices
@@ -203,7 +203,7 @@ class Aside:
         for name, is_bad in marks.items():
             if is_bad.true_count:
                 self._set_aside(table, name, given.filter(is_bad), key, is_left_out.filter(is_bad))
-        return _with_key(rows).filter(compute.invert(is_left_out))
+        return with_current_key(rows).filter(compute.invert(is_left_out))
 
     def _set_aside(
         self,
@@ -300,12 +300,3 @@ def _shown(column: pyarrow.ChunkedArray) -> list[str | None]:
     values, unfit = unmixed(column.combine_chunks())
     pairs = zip(printed(values).to_pylist(), unfit.to_pylist(), strict=True)
     return [text if raw is None else raw.decode(errors="backslashreplace") for text, raw in pairs]
-
-
-def _with_key(rows: pyarrow.Table) -> pyarrow.Table:
-    """Give the key of changes the types that its columns have now."""
-    names = key_of(rows.schema)
-    if not names or not {OPERATION, *names} <= set(rows.column_names):
-        return rows
-    keys = pyarrow.StructArray.from_arrays([rows[name].combine_chunks() for name in names], names)
-    return rows.set_column(rows.column_names.index(KEY), rows.field(KEY).with_type(keys.type), keys)
