@@ -23,6 +23,7 @@ from connectors.table.in_tasks.pieces import (
     TasksFailed,
     store_rows,
 )
+from connectors.table.meaning.by_type import find_meaning
 from connectors.table.snapshot import Snapshot, schema_with_key
 from windowlog.access.sql.servers import task_login
 from windowlog.contracts import ExecutorNeeds
@@ -193,6 +194,11 @@ class TaskLoads:
             selects=selects,
             schema=schema,
             lacks=self._context.lacks,
+            meanings={
+                field.name: meaning
+                for field in schema
+                if self._context.is_copy and (meaning := find_meaning(field))
+            },
         )
         return store_rows(spark, job, table.size_bytes)
 

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from connectors.table.in_tasks import reading
+from connectors.table.meaning.base import Conversion
 from connectors.tasks import as_dataframe
 from windowlog.access.urls import redacted
 from windowlog.rows.spill import Spill
@@ -56,11 +57,13 @@ class StoredRows:
     special: pyarrow.Table
     num_rows: int
 
-    def as_frame(self, fitted: pyarrow.Table) -> DataFrame:
-        """Return the table's frame. `fitted` is what `Aside` has made of the special rows."""
+    def as_frame(self, fitted: pyarrow.Table, conversions: Mapping[str, Conversion]) -> DataFrame:
+        """Return the table's frame. `fitted` has the special rows, as the sinks take them."""
         columns = spark_schema(fitted.schema)
         plain = self.pieces.where(f"kind = '{reading.PLAIN}'").select("attempt", "data")
-        unpack = shipped(partial(reading.unpack_pieces, self.attempts, fitted.schema))
+        unpack = shipped(
+            partial(reading.unpack_pieces, self.attempts, fitted.schema, conversions=conversions)
+        )
         frame: DataFrame = map_in_arrow(plain, unpack, columns)
         if len(fitted):
             frame = frame.union(as_dataframe(frame.sparkSession, fitted, columns))

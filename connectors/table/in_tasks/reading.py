@@ -17,7 +17,9 @@ import pyarrow
 import pyarrow.compute as compute
 
 from connectors.table.databases.postgresql_copy import copy_in_pieces, parse_csv
+from connectors.table.meaning.base import Conversion, Meaning
 from windowlog.access.sql.login import Login
+from windowlog.rows.row_numbers import positions
 from windowlog.rows.special import marked, may_have, printed
 from windowlog.rows.unfit import is_mixed, own_field, unmixed
 from windowlog.spark.batches import OTHER_COPY
@@ -43,6 +45,7 @@ class Job:
         snapshot: The name of the driver's snapshot.
         selects: Each reader's statement.
         lacks: The special values that the sinks lack.
+        meanings: The columns of which the driver needs samples to choose their types.
     """
 
     login: Login
@@ -53,6 +56,7 @@ class Job:
     selects: Sequence[str]
     schema: pyarrow.Schema
     lacks: Special
+    meanings: Mapping[str, Meaning]
 
 
 def read_ranges(job: Job, numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
@@ -77,7 +81,7 @@ def _read_range(job: Job, reader: int) -> Iterator[pyarrow.RecordBatch]:
     sampled: set[tuple[str, Special]] = set()
     for rows in _fetch(job, job.selects[reader]):
         row_count += len(rows)
-        plain, special = _split_special(rows, job.lacks, sampled)
+        plain, special = _split_special(rows, job, sampled)
         if len(plain):
             pieces = _cut(plain)
             yield as_batch(PLAIN, list(map(len, pieces)), list(map(_pack, pieces)))
@@ -113,7 +117,7 @@ def _join_snapshot(job: Job, connection: Any) -> Any:
 
 
 def _split_special(
-    rows: pyarrow.Table, lacks: Special, sampled: set[tuple[str, Special]]
+    rows: pyarrow.Table, job: Job, sampled: set[tuple[str, Special]]
 ) -> tuple[pyarrow.Table, pyarrow.Table]:
     """Return the rows that any sink takes as they are, and those that the driver must judge."""
     marks = []
@@ -124,9 +128,11 @@ def _split_special(
         columns.append(values)
         if is_mixed(given.type):
             marks.append(unfit.is_valid())
-        if may_have(field, lacks):
-            marks.append(marked(field, values, lacks))
-        marks.extend(_mark_samples(field, values, lacks, sampled))
+        if may_have(field, job.lacks):
+            marks.append(marked(field, values, job.lacks))
+        marks.extend(_mark_samples(field, values, job.lacks, sampled))
+        if field.name in job.meanings:
+            marks.append(_mark_extremes(job.meanings[field.name], values))
     plain = pyarrow.table(columns, names=rows.column_names)
     if not any(mark.true_count for mark in marks):
         return plain, rows[:0]
@@ -144,6 +150,16 @@ def _mark_samples(
             if found.true_count:
                 sampled.add((field.name, kind))
                 yield found
+
+
+def _mark_extremes(meaning: Meaning, values: pyarrow.Array) -> pyarrow.Array:
+    """Mark the few rows that decide the column's type in a copy."""
+    rows = positions(len(values))
+    is_list = pyarrow.types.is_list(values.type)
+    row_of_item = compute.list_parent_indices(values) if is_list else rows
+    places = meaning.find_samples(values.flatten() if is_list else values)
+    found = pyarrow.array([place for place in places if place >= 0], pyarrow.int64())
+    return compute.is_in(rows, row_of_item.take(found))
 
 
 def _cut(rows: pyarrow.Table) -> list[pyarrow.Table]:
@@ -168,18 +184,24 @@ def unpack(data: pyarrow.Scalar) -> pyarrow.Table:
 
 
 def unpack_pieces(
-    attempts: Collection[str], schema: pyarrow.Schema, batches: Iterable[pyarrow.RecordBatch]
+    attempts: Collection[str],
+    schema: pyarrow.Schema,
+    batches: Iterable[pyarrow.RecordBatch],
+    conversions: Mapping[str, Conversion] | None = None,
 ) -> Iterator[pyarrow.RecordBatch]:
-    """Yield the rows of plain pieces. Where `schema` has another type, the sinks want text."""
+    """Yield the rows of plain pieces, with the types of `schema`."""
+
+    def fit(column: pyarrow.ChunkedArray, field: pyarrow.Field) -> Any:
+        if conversions and field.name in conversions:
+            return conversions[field.name].apply(column.combine_chunks())
+        return column if column.type == field.type else printed(column.combine_chunks())
+
     for batch in batches:
         # With speculation, a partition may be stored twice, and the driver has counted one copy.
         if not set(batch["attempt"].to_pylist()).issubset(attempts):
             raise RuntimeError(f"{OTHER_COPY}.")
         for rows in map(unpack, batch["data"]):
-            columns = [
-                column if column.type == field.type else printed(column.combine_chunks())
-                for column, field in zip(rows.columns, schema, strict=True)
-            ]
+            columns = [fit(*pair) for pair in zip(rows.columns, schema, strict=True)]
             yield from pyarrow.table(columns, names=schema.names).to_batches()
 
 

@@ -70,7 +70,7 @@ class Meaning(ABC):
     def find_samples(self, values: pyarrow.Array) -> list[int]:
         """Return the places of a few values for which `choose` answers as it does for all.
 
-        Only types that go by their values and are read in tasks need this.
+        Only types that go by their values and are read in tasks need this. -1 stands for no place.
         """
         return []
 
