@@ -283,6 +283,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         is_typed=all(each.is_typed for each in found),
         dialect=_common_dialect({each.dialect for each in found}),
         read_column=partial(_read_column, targets),
+        members=tuple(found),
     )
 
 

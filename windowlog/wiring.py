@@ -124,6 +124,8 @@ class TargetColumns:
         dialect: For a table in a database, "postgresql", "mysql", "duckdb", "sqlite" or "other".
         read_column: `read_column(field)` yields the stored values of a frame's column, if the sink
             can read its target. The pipeline sets it.
+        members: The answers of the single sinks, of which `types` has only what all agree on. The
+            pipeline sets it.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
@@ -133,6 +135,7 @@ class TargetColumns:
     filled: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
     is_typed: bool = field(default=False, compare=False)
     dialect: str = field(default="", compare=False)
+    members: tuple[TargetColumns, ...] = field(default=(), compare=False, repr=False)
     read_column: Callable[[pyarrow.Field], Iterable[pyarrow.Table]] = field(
         default=lambda _: (), compare=False, repr=False
     )

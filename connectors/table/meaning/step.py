@@ -195,6 +195,9 @@ class Converter:
         if declared is None or not target.is_typed or meaning.is_kept(declared, target.dialect):
             return None
         stored = _stored_type(target, field.name, migration)
+        # If one of several sinks has the column as it is read, all of them get it like that.
+        if any(_stored_type(one, field.name, migration) == field.type for one in target.members):
+            stored = field.type
         is_family = stored is not None and meaning.is_family(_item_type(stored))
         if not self._gets_type(field, stored, migration, is_family=is_family):
             return None

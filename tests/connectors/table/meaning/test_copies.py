@@ -145,6 +145,15 @@ def test_arrays_of_numbers_widen_too(copy):
     assert copy.ask("SELECT prices FROM t WHERE code = 'x'") == [(["NaN"],)]
 
 
+@on("cursor delta")
+def test_text_in_one_sink_decides_for_all(copy, postgresql_url):
+    copy.more_sinks = {"other": JdbcSink(postgresql_url, table="t", mode=copy.mode)}
+    copy.run(UPDATE.format("'NaN'"))
+    copy.run(UPDATE.format("1.50"))
+    query = "SELECT price::text FROM t WHERE code = 'north'"
+    assert copy.ask(query) == ask(postgresql_url, query) == [("1.50",)]
+
+
 @on("cursor postgresql")
 def test_postgresql_keeps_its_own_types(copy):
     copy.run(UPDATE.format("'NaN'"))
