@@ -154,6 +154,12 @@ def test_text_in_one_sink_decides_for_all(copy, postgresql_url):
     assert copy.ask(query) == ask(postgresql_url, query) == [("1.50",)]
 
 
+@on("full sqlite")
+def test_check_and_preview_see_the_new_types(copy):
+    assert copy.tell("check") == 0
+    assert "flag: bool" in str(copy.pipeline().preview())
+
+
 @on("cursor postgresql")
 def test_postgresql_keeps_its_own_types(copy):
     copy.run(UPDATE.format("'NaN'"))
@@ -289,6 +295,16 @@ def test_the_bits_and_long_decimals_of_mariadb(request, mariadb, way, kind, caps
     copy.agrees(SUMS, *(f"SELECT id FROM t WHERE {one} ORDER BY id" for one in filters))
     if way == "cursor":
         assert capsys.readouterr().err.count("has code as text that tells upper from lower") == 1
+
+
+def test_the_digits_of_a_computed_bit_are_not_taken_for_its_bytes(request, mariadb_url):
+    copy = Copy(request, mariadb_url, "full", "sqlite")
+    copy.run(
+        "CREATE TABLE b (flag bit(1), mask bit(8))",
+        "INSERT INTO b VALUES (0, 5), (1, 6)",
+        "CREATE VIEW t AS SELECT coalesce(flag, flag) flag, coalesce(mask, mask) m, mask FROM b",
+    )
+    assert copy.ask("SELECT typeof(m), mask FROM t WHERE flag") == [("blob", 6)]
 
 
 def test_the_sums_of_duckdb_are_numbers(request):

@@ -189,6 +189,8 @@ class MySqlCatalog(Catalog):
         for field in fields:
             shown = Declared("mysql", result_type_name(field))
             declared = declared_types.get(field.name.lower(), shown)
+            if declared.type.startswith("bit("):
+                declared = shown  # The catalog does not say whether a view computes it.
             columns.append(replace(result_column(field), declared=declared))
         return columns
 

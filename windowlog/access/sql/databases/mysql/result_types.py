@@ -34,6 +34,7 @@ _TIME = 11
 _BIT = 16
 _JSON = 245
 _UNSIGNED = 32
+_BINARY = 128
 _ENUM_OR_SET = 256 | 2048
 _BINARY_CHARSET = 63
 
@@ -45,9 +46,10 @@ def _precision(field: Any) -> int:
 
 def result_type_name(field: Any) -> str:
     """Name the types that a query's result shows, and that are read as text or bytes."""
-    # MariaDB sends the digits of a computed BIT, and only one bit tells those from its bytes.
-    if field.type_code == _BIT and (field.length == 1 or field.org_table):
-        return f"bit({field.length})"
+    if field.type_code == _BIT:
+        # MariaDB may send the digits of a computed BIT. Only with one bit is that unmistakable.
+        is_computed = field.flags & _BINARY
+        return "varbinary" if is_computed and field.length > 1 else f"bit({field.length})"
     if field.type_code in _DECIMALS:
         return f"decimal({_precision(field)},{field.scale})"
     return {_JSON: "json", _TIME: f"time({min(field.scale, 6)})"}.get(field.type_code, "")
