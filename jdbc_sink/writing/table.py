@@ -190,12 +190,12 @@ class TargetTable:
             types,
             filled=(names,) if is_filled else (),
             is_typed=database.types.is_untyped(self.kind_of(pyarrow.null())),
-            dialect=database.dialect,
             follows=is_table and target.evolve == WIDEN and database.ddl.can_widen,
             adds=is_table and target.evolve != FAIL,
             nests_as_json=database.types.nests_as_json
             and target.origin is not Origin.OTHER
             and takes_text,
+            dialect=database.dialect,
         )
 
     def input_type(self, column: Column) -> pyarrow.DataType:

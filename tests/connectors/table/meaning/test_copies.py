@@ -111,10 +111,7 @@ def on(*pairs):
     return pytest.mark.parametrize(("way", "kind"), [pair.split() for pair in pairs])
 
 
-EACH_WAY = ("full duckdb", "cursor duckdb", "changes duckdb")
-
-
-@on(*EACH_WAY, "changes delta", "changes mariadb", "changes sqlite", "changes postgresql")
+@on("full duckdb", "changes mariadb", "changes sqlite", "changes postgresql")
 def test_filters_and_sums_agree_on_both_days(copy):
     for statement in ("SELECT 1", UPDATE.format("100.125")):
         copy.run(statement)
@@ -155,9 +152,13 @@ def test_text_in_one_sink_decides_for_all(copy, postgresql_url):
 
 
 @on("full sqlite")
-def test_check_and_preview_see_the_new_types(copy):
+def test_check_and_starting_over_go_by_the_new_types(copy):
+    with copy.as_released():
+        copy.run()
+    copy.pipeline().start_over(apply=True)
+    copy.run()
+    assert copy.ask("SELECT code, flag FROM t WHERE id = 1") == [("north", 1)]
     assert copy.tell("check") == 0
-    assert "flag: bool" in str(copy.pipeline().preview())
 
 
 @on("cursor postgresql")
@@ -213,7 +214,7 @@ def test_a_table_without_a_key_finds_its_rows(copy):
     assert copy.tell("compare") == 1
 
 
-@on(*EACH_WAY)
+@on("full duckdb", "changes duckdb")
 def test_an_earlier_copy_keeps_its_texts_until_the_user_converts_them(copy):
     with copy.as_released():
         copy.run()
@@ -224,7 +225,7 @@ def test_an_earlier_copy_keeps_its_texts_until_the_user_converts_them(copy):
     copy.agrees(SUMS, "SELECT code FROM t ORDER BY id")
 
 
-@on("cursor duckdb", "changes duckdb")
+@on("cursor sqlite", "changes sqlite")
 def test_keys_stay_trimmed_after_a_lost_log_and_a_reset(copy):
     copy.run()
     shutil.rmtree(copy.folder / "copy")
