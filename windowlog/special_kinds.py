@@ -14,6 +14,7 @@ class Special(Flag):
         FAR_YEAR: A date or timestamp before the year 1 or after 9999.
         NAN: That of a float. `INFINITY` is also a float, outside of an array.
         WIDE_NAN: That of a decimal with 39 to 65 digits.
+        NUL: A text with the character U+0000.
     """
 
     NONE = 0
@@ -25,6 +26,7 @@ class Special(Flag):
     INFINITY_IN_ARRAY = auto()
     INFINITE_INTERVAL = auto()
     WIDE_NAN = auto()
+    NUL = auto()
 
 
 # Python's types cannot hold these, so they are kept from any sink that does not say otherwise.

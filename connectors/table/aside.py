@@ -23,7 +23,7 @@ from connectors.tasks import as_dataframe
 from windowlog.arguments import check_choice
 from windowlog.errors import warn
 from windowlog.rows.changes import KEY, OPERATION, POSITION, UNCHANGED, key_of, with_current_key
-from windowlog.rows.conversion import is_text
+from windowlog.rows.conversion import is_bytes, is_text
 from windowlog.rows.declared import Declared, declared_type, with_declared
 from windowlog.rows.pieces import ROW_BYTES, slices
 from windowlog.rows.postgresql_texts import decoded
@@ -150,9 +150,13 @@ class Aside:
         context = self._opened
         if not _has(field, rows, context.lacks):
             return Special.NONE
-        # A column of text takes any value that is not nested.
         stored = None if arrow.is_nested(own_field(field).type) else self._stored(frame, field)
-        return Special.NONE if stored is not None and is_text(stored) else context.lacks
+        if stored is None:
+            return context.lacks
+        if is_bytes(stored):
+            return context.lacks & ~Special.NUL
+        # A column of text takes any other value that is not nested.
+        return context.lacks & Special.NUL if is_text(stored) else context.lacks
 
     def _stored(self, frame: str | None, field: pyarrow.Field) -> pyarrow.DataType | None:
         """Return the column's type in the target of a copy, if that is known."""
@@ -296,7 +300,8 @@ def _where_utf8(texts: pyarrow.Array) -> pyarrow.Array:
 
 
 def _shown(column: pyarrow.ChunkedArray) -> list[str | None]:
-    """Return the values as text, with escapes for bytes that are not UTF-8."""
+    """Return the values as text, with escapes for NUL and for bytes that are not UTF-8."""
     values, unfit = unmixed(column.combine_chunks())
     pairs = zip(printed(values).to_pylist(), unfit.to_pylist(), strict=True)
-    return [text if raw is None else raw.decode(errors="backslashreplace") for text, raw in pairs]
+    texts = (text if raw is None else raw.decode(errors="backslashreplace") for text, raw in pairs)
+    return [text and text.replace("\0", r"\x00") for text in texts]

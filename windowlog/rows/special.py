@@ -32,6 +32,7 @@ _TEXT = pyarrow.string()
 _FLOATS = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 # These travel as text, but MySQL has a type for them.
 _WIDE_DECIMAL = re.compile(r"numeric\((39|[45]\d|6[0-5]),([12]?\d|30)\)")
+_BYTES_PER_SEARCH = 1 << 20
 _Test = Callable[[pyarrow.Array], pyarrow.Array]
 
 
@@ -126,7 +127,23 @@ def _tests(field: pyarrow.Field, kind: pyarrow.DataType, kinds: Special) -> list
         tests = {Special.INFINITE_INTERVAL: partial(compute.ends_with, pattern="infinity")}
     elif is_text(kind) and _WIDE_DECIMAL.fullmatch(declared.type):
         tests = {Special.WIDE_NAN: partial(compute.ends_with, pattern="NaN")}
+    elif is_text(kind) and declared.database != "postgresql":
+        tests = {Special.NUL: has_nul}
     return [test for one, test in tests.items() if one in kinds]
+
+
+def has_nul(texts: pyarrow.Array) -> pyarrow.Array:
+    """Mark the texts that contain the character NUL."""
+    if len(texts):
+        # Searching all bytes at once is many times faster than searching each string.
+        texts = texts.cast(pyarrow.large_string())
+        _, offsets, data = texts.buffers()
+        ends = memoryview(offsets[texts.offset * 8 :][: (len(texts) + 1) * 8]).cast("q")
+        used = memoryview(data or b"")[ends[0] : ends[-1]]
+        starts = range(0, len(used), _BYTES_PER_SEARCH)
+        if any(b"\0" in used[start : start + _BYTES_PER_SEARCH].tobytes() for start in starts):
+            return compute.match_substring(texts, "\0")
+    return pyarrow.repeat(False, len(texts))
 
 
 # ----------------------------------------------------------------------------

@@ -32,7 +32,7 @@ from windowlog.access.sql.databases.postgresql.types import (
     split_type,
 )
 from windowlog.rows.conversion import is_text, shown_value
-from windowlog.rows.special import without_infinities
+from windowlog.rows.special import has_nul, without_infinities
 from windowlog.special_kinds import Special
 
 _FRACTION_DIGITS = 6
@@ -40,7 +40,6 @@ _FRACTION_DIGITS = 6
 _DAYS = (-2_440_588, 2_145_042_905, "PostgreSQL supports only the years 4714 BC to 5874897")
 _JSON_DAYS = (-719_528, 2_932_896, "only the years 0 to 9999 are written to JSON")
 _INT64_MAX = 2**63 - 1
-_BYTES_PER_SEARCH = 1 << 20
 
 
 def form_of(kind: str) -> Form:
@@ -143,17 +142,8 @@ def _checks(column: pyarrow.ChunkedArray) -> Iterator[tuple[str | None, str]]:
 
 
 def _first_nul(texts: pyarrow.Array) -> str | None:
-    if not len(texts):
-        return None
-    # Searching all bytes at once is many times faster than searching each string.
-    texts = texts.cast(pyarrow.large_string())
-    _, offsets, data = texts.buffers()
-    ends = memoryview(offsets[texts.offset * 8 :][: (len(texts) + 1) * 8]).cast("q")
-    used = memoryview(data or b"")[ends[0] : ends[-1]]
-    starts = range(0, len(used), _BYTES_PER_SEARCH)
-    if any(b"\0" in used[start : start + _BYTES_PER_SEARCH].tobytes() for start in starts):
-        return _show_first(texts, compute.match_substring(texts, "\0"))
-    return None
+    marks = has_nul(texts)
+    return _show_first(texts.cast(pyarrow.large_string()), marks) if marks.true_count else None
 
 
 def _time_checks(
@@ -175,7 +165,7 @@ def _time_checks(
 class PostgreSqlValues(Values):
     """Checks the limits of all columns, and the length or precision of a single one."""
 
-    lacks = Special.NONE
+    lacks = Special.NUL
     bad_value = staticmethod(bad_value)
 
     def form(self, column: Column | None) -> Form:

@@ -6,10 +6,11 @@ from contextlib import nullcontext
 
 import pytest
 
-from connectors import TableInput
+from connectors import FileInput, TableInput
 from connectors.table.errors import InfinityAsNumber, ValueUnsupported
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, append, overwrite, upsert
+from jdbc_sink.errors import BadValue
 from tests.connectors.table.gear import Copy, ask, url_of
 from windowed import Pipeline
 from windowed.testing import ListSink
@@ -213,3 +214,47 @@ def test_spark_passes_an_infinity_on_with_a_warning(spark, postgresql_url, targe
     assert ask(target, TEXTS) == [(1, *expected)]
     assert ask(target, "SELECT is_late FROM kinds") == [(True,)]
     assert len(sinks["source_rejects"].rows) == expected.count(None)
+
+
+def notes_with_nul(request, name):
+    source = url_of(request, name)
+    text = {"sqlite": "'a' || char(0)", "duckdb": "'a' || chr(0)", "mariadb": r"'a\0'"}[name]
+    ask(source, "CREATE TABLE notes (id integer PRIMARY KEY, note text)")
+    ask(source, f"INSERT INTO notes VALUES (1, 'fine'), (2, {text})")
+    return source
+
+
+@pytest.mark.parametrize(("name", "exists"), [("sqlite", 0), ("duckdb", 1), ("mariadb", 1)])
+def test_a_nul_is_set_aside_and_its_row_arrives(request, target, tmp_path, name, exists):
+    source = notes_with_nul(request, name)
+    if exists:
+        ask(target, "CREATE TABLE notes (id bigint, note text)")
+    tables = {"notes": overwrite()}
+    with pytest.raises(ValueUnsupported, match=r"column note .*: a\\x00") as stop:
+        copy(source, {"out": JdbcSink(target, tables=tables)}, tmp_path, table="notes")
+    sink = JdbcSink(target, tables=tables | {"source_rejects": append()})
+    copy(source, {"out": sink}, tmp_path, table="notes", **stop.value.fixes[0].source)
+    assert ask(target, "SELECT * FROM notes ORDER BY id") == [(1, "fine"), (2, None)]
+    rejects = ask(target, "SELECT value, source_row FROM source_rejects")
+    assert rejects == [(r"a\x00", '{"id": "2"}')]
+
+
+def test_a_nul_reaches_a_column_of_bytes(request, target, tmp_path):
+    source = notes_with_nul(request, "sqlite")
+    ask(target, "CREATE TABLE notes (id bigint, note bytea)")
+    copy(source, {"out": JdbcSink(target, table="notes")}, tmp_path, table="notes", cursor="id")
+    assert ask(target, "SELECT encode(note, 'hex') FROM notes WHERE id = 2") == [("6100",)]
+
+
+def test_a_files_record_with_a_nul_becomes_a_dead_letter(target, tmp_path):
+    def run(**options):
+        inputs = {"notes": FileInput(tmp_path / "in", format="json")}
+        sinks = {"out": JdbcSink(target, table="notes", **options)}
+        Pipeline("copy", inputs=inputs, sinks=sinks, log=tmp_path / "log").run(None, progress=False)
+
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in/a.json").write_text('{"note": "fine"}\n{"note": "a\\u0000"}\n')
+    with pytest.raises(BadValue, match="NUL") as stop:
+        run()
+    run(**stop.value.fixes[0].target)
+    assert ask(target, "SELECT note, (SELECT count(*) FROM rejected) FROM notes") == [("fine", 1)]
