@@ -9,7 +9,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.mysql.errors import explain_collision
 from jdbc_sink.databases.parts.sessions import Sessions
-from windowlog.access.sql.databases.mysql.types import KEY_BYTES
+from windowlog.access.sql.databases.mysql.keys import KEY_BYTES
 from windowlog.access.sql.databases.names import execute
 
 if TYPE_CHECKING:

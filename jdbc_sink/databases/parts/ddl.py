@@ -202,7 +202,14 @@ class Ddl:
         return statements
 
 
-def key_sql(connection: Connection, key: Sequence[str], *, is_primary: bool) -> str:
-    """Return the constraint for a key."""
-    names = ", ".join(quote(connection, name) for name in key)
+def key_sql(
+    connection: Connection,
+    key: Sequence[str],
+    *,
+    is_primary: bool,
+    prefixes: Mapping[str, int] | None = None,
+) -> str:
+    """Return the constraint for a key. `prefixes` come from `Types.copied_key`."""
+    lengths = {name: f"({length})" for name, length in (prefixes or {}).items()}
+    names = ", ".join(quote(connection, name) + lengths.get(name, "") for name in key)
     return f"{'PRIMARY KEY' if is_primary else 'UNIQUE'} ({names})"

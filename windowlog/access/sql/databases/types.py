@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import date, datetime
@@ -93,6 +93,10 @@ class Types:
         """
         return kind
 
+    def added_type(self, kind: str, others: Collection[str]) -> str:
+        """Return what an `own_type` becomes in a table whose columns have these types."""
+        return kind
+
     def fits(self, source: str, target: str) -> bool:
         """Return whether a column of type `target` stores every value of `source` unchanged."""
         return target in (source, self.sum_type(source))
@@ -108,6 +112,15 @@ class Types:
     def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
         """Return the types that these columns get as the primary key of a new table."""
         return kinds
+
+    def copied_key(
+        self, kinds: Mapping[str, str], declared: Mapping[str, Declared]
+    ) -> tuple[Mapping[str, str], Mapping[str, int]]:
+        """Like `key_types`, with room for the values that these types of the source allow.
+
+        Also return a length for each column of which the index takes only a prefix.
+        """
+        return self.key_types(kinds), {}
 
     def exact_text(self, length: int | None) -> TypeEngine[str]:
         """Return a type for the sink's own tables that stores any text and compares it exactly."""

@@ -10,6 +10,7 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
+from windowlog.access.sql.databases.mysql.keys import divide_key
 from windowlog.access.sql.databases.types import Types, opaque_type
 from windowlog.rows.conversion import is_bytes, is_text
 from windowlog.rows.declared import JSON_TYPES, Declared
@@ -20,9 +21,6 @@ if TYPE_CHECKING:
 # The collation that compares bytes and does not ignore trailing spaces. Each server has its own
 # name for it, and executes only the comment that is meant for it.
 EXACT_COLLATION = "/*M! COLLATE utf8mb4_nopad_bin */ /*!80017 COLLATE utf8mb4_0900_bin */"
-# InnoDB's longest key, and the most that a number or a time takes of it.
-KEY_BYTES = 3072
-_NUMBER_BYTES = 32
 TEXT = "LONGTEXT"
 BYTES = "LONGBLOB"
 LOCAL = "DATETIME(6)"
@@ -200,6 +198,7 @@ class MySqlTypes(Types):
 
     fits = staticmethod(fits)
     arrow_type = staticmethod(arrow_type)
+    copied_key = staticmethod(divide_key)
     placeholder_type = UNTYPED
 
     def column_types(self, schema: pyarrow.Schema) -> tuple[dict[str, str], list[str]]:
@@ -221,12 +220,7 @@ class MySqlTypes(Types):
 
     def key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
         """Share the longest possible key among its texts and bytes."""
-        long_columns = sum(kind in (TEXT, BYTES) for kind in kinds.values())
-        share_bytes = (KEY_BYTES - _NUMBER_BYTES * (len(kinds) - long_columns)) // max(
-            1, long_columns
-        )
-        bounded = {TEXT: f"VARCHAR({share_bytes // 4})", BYTES: f"VARBINARY({share_bytes})"}
-        return {name: bounded.get(kind, kind) for name, kind in kinds.items()}
+        return divide_key(kinds, {})[0]
 
     def exact_text(self, length: int | None) -> TypeEngine[str]:
         """Avoid TEXT, which ends at 64 KB. The collation comes from the table's options."""
