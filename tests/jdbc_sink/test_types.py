@@ -171,7 +171,7 @@ def test_an_instant_stays_the_same_in_every_zone(tmp_path: Path, column_zone: st
     sqlite.hold_all(rows)
     texts = [text for _, text in INSTANTS]
     assert given(duckdb, "x", ZONED) == [f"{text}+00" for text in texts]
-    assert given(sqlite, "x", ZONED) == [f"{text}.000000+00:00" for text in texts]
+    assert given(sqlite, "x", ZONED) == texts
 
 
 @pytest.mark.usefixtures("process_zone")
@@ -182,7 +182,7 @@ def test_a_time_without_zone_stays_the_same_in_every_zone(tmp_path: Path) -> Non
     duckdb.hold_all(rows)
     sqlite.hold_all(rows)
     assert duckdb.ask("SELECT x::VARCHAR FROM words ORDER BY n") == [(text,) for _, text in HOURS]
-    assert given(sqlite, "x", NAIVE) == [f"{text}.000000" for _, text in HOURS]
+    assert given(sqlite, "x", NAIVE) == [text for _, text in HOURS]
 
 
 def test_a_refused_row_is_written_down_whatever_it_holds() -> None:

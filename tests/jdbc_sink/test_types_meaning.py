@@ -176,7 +176,7 @@ def test_instants_compare_whatever_zone_they_came_in(tmp_path: Path, database: s
     for zone, moment in moments.items():
         kind = pyarrow.timestamp("us", zone)
         bench.hold_all(pyarrow.table({"n": [1], "x": pyarrow.array([moment], kind)}))
-    expected = {"duckdb": "2024-11-03 06:30:00+00", "sqlite": "2024-11-03 06:30:00.000000+00:00"}
+    expected = {"duckdb": "2024-11-03 06:30:00+00", "sqlite": "2024-11-03 06:30:00"}
     expected |= {"postgresql": instant(2024, 11, 3, 6, 30), "mariadb": naive(2024, 11, 3, 6, 30)}
     assert given(bench, "x", ZONED) == [expected[database]]
 

@@ -87,9 +87,9 @@ def test_a_local_time_that_a_zone_has_twice_or_not_at_all_is_what_spark_makes_of
         spark.conf.set(ZONE, before)
     assert bench.ask("SELECT * FROM words") == [
         (
-            "2024-11-03 05:30:00.000000+00:00",
-            "2024-11-03 06:30:00.000000+00:00",
-            "2024-03-10 07:30:00.000000+00:00",
+            "2024-11-03 05:30:00",
+            "2024-11-03 06:30:00",
+            "2024-03-10 07:30:00",
         )
     ]
 

@@ -81,6 +81,12 @@ class Loader:
         """Like `relation`, for the built-in modes. These accept any FROM item with an alias."""
         return self.relation(connection, rows)
 
+    def relation_for(
+        self, connection: Connection, rows: pyarrow.Table, table: TableName
+    ) -> AbstractContextManager[str]:
+        """Like `relation`, for the user's own statements on this table."""
+        return self.relation(connection, rows)
+
     def can_append(
         self, connection: Connection, table: TableName, kinds: Mapping[str, str]
     ) -> bool:

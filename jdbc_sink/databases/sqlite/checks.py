@@ -6,10 +6,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.parts.checks import Checks
+from jdbc_sink.databases.sqlite.times import respelled_sql
 from windowlog.access.sql.databases.catalog import Column
 from windowlog.access.sql.databases.names import TableName, execute, fold, quote
 from windowlog.access.sql.databases.sqlite.catalog import index_columns, read_pragma
-from windowlog.access.sql.databases.sqlite.types import TIME_FORMS
+from windowlog.access.sql.databases.sqlite.types import SHORT_TIMES, TIME_FORMS
 from windowlog.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
@@ -40,6 +41,12 @@ class SqliteChecks(Checks):
             return None
         name = quote(connection, column.name)
         first = f"SELECT {name} FROM {table.quoted(connection)} LIMIT {ROWS_COUNTED_MAX}"
-        query = f"SELECT * FROM ({first}) WHERE {name} NOT GLOB '{TIME_FORMS[kind]}' LIMIT 1"
+        differs = f"{name} NOT GLOB '{TIME_FORMS[kind]}'"
+        if column.type == SHORT_TIMES[kind]:
+            differs = (
+                f"{respelled_sql(name, kind)} NOT GLOB '{TIME_FORMS[kind]}'"
+                f" OR {name} <> {respelled_sql(name, column.type)}"
+            )
+        query = f"SELECT * FROM ({first}) WHERE {differs} LIMIT 1"
         value = execute(connection, query).scalar()
         return None if value is None else str(value)

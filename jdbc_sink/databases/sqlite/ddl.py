@@ -9,10 +9,16 @@ from typing import TYPE_CHECKING
 from jdbc_sink.databases.parts.loader import RELATION
 from jdbc_sink.databases.rebuilding import RebuildingDdl
 from jdbc_sink.databases.sqlite.decimals import FULL_TEXT, printed_sql
+from jdbc_sink.databases.sqlite.times import respelled_sql, with_zone_sql
 from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.names import TableName, fold, quote
 from windowlog.access.sql.databases.sqlite.catalog import index_columns, read_pragma
-from windowlog.access.sql.databases.sqlite.types import AS_NUMBER, AS_TEXT, TIME_FORMS
+from windowlog.access.sql.databases.sqlite.types import (
+    AS_NUMBER,
+    AS_TEXT,
+    SHORT_INSTANT,
+    TIME_TYPES,
+)
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -77,12 +83,10 @@ class SqliteDdl(RebuildingDdl):
 
     def converted_sql(self, value: str, old: str, kind: str) -> str:
         """Complete times and print decimals. The column's affinity converts all else."""
-        if old == "DATE" and kind in TIME_FORMS:
-            value = f"{value} || ' 00:00:00.000000'"
-            old = "DATETIME"
-        if old in TIME_FORMS and kind in TIME_FORMS:
-            local_time = f"substr({value}, 1, 26)"
-            return local_time if kind == "DATETIME" else f"{local_time} || '+00:00'"
+        if old in ("DATE", *TIME_TYPES) and kind in TIME_TYPES:
+            return respelled_sql(value, kind)
+        if old == SHORT_INSTANT:
+            return with_zone_sql(value)
         is_printed = kind.startswith(AS_TEXT) or (old.startswith(AS_NUMBER) and kind == "TEXT")
         return printed_sql(value, old if kind == "TEXT" else kind) if is_printed else value
 
@@ -101,5 +105,5 @@ class SqliteDdl(RebuildingDdl):
         elif kind == "REAL" or kind.startswith((AS_TEXT, AS_NUMBER)):
             yield f"CAST({name} AS NUMERIC) || '' <> {name} || ''"
         else:
-            is_time = kind in TIME_FORMS and column.type in ("DATE", *TIME_FORMS)
+            is_time = kind in TIME_TYPES and column.type in ("DATE", *TIME_TYPES)
             yield "0" if is_time else "1"

@@ -6,7 +6,14 @@ import pyarrow
 
 from jdbc_sink.databases.parts.statements import Deletion, Statements
 from jdbc_sink.databases.sqlite.decimals import COLLATION, DECIMAL_PLUS, DECIMAL_TOTAL, printed_sql
-from windowlog.access.sql.databases.sqlite.types import AS_NUMBER, DECIMAL_TYPE
+from jdbc_sink.databases.sqlite.times import shortened_sql, with_zone_sql
+from windowlog.access.sql.databases.catalog import Column
+from windowlog.access.sql.databases.sqlite.types import (
+    AS_NUMBER,
+    DECIMAL_TYPE,
+    SHORT_INSTANT,
+    SHORT_TIMES,
+)
 
 
 class SqliteStatements(Statements):
@@ -24,6 +31,10 @@ class SqliteStatements(Statements):
             f" (SELECT {exact_key} FROM ({deletion.rows}) gone"
             f" CROSS JOIN {deletion.table} AS target WHERE {deletion.condition})"
         )
+
+    def cast_sql(self, value: str, kind: str, column: Column) -> str:
+        """Give a time the spelling of its column."""
+        return shortened_sql(value) if SHORT_TIMES.get(kind) == column.type else value
 
     def sum_sql(self, column: str, kind: str) -> str:
         """Build a sum that fails on overflow and on inf + -inf."""
@@ -60,7 +71,9 @@ class SqliteStatements(Statements):
         return f"{column} COLLATE BINARY" if kind == "TEXT" else column
 
     def read_sql(self, column: str, kind: pyarrow.DataType, stored: str) -> str:
-        """Print the decimals that are stored as numbers."""
+        """Print the decimals that are stored as numbers, and give instants their zone."""
+        if stored == SHORT_INSTANT:
+            return with_zone_sql(column)
         return printed_sql(column, stored) if stored.startswith(AS_NUMBER) else column
 
 

@@ -6,6 +6,7 @@ SQLite accepts any type name. The name determines an affinity, which may convert
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 import pyarrow
@@ -38,12 +39,18 @@ _KEEPS = {
     "BLOB": ("BLOB",),
     "WORDS": ("TEXT", "NUMERIC", "BLOB"),
 }
+# With the affinity of DATETIME, `at < '2027'` would compare a text with a number.
+SHORT_LOCAL_TIME = "DATETIME_TEXT"
+SHORT_INSTANT = "DATETIME_UTC_TEXT"
+# The types in which times are sent, and those of new columns, which spell them as SQLite does.
+SHORT_TIMES = {"DATETIME": SHORT_LOCAL_TIME, "TIMESTAMP_UTC_TEXT": SHORT_INSTANT}
+INSTANT_TYPES = ("TIMESTAMP_UTC_TEXT", SHORT_INSTANT)
+TIME_TYPES = (*SHORT_TIMES, *SHORT_TIMES.values())
 # The sink's own type names, and how their values are stored.
 _SINK_TYPES = {
     "BOOLEAN": "INTEGER",
     "DATE": "WORDS",
-    "DATETIME": "WORDS",
-    "TIMESTAMP_UTC_TEXT": "WORDS",
+    **dict.fromkeys(TIME_TYPES, "WORDS"),
     "INTERVAL_MICROSECONDS": "INTEGER",
     "JSON": "WORDS",
 }
@@ -51,7 +58,8 @@ _ARROW_TYPES = {
     "BOOLEAN": pyarrow.bool_(),
     "DATE": pyarrow.date32(),
     "DATETIME": pyarrow.timestamp("us"),
-    "TIMESTAMP_UTC_TEXT": pyarrow.timestamp("us", "UTC"),
+    SHORT_LOCAL_TIME: pyarrow.timestamp("us"),
+    **dict.fromkeys(INSTANT_TYPES, pyarrow.timestamp("us", "UTC")),
 }
 TIME_FORMS = {
     "DATETIME": "????-??-?? ??:??:??.??????",
@@ -71,8 +79,8 @@ class SqliteTypes(Types):
     """The type names by which the kit tells apart more than SQLite's five storage classes.
 
     Decimals are sent as text. A column of DECIMAL_NUMBER turns them into numbers, and becomes
-    DECIMAL_TEXT before one would lose a digit. Dates and timestamps are ISO text, with `+00:00` for
-    an instant. Durations are microseconds. Nested values are JSON.
+    DECIMAL_TEXT before one would lose a digit. Dates and timestamps are ISO text, in UTC for an
+    instant. Durations are microseconds. Nested values are JSON.
     """
 
     limits_texts = False
@@ -93,7 +101,9 @@ class SqliteTypes(Types):
         return kinds, findings
 
     def own_type(self, kind: str, declared: Declared | None, present: str = "") -> str:
-        """Store decimals as numbers, unless the column has become text."""
+        """Store decimals and times as SQLite compares them, unless the column has another form."""
+        if kind in SHORT_TIMES:
+            return kind if present in SHORT_TIMES else SHORT_TIMES[kind]
         if DECIMAL_TYPE.fullmatch(kind):
             return kind if present.startswith(AS_TEXT) else kind.replace(AS_TEXT, AS_NUMBER)
         if kind != "TEXT" or declared is None:
@@ -105,9 +115,15 @@ class SqliteTypes(Types):
         # A column of type JSON would turn the document 1.10 into a number.
         return "JSON_TEXT" if declared.type in JSON_TYPES else kind
 
+    def added_type(self, kind: str, others: Collection[str]) -> str:
+        """Spell a time as the table's other times, with which it may be compared."""
+        if SHORT_TIMES.keys().isdisjoint(others):
+            return kind
+        return next((long for long, short in SHORT_TIMES.items() if short == kind), kind)
+
     def fits(self, source: str, target: str) -> bool:
         """Decide by affinity. The sink's own type names accept only their own kind of value."""
-        if source in (target, ""):
+        if source in (target, "") or SHORT_TIMES.get(source) == target:
             return True
         source_decimal = DECIMAL_TYPE.fullmatch(source)
         target_decimal = DECIMAL_TYPE.fullmatch(target)
