@@ -48,10 +48,16 @@ class RebuildingDdl(Ddl):
         return [statement for statement in statements if not is_unique_index(statement, key)]
 
     def keying_statements(
-        self, connection: Connection, table: TableName, key: Sequence[str], *, is_primary: bool
+        self,
+        connection: Connection,
+        table: TableName,
+        key: Sequence[str],
+        *,
+        is_primary: bool,
+        prefixes: Mapping[str, int] | None = None,
     ) -> list[str]:
         """Make the table again."""
-        constraint = key_sql(connection, key, is_primary=is_primary)
+        constraint = key_sql(connection, key, is_primary=is_primary, prefixes=prefixes)
         return self._rebuilding_statements(connection, table, lambda text: text.add(constraint), {})
 
     def _rebuild_with_type(

@@ -289,9 +289,11 @@ class MigratingTable:
     def _key_types(self, kinds: Mapping[str, str]) -> Mapping[str, str]:
         """Return the types of the key's columns, given some that are to change."""
         target = self.target
-        own = {
-            n: kinds.get(n) or target.kind_of(self.schema.field(n).type) for n in target.mode.key
-        }
+        stored = self.columns()
+        own = {name: target.kind_of(self.schema.field(name).type) for name in target.mode.key}
+        # The other columns keep their part of the key's length.
+        own |= {name: stored[fold(name)].type for name in own if fold(name) in stored}
+        own |= {name: kind for name, kind in kinds.items() if kind and name in own}
         return target.database.types.key_types(own)
 
     def _needed_type(self, field: pyarrow.Field, there: Column) -> str | None:

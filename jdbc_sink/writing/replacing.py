@@ -126,7 +126,8 @@ class Replacing(Altering):
             given = completed(field.type, target.database.types.arrow_type(column.type))
             kinds[field.name] = column_type(target, field.name, given, column)
         keyed = {name: kind for name, kind in kinds.items() if fold(name) in map(fold, new_key)}
-        kinds |= target.database.types.key_types(keyed)
+        bounded, target.reload.prefixes = target.database.types.copied_key(keyed, target.declared)
+        kinds |= bounded
         changed = {
             fold(field.name)
             for field, column in pairs
@@ -151,6 +152,11 @@ class Replacing(Altering):
             return kind != "JSON" and (is_declared or not is_text(field.type))
         if kind in ("", column.type):
             return False
+        is_longer_key = field.name in target.reload.prefixes or (
+            is_bytes(field.type) and has_wider_sizes(kind, column.type)
+        )
+        if is_longer_key:
+            return True
         if is_declared and all(map(is_text, leaves(field.type))):
             is_plain = kind == target.kind_of(field.type) and stored == field.type
             is_roomy = is_plain or has_wider_sizes(column.type, kind)
@@ -237,7 +243,9 @@ class Replacing(Altering):
         place = self.connection, target.name
         if target.reload.key and not target.database.catalog.primary_key(*place):
             key = [target.stored[fold(name)].name for name in target.reload.key]
-            statements = target.database.ddl.keying_statements(*place, key, is_primary=True)
+            statements = target.database.ddl.keying_statements(
+                *place, key, is_primary=True, prefixes=target.reload.prefixes
+            )
             self._run_step(f"its key cannot become ({', '.join(key)})", statements)
 
     def _run_step(self, failure: str, statements: Sequence[str]) -> None:

@@ -63,6 +63,7 @@ class Reload:
         nullable: The lower-case names of the columns that lose their NOT NULL.
         key: The new primary key, which may be empty. With None, the key stays.
         key_types: The types of that key's columns, for those that must be added.
+        prefixes: The lengths of those of its columns that are indexed by a prefix.
         keeps_other_key: The table keeps a key that its source lacks, because the rows suit it.
         has_begun: A window has deleted the rows for these changes, so the next must plan again.
     """
@@ -71,6 +72,7 @@ class Reload:
     nullable: set[str] = dataclass_field(default_factory=set)
     key: Sequence[str] | None = None
     key_types: Mapping[str, str] = dataclass_field(default_factory=dict)
+    prefixes: Mapping[str, int] = dataclass_field(default_factory=dict)
     keeps_other_key: bool = False
     has_begun: bool = False
 
@@ -523,6 +525,7 @@ class TargetTable:
             self.refuse([*findings, *remarks], remedy, fixes)
         for column in new:
             kind = self.reload.key_types.get(column) or self.stored_type(column, kinds[column])
+            kind = database.types.added_type(kind, [other.type for other in found.values()])
             definition = self._definition(connection, column, kind)
             self.changes.append(f"column {column} is added")
             if self.defers:
@@ -552,10 +555,12 @@ class TargetTable:
         self._log("creating table %s.", self.name)
         key = self.mode.key or self.source_key
         kinds = {name: self.stored_type(name, kind) for name, kind in kinds.items()}
-        kinds |= self.database.types.key_types({name: kinds[name] for name in key})
+        unbounded = {name: kinds[name] for name in key}
+        bounded, prefixes = self.database.types.copied_key(unbounded, self.declared)
+        kinds |= bounded
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if key:
-            definitions.append(key_sql(connection, key, is_primary=True))
+            definitions.append(key_sql(connection, key, is_primary=True, prefixes=prefixes))
         table, statements = self.name.quoted(connection), []
         definition = f"({', '.join(definitions)}){self._options(connection)}"
         for statement in self.database.ddl.create_statements(table, definition, self.origin):

@@ -277,7 +277,7 @@ class Writer:
         local = (
             pyarrow.Table.from_batches([], rows.schema) if isinstance(rows, ServerRows) else rows
         )
-        with self.target.database.loader.relation(connection, local) as name:
+        with self.target.database.loader.relation_for(connection, local, self.target.name) as name:
             if isinstance(rows, ServerRows):
                 execute(connection, f"INSERT INTO {name} SELECT * FROM {rows.source(connection)}")
             yield name

@@ -12,7 +12,7 @@ import pyarrow
 import pyarrow.types as arrow
 
 from windowlog.access.sql.databases.catalog import Catalog, Column, Origin
-from windowlog.access.sql.databases.names import TableName, execute, quote
+from windowlog.access.sql.databases.names import TableName, execute, fold, quote
 from windowlog.access.sql.databases.types import Types
 from windowlog.errors import tell
 
@@ -172,10 +172,16 @@ class Ddl:
         return []
 
     def keying_statements(
-        self, connection: Connection, table: TableName, key: Sequence[str], *, is_primary: bool
+        self,
+        connection: Connection,
+        table: TableName,
+        key: Sequence[str],
+        *,
+        is_primary: bool,
+        prefixes: Mapping[str, int] | None = None,
     ) -> list[str]:
         """Add a primary key or a unique constraint."""
-        constraint = key_sql(connection, key, is_primary=is_primary)
+        constraint = key_sql(connection, key, is_primary=is_primary, prefixes=prefixes)
         return [f"ALTER TABLE {table.quoted(connection)} ADD {constraint}"]
 
     @contextmanager
@@ -210,6 +216,6 @@ def key_sql(
     prefixes: Mapping[str, int] | None = None,
 ) -> str:
     """Return the constraint for a key. `prefixes` come from `Types.copied_key`."""
-    lengths = {name: f"({length})" for name, length in (prefixes or {}).items()}
-    names = ", ".join(quote(connection, name) + lengths.get(name, "") for name in key)
+    lengths = {fold(name): f"({length})" for name, length in (prefixes or {}).items()}
+    names = ", ".join(quote(connection, name) + lengths.get(fold(name), "") for name in key)
     return f"{'PRIMARY KEY' if is_primary else 'UNIQUE'} ({names})"

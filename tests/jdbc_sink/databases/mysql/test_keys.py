@@ -39,6 +39,29 @@ def test_a_key_fits_into_its_copy_on_the_same_server(mariadb_url, tmp_path, name
         assert len(ask(mariadb_url, f"SHOW INDEX FROM {table}")) == len(columns)
 
 
+@pytest.mark.parametrize(
+    ("short", "long", "length"),
+    [
+        ("varchar", "varchar(700)", 700),
+        ("varbinary", "varbinary(3000)", 3000),
+        ("varchar", "text", 900),
+    ],
+)
+def test_a_full_load_follows_a_key_that_grows(mariadb_url, tmp_path, short, long, length):
+    for kind, count in [(f"{short}(20)", 20), (long, length), (long, length)]:
+        ask(
+            mariadb_url,
+            "DROP TABLE IF EXISTS pages",
+            f"CREATE TABLE pages (site char(2), url {kind}, PRIMARY KEY (site, url(20)))",
+            f"INSERT INTO pages VALUES ('de', repeat('x', {count}))",
+        )
+        inputs = {"pages": TableInput(mariadb_url, table="pages")}
+        sinks = {"out": JdbcSink(mariadb_url, table="copied", mode=overwrite())}
+        Pipeline("copy", inputs=inputs, sinks=sinks, log=tmp_path / "log").run(None, progress=False)
+        assert ask(mariadb_url, "SELECT length(url) FROM copied") == [(count,)]
+        assert len(ask(mariadb_url, "SHOW INDEX FROM copied")) == 2
+
+
 def declared_rows(database, **columns):
     fields = [
         with_declared(pyarrow.field(name, "string"), Declared(database, kind))
