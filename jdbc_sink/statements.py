@@ -43,6 +43,11 @@ class Terms:
         """Return the columns as a quoted, comma-separated list."""
         return ", ".join(map(self.quote, columns))
 
+    def groups(self, keys: Iterable[str]) -> str:
+        """Return the terms of a GROUP BY or PARTITION BY that tell all keys apart."""
+        group_sql = self.database.statements.group_sql
+        return ", ".join(group_sql(self.quote(key), self.stored.get(fold(key))) for key in keys)
+
     @property
     def serials(self) -> tuple[str, ...]:
         """The quoted columns that the frame leaves to a sequence."""
@@ -195,7 +200,7 @@ def _ranked(terms: Terms, keys: Sequence[str], order_by: str | None, function: s
     order = ""
     if order_by is not None:
         order = f" ORDER BY {terms.database.statements.descending_sql(terms.ordered('', order_by))}"
-    rank = f"{function} OVER (PARTITION BY {terms.names(keys)}{order}) AS {RANK}"
+    rank = f"{function} OVER (PARTITION BY {terms.groups(keys)}{order}) AS {RANK}"
     return f"(SELECT {terms.names(terms.columns)}, {rank} FROM {terms.source}) ranked"
 
 
@@ -298,7 +303,7 @@ def accumulate_statements(
         table=terms.table,
         columns=tuple(map(terms.quote, terms.columns)),
         key=tuple(map(terms.quote, keys)),
-        rows=f"SELECT {selected} FROM {source} GROUP BY {terms.names(keys)}",
+        rows=f"SELECT {selected} FROM {source} GROUP BY {terms.groups(keys)}",
         updates=lambda old, new: {
             terms.quote(column): _merged(terms, column, how, order_by, (old, new))
             for column, how in combine.items()

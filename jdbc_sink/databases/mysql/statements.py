@@ -77,6 +77,11 @@ class MySqlStatements(Statements):
         """Leave out NULLS LAST, since NULL is the smallest value anyway."""
         return f"{value} DESC"
 
+    def group_sql(self, value: str, column: Column | None) -> str:
+        """Add a digest of a key without a length, since sorting compares only its beginning."""
+        is_long = column is not None and column.type.endswith(("TEXT", "BLOB"))
+        return f"SHA2({value}, 256), {value}" if is_long else value
+
     def sum_sql(self, column: str, kind: str) -> str:
         """Add zero, since MySQL notices that a double overflowed only in an addition."""
         return f"sum({column}) + 0"

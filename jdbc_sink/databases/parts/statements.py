@@ -120,6 +120,10 @@ class Statements:
         """Return the terms of an ORDER BY that puts the greatest value first and NULL last."""
         return f"{value} DESC NULLS LAST"
 
+    def group_sql(self, value: str, column: Column | None) -> str:
+        """Return the terms that group the rows of a window by a key column of the table."""
+        return value
+
     def distinct_sql(self, column: str, kind: str) -> str:
         """Return SQL for a quoted column in which SELECT DISTINCT tells all values apart."""
         return column
