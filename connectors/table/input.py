@@ -12,11 +12,14 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.decoding.json_values import EPOCH_UNITS
 from connectors.table.aside import Aside
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.full import FullLoads, refuse_arguments
 from connectors.table.holdback import HoldBack, Top
+from connectors.table.meaning.by_type import MEANINGS
+from connectors.table.meaning.sqlite import sqlite_meanings
 from connectors.table.meaning.step import Meanings, converted
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
@@ -32,7 +35,7 @@ from connectors.table.settings import (
     checked_zone,
 )
 from connectors.tasks import Handover, as_dataframe
-from windowlog.arguments import check_window_records, known_arguments
+from windowlog.arguments import check_choice, check_window_records, known_arguments
 from windowlog.caller import words
 from windowlog.contracts import (
     REJECTS,
@@ -135,6 +138,8 @@ class TableInput(
             "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
         max_connections: The connections on which a cluster reads a large full load from
             PostgreSQL: one for the driver, and the others for tasks. Default: 5.
+        epoch_unit: "s", "ms", "us" or "ns", for a copy of SQLite's date and time columns that hold
+            numbers since 1970. Default: they stay numbers.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -169,8 +174,10 @@ class TableInput(
         refresh_s: float | None = None,
         on_bad_record: str = "fail",
         max_connections: int | None = None,
+        epoch_unit: str | None = None,
     ) -> None:
         from connectors.table.databases.by_url import source_of
+        from connectors.table.databases.sqlite import Sqlite
 
         if on_committed not in (None, "keep", "delete"):
             allowed = "Pass 'delete', or 'keep' or None to keep the rows"
@@ -217,7 +224,11 @@ class TableInput(
         self._source = source_of(database, password, self._settings)
         self._aside = aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
-        self._meanings = meanings = Meanings()
+        if not isinstance(self._source, Sqlite):
+            refuse_arguments("Only SQLite stores times as numbers", epoch_unit=epoch_unit)
+        elif epoch_unit is not None:
+            check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
+        self._meanings = meanings = Meanings((*MEANINGS, *sqlite_meanings(epoch_unit)))
         self._full: FullLoads | None = None
         if self.is_full:
             self._full = FullLoads(self._source, named, refresh_s, aside, meanings, max_connections)

@@ -26,6 +26,17 @@ def test_a_code_that_was_guessed_to_be_a_number_becomes_text_by_one_command(copy
     assert rows("towns", url, "id, zip") == [(1, "10115"), (2, "01067"), (3, "A100")]
 
 
+def test_sqlites_epoch_numbers_become_times_as_the_run_advises(copy):
+    ask(APP, "CREATE TABLE t (id integer PRIMARY KEY AUTOINCREMENT, made datetime)")
+    line = f"{APP} {LITE} --table t --cursor id"
+    for option, advice in [("", "-s epoch_unit=s"), ("-s epoch_unit=s", "start the copy over")]:
+        ask(APP, "INSERT INTO t (made) VALUES (1767351600)")
+        copy(f"{line} {option}")
+        assert advice in copy.said
+    copy(f"{line} -s epoch_unit=s --start-over --apply")
+    assert ask(LITE, "SELECT made FROM t") == [("2026-01-02 11:00:00",)] * 2
+
+
 def test_sqlites_amounts_and_flags_stay_numbers_in_sqlite(copy):
     create = "CREATE TABLE t (a numeric, b DECIMAL(10, 2), c boolean)"
     ask(APP, create, "INSERT INTO t VALUES (1.1, 9.5, 1), (100, 'n/a', 0)")

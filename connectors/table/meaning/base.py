@@ -30,6 +30,8 @@ class Column:
         stored_values: Does the same for the target's values, which is slow.
         is_key: Stored rows are found by its values, so their spelling must not change.
         may_be_mixed: It may get a mixed type, whose unfit values stop the run or are set aside.
+        is_marked: The job has converted its columns from the start.
+        tell: Tells the user once in a run. It takes what follows "Column NAME" in a sentence.
     """
 
     field: pyarrow.Field
@@ -40,6 +42,8 @@ class Column:
     stored_values: Callable[[], Iterator[pyarrow.Array]]
     is_key: bool = False
     may_be_mixed: bool = False
+    is_marked: bool = True
+    tell: Callable[[str], None] = lambda _: None
 
 
 class Meaning(ABC):

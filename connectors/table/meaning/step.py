@@ -15,6 +15,7 @@ from functools import cache, partial
 from typing import TYPE_CHECKING
 
 import pyarrow
+import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from connectors.table.meaning.base import Column, Conversion, Meaning, items_of, stored_items
@@ -50,6 +51,7 @@ class Meanings:
         self._rules = rules
         self._context: InputContext | None = None
         self._seen: set[tuple[str | None, str]] = set()
+        self._told: set[str] = set()
 
     @property
     def _opened(self) -> InputContext:
@@ -60,6 +62,7 @@ class Meanings:
         """Begin a run."""
         self._context = context
         self._seen.clear()
+        self._told.clear()
 
     def _ask_target(self, frame: str | None) -> TargetColumns:
         return self._opened.target() if frame is None else self._opened.target_of(frame)
@@ -82,7 +85,14 @@ class Meanings:
 
     def converter(self, frame: str | None, position: Json) -> Converter:
         """Return what converts a frame of the window that ends at this position."""
-        return Converter(self._rules, _mark_of(position), cache(partial(self._ask_target, frame)))
+        target = cache(partial(self._ask_target, frame))
+        return Converter(self._rules, _mark_of(position), target, partial(self._tell, frame))
+
+    def _tell(self, frame: str | None, column: str, remark: str) -> None:
+        text = f"Column {column} of {frame or f'input {self._opened.name}'} {remark}"
+        if text not in self._told:
+            self._told.add(text)
+            tell(text, logger)
 
     def tell_of_differences(
         self, table: str | None, frame: str | None, schema: pyarrow.Schema
@@ -110,11 +120,13 @@ class Converter:
 
     Attributes:
         target: Asks the sinks once, and only if a column needs it.
+        tell: Takes a column's name, and what the user should know of it.
     """
 
     rules: Rules
     mark: str | None
     target: Callable[[], TargetColumns]
+    tell: Callable[[str, str], None] = lambda column, remark: None
 
     def convert(self, rows: pyarrow.Table) -> pyarrow.Table:
         """Return the rows in the types that `choose` gives them."""
@@ -208,6 +220,8 @@ class Converter:
             target=target,
             values=partial(_values, rows, field.name, migration),
             stored_values=partial(stored_items, target, field),
+            is_marked=self.mark is not None,
+            tell=partial(self.tell, field.name),
             is_key=field.name in (key or ()),
             may_be_mixed=key is not None and not arrow.is_list(field.type),
         )
@@ -240,7 +254,8 @@ def converted(rows: pyarrow.Table, conversions: Conversions) -> pyarrow.Table:
             given, unfit = unmixed(piece[name].combine_chunks())
             values = conversion.apply(given)
             if is_mixed(piece[name].type):
-                values = mixed(values, unfit)
+                fitting, unconverted = unmixed(values)
+                values = mixed(fitting, compute.coalesce(unfit, unconverted))
             field = conversion.field.with_type(values.type)
             piece = piece.set_column(piece.column_names.index(name), field, values)
         return with_current_key(piece)

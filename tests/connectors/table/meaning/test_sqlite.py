@@ -1,0 +1,202 @@
+"""SQLite's declared types arrive while their values fit, and no later value is lost."""
+
+import logging
+from datetime import UTC, date, datetime, timedelta, timezone
+from decimal import Decimal
+
+import pyarrow
+import pyarrow.parquet
+import pytest
+from hypothesis import given, settings, strategies
+
+from connectors import TableInput
+from connectors.table.errors import ValueUnsupported
+from connectors.table.meaning.sqlite import sqlite_meanings
+from connectors.table.meaning.step import Converter
+from file_sink import FileSink
+from jdbc_sink import JdbcSink, append, overwrite, upsert
+from tests.connectors.table.gear import ask
+from windowed import Pipeline
+from windowlog.errors import BadArgument
+from windowlog.rows.declared import Declared, with_declared, with_key_position
+from windowlog.wiring import TargetColumns
+
+LOCAL = datetime.fromisoformat("2026-01-02 11:00:00")
+INSTANT = LOCAL.replace(tzinfo=UTC)
+SECONDS = 1767351600
+both_ways = pytest.mark.parametrize("cursor", [None, "id"])
+
+
+def convert(declared, values, unit=None, *, is_key=False):
+    field = with_declared(pyarrow.field("c", "string"), Declared("sqlite", declared))
+    schema = pyarrow.schema([with_key_position(field, 0) if is_key else field])
+    rows = pyarrow.table([[None, *map(str, values)]], schema=schema)
+    target = TargetColumns(follows=True, adds=True, is_typed=True)
+    converter = Converter(sqlite_meanings(unit), "trimmed", lambda: target)
+    return converter.convert(rows)[0][1:]
+
+
+@pytest.mark.parametrize(
+    ("declared", "values", "unit", "expected"),
+    [
+        ("numeric(10, 2)", [9.5, 100], None, [Decimal("9.50"), Decimal("100.00")]),
+        ("decimal(4,2)", [0.1 + 0.2], None, [Decimal("0.30000000000000004")]),
+        ("numeric", [1e-05], None, [Decimal("0.00001")]),
+        ("numeric", [1e300, float("inf"), 2], None, [1e300, float("inf"), 2.0]),
+        ("boolean", [0, 1], None, [False, True]),
+        ("boolean", [0, -1], None, [0, -1]),
+        ("date", ["2026-01-02"], None, [date(2026, 1, 2)]),
+        ("date", ["2026-01-02 11:00"], None, [LOCAL]),
+        ("datetime", ["2026-01-02T11:00:00Z", "2026-01-02 11:00:00.0000000"], None, [LOCAL] * 2),
+        ("timestamp", ["2026-01-02 12:00:00.000 +01:00"], None, [INSTANT]),
+        ("datetime_utc_text", [LOCAL], None, [INSTANT]),
+        ("datetime", [SECONDS], None, [SECONDS]),
+        ("datetime", [SECONDS + 0.25], "s", [INSTANT.replace(microsecond=250_000)]),
+        ("datetime", [SECONDS * 1000, LOCAL], "ms", [LOCAL] * 2),
+        ("datetime", [SECONDS * 10**9], "ns", [INSTANT]),
+        ("datetime", [SECONDS * 10**9 + 1], "ns", [SECONDS * 10**9 + 1]),
+        ("datetime", [SECONDS * 1000, 2**58], "s", [SECONDS * 1000, 2**58]),
+        ("datetime", [2461042.5], "s", [2461042.5]),
+        ("date", [20260102], "s", [20260102]),
+    ],
+)
+def test_values_get_the_type_that_holds_them(declared, values, unit, expected):
+    assert list(map(str, convert(declared, values, unit).to_pylist())) == list(map(str, expected))
+    assert convert(declared, values, unit).to_pylist() == expected
+
+
+@pytest.mark.parametrize(
+    ("declared", "values"),
+    [
+        ("numeric", ["1.5", ""]),
+        ("numeric", ["1e+300", str(2**53 + 1)]),
+        ("boolean", ["1", "t"]),
+        ("date", ["2026-01-02", "2026-02-30"]),
+        ("date", ["0000-01-01"]),
+        ("datetime", ["2026-01-02 11:00:00.00000001"]),
+        ("datetime", ["2026-01-02 11:00:00+01:00", "2026-01-02 11:00:00"]),
+    ],
+)
+def test_one_value_that_does_not_fit_keeps_all_texts(declared, values):
+    assert convert(declared, values).to_pylist() == values
+
+
+def test_two_spellings_of_a_time_stay_two_keys():
+    texts = [str(LOCAL), LOCAL.isoformat()]
+    assert convert("datetime", texts, is_key=True).to_pylist() == texts
+    assert convert("datetime", texts[:1] * 2, is_key=True).to_pylist() == [LOCAL] * 2
+
+
+@settings(max_examples=50)
+@given(
+    strategies.lists(strategies.floats(allow_nan=False) | strategies.integers(-(2**63), 2**63 - 1))
+)
+def test_no_number_loses_a_digit(numbers):
+    found = convert("numeric(10,2)", numbers).to_pylist()
+    assert [Decimal(str(value)) for value in found] == [Decimal(str(value)) for value in numbers]
+
+
+@settings(max_examples=50)
+@given(strategies.integers(-6 * 10**16, 25 * 10**16), strategies.integers(-840, 840))
+def test_times_are_those_that_python_wrote(count_us, offset_minutes):
+    moment = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(microseconds=count_us)
+    zoned = moment.astimezone(timezone(timedelta(minutes=offset_minutes)))
+    values = [SECONDS * 10**6, count_us, zoned, zoned.isoformat()]
+    assert convert("datetime", values, "us").to_pylist() == [INSTANT, moment, moment, moment]
+
+
+class Bills:
+    """A table in SQLite, and the runs that copy it."""
+
+    def __init__(self, folder, columns, cursor):
+        self.source = f"sqlite:///{folder}/source.db"
+        self.log = folder / "log"
+        self.cursor = cursor
+        ask(self.source, f"CREATE TABLE bills (id INTEGER PRIMARY KEY AUTOINCREMENT, {columns})")
+
+    def add(self, values):
+        ask(self.source, f"INSERT INTO bills VALUES (NULL, {values})")
+
+    def run(self, sinks, **options):
+        inputs = {"bills": TableInput(self.source, table="bills", cursor=self.cursor, **options)}
+        Pipeline("copy", inputs=inputs, sinks=sinks, log=self.log).run(None, progress=False)
+
+    def copy(self, url, **options):
+        mode = upsert("id") if self.cursor else overwrite()
+        self.run({"out": JdbcSink(url, table="bills", mode=mode)}, **options)
+
+
+@both_ways
+@pytest.mark.sample(2)
+@pytest.mark.filterwarnings("ignore:.*text")
+def test_queries_agree_until_a_value_makes_text(url, tmp_path, cursor):
+    bills = Bills(tmp_path, "total NUMERIC(4,2), made DATETIME, due DATE, paid BOOLEAN, n", cursor)
+    bills.add("9.5, '2026-01-02 11:00:00', '2026-01-02', 1, NULL")
+    bills.copy(url)
+    bills.add("100.1 + 0.1, '2026-01-02 11:00:00.500', '2026-01-03 08:00:00', 0, 10")
+    bills.copy(url)
+    times = ["made = '2026-01-02 11:00:00'", "due > '2026-01-03 07:00:00'"]
+    for condition in ["total > 20", "total = 9.5", "total < 100.2", "paid", "n > 9", *times]:
+        query = f"SELECT id FROM bills WHERE {condition} ORDER BY total"
+        assert ask(url, query) == ask(bills.source, query), condition
+    bills.add("'free', 'soon', '', 'maybe', 'many'")
+    bills.copy(url)
+    _, second, third = ask(url, "SELECT total, made, due, paid, n FROM bills ORDER BY id")
+    assert third == ("free", "soon", "", "maybe", "many")
+    assert float(second[0]) == 100.1 + 0.1
+    assert datetime.fromisoformat(second[1]) == LOCAL.replace(microsecond=500_000)
+
+
+def test_the_advised_unit_makes_times_of_numbers(tmp_path, caplog):
+    caplog.set_level(logging.INFO)
+    url = f"sqlite:///{tmp_path}/copy.db"
+    bills = Bills(tmp_path, "made DATETIME", None)
+    bills.add(SECONDS)
+    bills.copy(url)
+    assert ask(url, "SELECT made FROM bills") == [(SECONDS,)]
+    assert caplog.text.count("epoch_unit=") == 1
+    bills.copy(url, epoch_unit="s")
+    assert ask(url, "SELECT made FROM bills") == [(str(LOCAL),)]
+
+
+def test_instants_get_the_sinks_zone_in_every_window(mariadb_url, tmp_path):
+    bills = Bills(tmp_path, "made DATETIME", "id")
+    for value in ["'2026-01-02T11:00:00Z'", SECONDS, "'2026-01-02 12:00:00+01:00'"]:
+        bills.add(value)
+        sink = JdbcSink(mariadb_url, table="bills", time_zone="Asia/Tokyo")
+        bills.run({"out": sink}, epoch_unit="s")
+    assert ask(mariadb_url, "SELECT made FROM bills") == [(LOCAL.replace(hour=20),)] * 3
+
+
+def test_appended_files_set_aside_what_their_types_cannot_hold(tmp_path):
+    bills = Bills(tmp_path, "total NUMERIC(4,2), due DATE", "id")
+    bills.add("9.5, '2026-01-02'")
+    url = f"sqlite:///{tmp_path}/rejects.db"
+    for _ in range(2):
+        sinks = {
+            "out": FileSink(tmp_path / "out"),
+            "bills_rejects": JdbcSink(url, table="rejects", mode=append()),
+        }
+        bills.run(sinks, on_bad_record="set_aside")
+        bills.add("'free', '2026-01-02 11:00'")
+        bills.add("0.125, x'41'")
+    rows = pyarrow.parquet.read_table(tmp_path / "out").sort_by("id")
+    assert rows["total"].to_pylist() == [Decimal("9.5"), None, Decimal("0.125")]
+    rejects = ask(url, "SELECT value FROM rejects ORDER BY value")
+    assert rejects == [("2026-01-02 11:00",), ("b'A'",), ("free",)]
+
+
+def test_a_stored_key_never_becomes_text(tmp_path):
+    url = f"sqlite:///{tmp_path}/copy.db"
+    bills = Bills(tmp_path, "due DATE", "id")
+    bills.add("'2026-01-02'")
+    bills.copy(url, key="due")
+    bills.add("'soon'")
+    with pytest.raises(ValueUnsupported, match="soon"):
+        bills.copy(url, key="due")
+
+
+@pytest.mark.parametrize(("url", "unit"), [("sqlite:///a.db", "h"), ("duckdb:///a.duckdb", "s")])
+def test_a_unit_that_cannot_apply_is_refused(url, unit):
+    with pytest.raises(BadArgument, match="epoch_unit"):
+        TableInput(url, table="bills", epoch_unit=unit)
