@@ -98,7 +98,9 @@ class Altering:
         is_scalar = not shape_of(database.types.arrow_type(column.type))
         if is_scalar and self._was_filled(column):
             return text if column.type else None
-        return first_type(target, field, column)
+        kind = first_type(target, field, column)
+        others = [other.type for other in target.columns(self.connection).values()]
+        return kind and database.types.added_type(kind, others)
 
     def _was_filled(self, column: Column) -> bool:
         """Tell whether an earlier version or another program has put values into the column."""

@@ -153,7 +153,7 @@ class Replacing(Altering):
         if kind in ("", column.type):
             return False
         is_longer_key = field.name in target.reload.prefixes or (
-            is_bytes(field.type) and has_wider_sizes(kind, column.type)
+            is_declared and is_bytes(field.type) and has_wider_sizes(kind, column.type)
         )
         if is_longer_key:
             return True
