@@ -152,13 +152,14 @@ def test_text_in_one_sink_decides_for_all(copy, postgresql_url):
 
 
 @on("full sqlite")
-def test_check_and_starting_over_go_by_the_new_types(copy):
+def test_check_preview_and_starting_over_go_by_the_new_types(copy):
     with copy.as_released():
         copy.run()
     copy.pipeline().start_over(apply=True)
     copy.run()
     assert copy.ask("SELECT code, flag FROM t WHERE id = 1") == [("north", 1)]
     assert copy.tell("check") == 0
+    assert copy.pipeline().preview()["t"]["flag"].type == pyarrow.bool_()
 
 
 @on("cursor postgresql")
