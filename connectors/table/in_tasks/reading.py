@@ -192,6 +192,7 @@ def unpack_pieces(
     """Yield the rows of plain pieces, with the types of `schema`."""
 
     def fit(column: pyarrow.ChunkedArray, field: pyarrow.Field) -> Any:
+        """Any other difference from the schema means that the sinks want text."""
         if conversions and field.name in conversions:
             return conversions[field.name].apply(column.combine_chunks())
         return column if column.type == field.type else printed(column.combine_chunks())

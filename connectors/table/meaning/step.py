@@ -250,6 +250,7 @@ def converted(rows: pyarrow.Table, conversions: Conversions) -> pyarrow.Table:
     """Return the rows after these conversions. A mixed column keeps its unfit values."""
 
     def convert(piece: pyarrow.Table) -> pyarrow.Table:
+        """Convert rows that fit into memory."""
         for name, conversion in conversions.items():
             given, unfit = unmixed(piece[name].combine_chunks())
             values = conversion.apply(given)
