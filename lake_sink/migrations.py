@@ -62,8 +62,7 @@ class Due:
         names = [*migration.rewritten, *(migration.widened if widens else ())]
         if self.is_copied and widens and table.by_copy:
             names = frame.names
-        in_place = table.widest_evolve == "widen"
-        rewrite.retype(names, alter_widens=in_place, is_copied=self.is_copied)
+        rewrite.retype(names, table.can_alter, is_copied=self.is_copied)
         if migration.has_new_key or (self.is_copied and widens):
             rewrite.rekey(key, self.window.planned_at)
         steps = rewrite.steps

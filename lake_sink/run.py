@@ -22,7 +22,14 @@ import pyarrow
 from lake_sink.changes import Derived, derived_for
 from lake_sink.cluster.executors import Executors
 from lake_sink.cluster.writer import ClusterWriter, is_small
-from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableRolledBack, TableUnsuitable
+from lake_sink.errors import (
+    BecameText,
+    NeedsSpark,
+    RowsUnsuitable,
+    TableRolledBack,
+    TableUnsuitable,
+)
+from lake_sink.following import Evolution, Following
 from lake_sink.ledger import BATCH_JOB, Entry
 from lake_sink.migrations import Due, change_of
 from lake_sink.owners import Owners
@@ -30,13 +37,12 @@ from lake_sink.rows.columns import (
     BadRowsError,
     BadTypeError,
     conform,
-    evolved,
     find_field,
     frame_findings,
-    retyped,
     type_remarks,
 )
-from lake_sink.rows.widening import as_widened, widened, with_allowed_types
+from lake_sink.rows.evolving import changed_fields, has_become_text, known_type
+from lake_sink.rows.fitting import Fitting
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from windowlog.caller import words
@@ -49,6 +55,7 @@ from windowlog.errors import (
     NotHeld,
     WouldDelete,
     tell,
+    warn,
 )
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.guesses import Preview
@@ -58,10 +65,8 @@ from windowlog.ownership.rulings import (
 from windowlog.ownership.targets import Target
 from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
-from windowlog.rows.conversion import Changed, normalized
 from windowlog.rows.declared import tell_of_decimals_as_text
 from windowlog.rows.news import FrameNews, Migration, SinkNews
-from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
 from windowlog.spark.tasks import is_cluster
 from windowlog.wiring import Held, SinkIdentity, TargetColumns
@@ -136,8 +141,10 @@ class Run:
         self._layout: object = None
         # The columns that the table gets together with the rows of the next overwrite.
         self._next_columns: pyarrow.Schema | None = None
-        # The layout and the wider columns for which the stored values were last found unfit.
-        self._unfit: tuple[object, pyarrow.Schema] | None = None
+        self._following = Following(table, options.evolve)
+        self._fitting = Fitting()
+        # Those of the last `Evolution`, for the error about a value that does not fit.
+        self._obstacles: Sequence[str] = ()
         self._announced: tuple[Window, SinkIdentity] | None = None
         self._due: Due | None = None
         self._previewed: tuple[Window, Preview] | None = None
@@ -174,6 +181,7 @@ class Run:
         self.abandon()
         self.table.close()
         self.table, self._layout, self._is_loaded = table, None, False
+        self._following = Following(table, self._options.evolve)
         if staged and not (staged.files or staged.columns) and self._schema is not None:
             self.prepare(self._schema)
             self._staged = staged
@@ -228,21 +236,7 @@ class Run:
 
     def _allowed(self, frame: pyarrow.Schema) -> pyarrow.Schema:
         """Return the frame's columns, without the types that the table must not follow."""
-        columns = self.table.columns
-        is_asked = self._options.evolve == "widen"
-        if columns is None or not (self._is_copys or is_asked):
-            return frame
-        preview = self._previewed[1] if self._previewed else None
-        return with_allowed_types(columns, frame, preview, is_own=self._is_copys, is_asked=is_asked)
-
-    def _try_before_altering(self, frame: pyarrow.Schema) -> None:
-        """Refuse unfit rows first, because new columns need a commit of their own."""
-        if self._previewed is None or self._derived is not None:
-            return
-        window, preview = self._previewed
-        alters = self._widened(frame) or self._evolved(frame) != self.table.columns
-        if alters and preview.rows is not None:
-            self.try_rows(window, preview.rows)
+        return self._following.allowed(frame, self._previewed[1] if self._previewed else None)
 
     def prepare(self, schema: pyarrow.Schema) -> None:
         """Create or evolve the table for a frame with these columns, or refuse it."""
@@ -260,22 +254,12 @@ class Run:
             self._is_loaded = False
             self.patiently(lambda: self._create(columns))
             self.load()
-        if self.patiently(lambda: self._renewed(stored)):
+        if self.patiently(lambda: self._following.renewed(stored)):
             self._is_loaded = False
             self.patiently(lambda: self._renew(stored))
             self.load()
         stored = self._allowed(stored)
-        self._try_before_altering(stored)
-        if wider := self._widened(stored):
-            self._refuse_unfit(schema, wider)
-            self._widen(stored)
-        self._next_columns, before = self._retyped(stored), table.columns
-        if self._next_columns is None and self._evolved(stored) != before:
-            self._refuse_unfit(schema, self._evolved(stored))
-            self._is_loaded = False
-            self.patiently(lambda: self._alter(stored))
-            self.load()
-            self._tell_of_columns(before, table.columns)
+        self._next_columns = self._follow(schema, stored)
         self._refuse_unfit(schema, self._next_columns or table.columns)
         self._schema, self._layout = given, table.layout
         self._followed = table.mode.stored(schema), stored
@@ -300,7 +284,7 @@ class Run:
             raise Fenced(pipeline=table.context.pipeline, evidence=evidence)
         if due is None or held == due.marked(held):
             return
-        evolve = self._options.evolve or ("widen" if self._is_copys else "fail")
+        evolve = self._following.evolve
         planned = partial(due.rewrite, frame=frame, evolve=evolve, owners=self.owners)
         if (rewrite := self.patiently(lambda: planned(table))) is None:
             return
@@ -318,114 +302,79 @@ class Run:
 
     def target_columns(self) -> TargetColumns:
         """Implement `KnowsColumns.target_columns`."""
-        columns = self.loaded().columns
-        fields = () if columns is None or self.patiently(self._is_unbound) else columns
-        types = {field.name: normalized(field.type) for field in fields}
-        keeps_rows = bool(types) and not self.table.context.starts_over
-        filled = (tuple(types),) if keeps_rows and self.patiently(self.table.has_rows) else ()
-        return TargetColumns(
-            types, follows=self._retypes, adds=self._evolve != "fail", filled=filled, is_typed=True
-        )
-
-    @property
-    def _is_copys(self) -> bool:
-        """Whether the table's columns are only those of a copy's source, and so may follow it."""
-        table = self.table
-        return table.by_copy and table.context.is_copy and self._options.evolve != "fail"
-
-    @property
-    def _evolve(self) -> str:
-        return self._options.evolve or (self.table.widest_evolve if self._is_copys else "fail")
-
-    @property
-    def _retypes(self) -> bool:
-        return self._is_copys and self._mode.name == "overwrite" and not self._mode.by
-
-    def _is_unbound(self) -> bool:
-        """Tell whether a copy is at its beginning, with an empty table that it has created."""
-        if self.table.context.starts_over:
-            return self._is_copys
-        held = self.table.held
-        return self._is_copys and bool(held and not held.positions) and not self.table.has_rows()
-
-    def _renewed(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
-        """Return the columns of a new table, if an unbound one has others and can get these."""
-        table = self.table
-        if not self._is_copys or table.columns is None or any(frame_findings(frame, None)):
-            return None
-        with suppress(TypeError):  # `_refuse_unfit` names the column
-            columns = table.mode.new_columns(frame, table.smallest_integer_bits)
-            if columns != table.columns and self._is_unbound() and table.can_retype(columns):
-                return columns
-        return None
+        self.loaded()
+        return self.patiently(self._following.target_columns)
 
     def _renew(self, frame: pyarrow.Schema) -> None:
         """The commit is conditional on the version that had no rows."""
         self.table.load()
-        if (columns := self._renewed(frame)) and (held := self.table.held):
+        if (columns := self._following.renewed(frame)) and (held := self.table.held):
             self.table.commit(held, Change(replaces_all=True, columns=columns))
 
-    def _retyped(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
-        """Return the columns for a full load, if it needs types that `alter` cannot give."""
-        table = self.table
-        if not self._retypes or table.columns is None:
+    def _plan(self, frame: pyarrow.Schema) -> Evolution:
+        evolution = self.patiently(lambda: self._following.evolution(frame))
+        self._obstacles = evolution.obstacles
+        return evolution
+
+    def _follow(self, schema: pyarrow.Schema, allowed: pyarrow.Schema) -> pyarrow.Schema | None:
+        """Change the table's columns, or return those that a full load commits with its rows."""
+        before = self.table.columns
+        evolution = self._plan(allowed)
+        if not changed_fields(before, evolution.columns):
             return None
-        columns = retyped(table.columns, frame, table.smallest_integer_bits)
-        return columns if columns != self._evolved(frame) and table.can_retype(columns) else None
-
-    def _widened(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
-        """Return the columns for a copy that keeps its rows, if `alter` cannot give their types."""
-        table = self.table
-        follows = self._is_copys and self._options.evolve in (None, "widen")
-        if not follows or self._retypes or table.columns is None or table.held is None:
-            return None
-        columns = widened(table.columns, frame, table.smallest_integer_bits)
-        altered = evolved(table.columns, frame, widen=table.widest_evolve == "widen")
-        is_due = columns != altered and (table.layout, columns) != self._unfit
-        return columns if is_due and table.can_retype(columns) else None
-
-    def _widening(self, frame: pyarrow.Schema) -> Change | None:
-        """Return None if a stored value would change. A window must then fit the present types."""
-        if (columns := self._widened(frame)) is None:
-            return None
-        try:
-            rows = Spill(as_widened(r, columns) for r in self.table.pieces(self.table.columns))
-        except Changed:
-            self._unfit = self.table.layout, columns
-            return None
-        found = rows.table() if rows.row_count else None
-        return Change(rows=found, replaces_all=True, columns=columns)
-
-    def _widen(self, frame: pyarrow.Schema) -> None:
-        """Write all rows again. The commit is conditional on the version that they came from."""
-        table, before = self.table, self.table.columns
-
-        def rewrite() -> None:
-            table.load()
-            if (change := self._widening(frame)) and (held := table.held):
-                table.commit(held, change)
-
+        waits = evolution.retypes and self._following.is_full_load
+        if waits and self.table.can_retype(evolution.columns):
+            return evolution.columns
+        # Unfit rows are refused first, because new columns need a commit of their own.
+        self._refuse_unfit(schema, evolution.columns)
+        if self._previewed and self._derived is None:
+            window, preview = self._previewed
+            if preview.rows is not None:
+                self.try_rows(window, preview.rows)
         self._is_loaded = False
-        self.patiently(rewrite)
+        remark = self.patiently(lambda: self._evolve(allowed))
         self.load()
-        self._tell_of_columns(before, table.columns, " Its rows were written again.")
+        self._tell_of_columns(before, self.table.columns, remark)
+        return self._plan(allowed).columns if waits else None
+
+    def _evolve(self, frame: pyarrow.Schema) -> str:
+        """Do what no earlier attempt has, and return a remark for the user.
+
+        Each commit is conditional on the version that it was planned for.
+        """
+        table = self.table
+        table.load()
+        evolution = self._following.evolution(frame)
+        if changed_fields(table.columns, evolution.altered):
+            table.alter(evolution.altered)
+            table.load()
+            evolution = self._following.evolution(frame)
+        if not evolution.retypes or self._following.is_full_load or table.held is None:
+            return ""
+        change = table.widening(evolution.columns)
+        table.commit(table.held, change)
+        return "" if change.rows is None else " Its rows were written again."
 
     def _tell_of_columns(
         self, before: pyarrow.Schema, after: pyarrow.Schema, more: str = ""
     ) -> None:
+        known = {field.name: known_type(field) for field in before}
+        changed = {field.name: known_type(field) for field in changed_fields(before, after)}
         changes = [
-            f"{field.name} is now {field.type}"
-            if field.name in before.names
-            else f"{field.name} is new"
-            for field in after
-            if field.name not in before.names or field != before.field(field.name)
+            f"{name} is now {kind}" if name in known else f"{name} is new"
+            for name, kind in changed.items()
         ]
         if changes:
             tell(f"{self._where} follows its source: column {', '.join(changes)}.{more}", logger)
+        for name, kind in changed.items():
+            if name in known and has_become_text(known[name], kind):
+                warn(BecameText.of(self._where, name, known[name]))
 
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""
         self.load()
+        self._fitting = self._following.fitting(given)
+        given = self._fitting.schema(given)
         with self._refusing_changes():
             self._derived = derived_for(self._mode, given, self._where)
         if self._derived is None:
@@ -437,16 +386,15 @@ class Run:
         """Raise what `prepare` and `stage` would, and change nothing."""
         table, schema = self.table, self._load_for(rows.schema)
         stored = table.mode.stored(schema)
-        columns = self.patiently(lambda: self._renewed(stored))
+        columns = self.patiently(lambda: self._following.renewed(stored))
         stored = self._allowed(stored)
-        columns = columns or self._retyped(stored)
-        if columns is None:
-            widening = self.patiently(lambda: self._widening(stored))
-            columns = widening.columns if widening else self._evolved(stored)
+        if columns is None and table.columns is not None:
+            columns = self._plan(stored).columns
         self._refuse_unfit(schema, columns)
         if columns is None:
             columns = table.mode.new_columns(stored, table.smallest_integer_bits)
         with self._naming(window):
+            rows = self._fitting.frame(rows)
             if self._derived is not None:
                 self._derived.staged(rows, table.context.sink, self.owners)
             elif table.mode.merges:
@@ -454,18 +402,6 @@ class Run:
             else:
                 conform(rows, columns)
             self._as_overwrite(window, Change(row_count=len(rows)))
-
-    def _evolved(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
-        columns, evolve = self.table.columns, self._evolve
-        if columns is None or evolve == "fail":
-            return columns
-        return evolved(columns, frame, widen=evolve == "widen")
-
-    def _alter(self, frame: pyarrow.Schema) -> None:
-        """Evolve the table, unless an attempt whose reply was lost has done so."""
-        self.table.load()
-        if (columns := self._evolved(frame)) != self.table.columns:
-            self.table.alter(columns)
 
     def _create(self, columns: pyarrow.Schema) -> None:
         """Create the table unless a rival, or an attempt whose reply was lost, has done so."""
@@ -492,7 +428,7 @@ class Run:
             lacks = columns is not None and any(not find_field(columns, n) for n in stored.names)
             raise TableUnsuitable(
                 table=self._where, reason=reason, remedy=_FIT_COLUMNS.format(words=words())
-            ).fixed_by(*([_ADD] if lacks and self._evolve == "fail" else []))
+            ).fixed_by(*([_ADD] if lacks and self._following.evolve == "fail" else []))
 
     # ------------------------------------------------------------------------
     # Staging
@@ -509,7 +445,7 @@ class Run:
         if table.layout != self._layout:
             self.prepare(self._schema)
         with self._naming(window):
-            change = self._change(window, frame)
+            change = self._change(window, self._fitting.frame(frame))
             self._unsent = change.files
             self._staged = self._as_overwrite(window, change)
 
@@ -523,7 +459,7 @@ class Run:
         if self._derived is not None:
             return self._derived.staged(collected(frame), table.context.sink, self.owners)
         if table.writes_frames and not isinstance(frame, pyarrow.Table):
-            return table.staged(frame, self._schema)
+            return table.staged(frame, self._fitting.schema(self._schema))
         if table.mode.merges and self._cluster and self._is_for_tasks(window, frame):
             return self._on_cluster().merge_frame(window, frame)
         waits = table.mode.merges or self._next_columns
@@ -593,12 +529,15 @@ class Run:
         except (BadRowsError, TaskError) as error:
             cause = error.__cause__ if isinstance(error, TaskError) else error
             assert isinstance(cause, Exception)
+            reason = "; ".join([str(cause), *self._obstacles])
             if isinstance(cause, BadTypeError):
                 raise TableUnsuitable(
-                    table=self._where, reason=cause, remedy=_FIT_COLUMNS.format(words=words())
+                    table=self._where, reason=reason, remedy=_FIT_COLUMNS.format(words=words())
                 ) from None
             if isinstance(cause, BadRowsError):
-                raise RowsUnsuitable(table=self._where, window_id=window.id, reason=cause) from None
+                raise RowsUnsuitable(
+                    table=self._where, window_id=window.id, reason=reason
+                ) from None
             if isinstance(cause, ImportError):
                 remedy = 'Install it on the executors, or pass load="driver".'
                 reason = f"a task lacks a package ({cause})"

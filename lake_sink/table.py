@@ -19,6 +19,7 @@ from windowlog.errors import KitError
 from windowlog.ownership.claims import Claim, write_sole_claim
 from windowlog.rows.pieces import gathered, slices
 from windowlog.rows.spill import Spill
+from windowlog.rows.widening import widen_values
 from windowlog.wiring import Held
 
 
@@ -47,7 +48,8 @@ class Change:
         replaces_all: Whether the commit also removes every row that the table has. `rows` are then
             inserted in any mode.
         derive: Returns the change to commit in place of this one, given the table's newest rows.
-        columns: With `replaces_all`, the table's columns from this commit on. See `can_retype`.
+        columns: The table's columns from this commit on. See `can_retype` and `widening`.
+        keeps_values: Whether `rows` are the stored ones, in the wider types of `columns`.
         removed: Those of `Table.task_files` that a merge in tasks has replaced with `files`.
         groups: The counts of such a merge, if it overwrites groups.
     """
@@ -61,6 +63,7 @@ class Change:
     columns: pyarrow.Schema | None = None
     removed: Sequence[Any] = ()
     groups: ReplacedGroups | None = None
+    keeps_values: bool = False
 
 
 class Table(ABC):
@@ -71,7 +74,6 @@ class Table(ABC):
 
     Attributes:
         smallest_integer_bits: Narrower integers are stored with this width.
-        widest_evolve: The furthest `evolve` that works on a table that the sink has created.
         writes_frames: Whether Spark writes the table. Its commits are then conditional only on this
             sink's ledger, and not on the whole version.
         written_count: How many rows Spark has written in the last commit, if it says so.
@@ -83,11 +85,11 @@ class Table(ABC):
         columns: The table's columns, or None until it has any.
         layout: Equal for two versions if data files written for one are valid in the other.
         by_copy: Whether a copy has created the table, or this one is about to.
+        by_sink: Whether any job has created it, so that its types are those of a frame.
         next_claim: The claim for the commit that is being sent, if that changes it.
     """
 
     smallest_integer_bits: ClassVar[int] = 8
-    widest_evolve: ClassVar[str] = "add_columns"
     writes_frames: ClassVar[bool] = False
 
     def __init__(self, context: SinkContext, mode: Mode) -> None:
@@ -101,6 +103,7 @@ class Table(ABC):
         self.columns: pyarrow.Schema | None = None
         self.layout: object = None
         self.by_copy = False
+        self.by_sink = False
         self.next_claim: Claim | None = None
         self.written_count: int | None = None
 
@@ -169,7 +172,21 @@ class Table(ABC):
 
     @abstractmethod
     def alter(self, columns: pyarrow.Schema) -> None:
-        """Give the table these columns, which `evolved` has made of its present ones."""
+        """Add columns and fields, give untyped ones text, and make the changes of `can_alter`."""
+
+    def can_alter(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
+        """Tell whether the format reads stored values, which are not nested, as a wider type."""
+        return False
+
+    @abstractmethod
+    def obstacle_to_widening(self, columns: pyarrow.Schema) -> str | None:
+        """Return why `widening` cannot give the table these types, or None if it can."""
+
+    def widening(self, columns: pyarrow.Schema) -> Change:
+        """Return the change that gives the columns wider types, which hold all of their values."""
+        rows = Spill(_as_widened(some, columns) for some in self.pieces(self.columns))
+        found = rows.table() if rows.row_count else None
+        return Change(rows=found, replaces_all=True, columns=columns, keeps_values=True)
 
     def can_retype(self, columns: pyarrow.Schema) -> bool:
         """Tell whether a commit that replaces all rows can give the table these columns."""
@@ -224,9 +241,11 @@ class Table(ABC):
         checked = self.mode.collected(rows, columns)
         return Change(rows=checked if len(rows) else None, row_count=len(rows))
 
-    def written(self, pieces: Iterable[pyarrow.Table]) -> list[Any]:
+    def written(
+        self, pieces: Iterable[pyarrow.Table], write: FileWriter | None = None
+    ) -> list[Any]:
         """Write files in the driver. After a failure, those already written are deleted."""
-        write = self.file_writer()
+        write = write or self.file_writer()
         assert write is not None
         files: list[Any] = []
         try:
@@ -271,3 +290,11 @@ class Table(ABC):
     @abstractmethod
     def close(self) -> None:
         """Release connections."""
+
+
+def _as_widened(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
+    pairs = zip(rows.columns, columns.types, strict=True)
+    wider = [
+        values if values.type == kind else widen_values(values, kind) for values, kind in pairs
+    ]
+    return pyarrow.table(wider, schema=columns)

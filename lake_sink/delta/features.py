@@ -77,6 +77,11 @@ def expressions(columns: pyarrow.Schema, properties: Mapping[str, str]) -> dict[
     return found
 
 
+def columns_in(text: str, columns: pyarrow.Schema) -> set[str]:
+    """Return the columns that an expression uses."""
+    return {column for *_, column in _tokens(text, columns) if column}
+
+
 def substituted(text: str, columns: pyarrow.Schema, values: Mapping[str, str]) -> str:
     """Return an expression with each column replaced by its entry in `values`."""
     tokens = _tokens(text, columns)

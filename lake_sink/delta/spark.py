@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from functools import partial
 
 import pyarrow
+from pyarrow import types
 from pyspark.sql import DataFrame, SparkSession
 
 from lake_sink.delta.spark_ledger import HistoryLedger, Stamp
@@ -20,11 +21,13 @@ from lake_sink.rows.modes import Mode
 from lake_sink.spark.table import SparkTable
 from lake_sink.table import Change
 from windowlog.contracts import SinkContext
+from windowlog.rows.widening import digits_of
 from windowlog.wiring import Held
 
 logger = logging.getLogger(__name__)
 
 _RETENTION = "delta.setTransactionRetentionDuration"
+_WIDENING = "delta.enableTypeWidening"
 _SETTING = "spark.databricks.delta."
 
 
@@ -58,6 +61,19 @@ class DeltaInSpark(SparkTable):
         """Count the rows, which Delta does from its statistics."""
         return int(self._spark.table(self._name).count())
 
+    def _read_properties(self) -> dict[str, str]:
+        return dict(self._spark.sql(f"SHOW TBLPROPERTIES {self._name}").collect())
+
+    def can_alter(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
+        """Also accept the other changes of Delta's type widening, if the table has that."""
+        if super().can_alter(old, wider):
+            return True
+        return _is_widening(old, wider) and self._read_properties().get(_WIDENING) == "true"
+
+    def obstacle_to_widening(self, columns: pyarrow.Schema) -> str:
+        """Name the property with which Delta alters more types."""
+        return f"Spark writes the table, and changes only the types that {_WIDENING} allows"
+
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Check that the table keeps its transactions."""
         yield from super().findings(columns)
@@ -65,8 +81,7 @@ class DeltaInSpark(SparkTable):
         for field in (field for field in self._types if field.name.lower() in matched):
             if (kind := field.metadata.get("__CHAR_VARCHAR_TYPE_STRING", "")).startswith("char"):
                 yield f"Delta's MERGE cannot match rows by {field.name!r}, which is {kind}"
-        properties = self._spark.sql(f"SHOW TBLPROPERTIES {self._name}").collect()
-        if any(row.key == _RETENTION for row in properties):
+        if _RETENTION in self._read_properties():
             yield f"its property {_RETENTION} would let the ledger expire, so unset that"
 
     def _commit(self, held: Held, rows: DataFrame | None, change: Change) -> None:
@@ -123,3 +138,14 @@ class DeltaInSpark(SparkTable):
             reason = self.explain(error).values["reason"]
             logger.info("The ledger of %s is kept only in its history: %s", self._where, reason)
         super().close()
+
+
+def _is_widening(old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
+    """Delta counts 20 digits for a bigint, and 10 for every smaller integer."""
+    if types.is_decimal(old) and types.is_decimal(wider):
+        return digits_of(wider)[0] >= digits_of(old)[0]
+    if types.is_integer(old) and types.is_decimal(wider):
+        return digits_of(wider)[0] >= (20 if types.is_int64(old) else 10)
+    if types.is_integer(old):
+        return bool(types.is_floating(wider) and not types.is_int64(old))
+    return bool(types.is_date(old) and types.is_timestamp(wider))

@@ -157,10 +157,7 @@ def moving_commit(
     `previous` is the commit before it if the table has in-commit timestamps.
     """
     now_ms = int(time.time() * 1000)
-    info = {"timestamp": now_ms, "operation": "OPTIMIZE", "operationParameters": {}}
-    if previous and (found := re.search(rb'"inCommitTimestamp": ?(\d+)', previous)):
-        info["inCommitTimestamp"] = max(now_ms, int(found[1]) + 1)
-    actions: list[object] = [{"commitInfo": info | {"isBlindAppend": False}}]
+    actions: list[object] = []
     for old in removed:
         fields = {"path": old.path, "size": old.size, "partitionValues": old.partition}
         more = {"deletionTimestamp": now_ms, "extendedFileMetadata": True, "dataChange": False}
@@ -169,7 +166,32 @@ def moving_commit(
         fields = {name: new[name] for name in ("path", "size", "stats")}
         fields |= {"partitionValues": new["partition_values"], "modificationTime": now_ms}
         actions.append({"add": fields | {"dataChange": False}})
-    return "".join(json.dumps(action, separators=(",", ":")) + "\n" for action in actions).encode()
+    return _log_file("OPTIMIZE", actions, previous)
+
+
+def schema_commit(table: DeltaTable, schema: str, previous: bytes | None) -> bytes:
+    """Like `moving_commit`, for a commit that changes only the JSON text of the schema."""
+    about = table.metadata()
+    fields = {
+        "id": about.id,
+        "name": about.name,
+        "description": about.description,
+        "format": {"provider": "parquet", "options": {}},
+        "schemaString": schema,
+        "partitionColumns": about.partition_columns,
+        "createdTime": about.created_time,
+        "configuration": about.configuration,
+    }
+    return _log_file("CHANGE COLUMN", [{"metaData": fields}], previous)
+
+
+def _log_file(operation: str, actions: Sequence[object], previous: bytes | None) -> bytes:
+    now_ms = int(time.time() * 1000)
+    info = {"timestamp": now_ms, "operation": operation, "operationParameters": {}}
+    if previous and (found := re.search(rb'"inCommitTimestamp": ?(\d+)', previous)):
+        info["inCommitTimestamp"] = max(now_ms, int(found[1]) + 1)
+    lines = [{"commitInfo": info | {"isBlindAppend": False}}, *actions]
+    return "".join(json.dumps(line, separators=(",", ":")) + "\n" for line in lines).encode()
 
 
 class FileReader:

@@ -6,7 +6,7 @@ import os
 import re
 import shutil
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
@@ -30,9 +30,10 @@ from deltalake.transaction import AddAction, RemoveAction
 
 from lake_sink.delta import merge as delta_merge
 from lake_sink.delta import stored as delta_stored
-from lake_sink.delta.features import expressions, missing_features
+from lake_sink.delta.features import columns_in, expressions, missing_features
 from lake_sink.delta.files import DeltaFiles, TaskBucket, can_partition, check_partition_values
 from lake_sink.delta.ledger import DeltaLedger, after_restores, is_taken_over
+from lake_sink.delta.schemas import next_schema, without_notes
 from lake_sink.delta.stored import (
     FileReader,
     StoredFile,
@@ -48,8 +49,9 @@ from lake_sink.errors import (
     TableUnavailable,
     TableUnsuitable,
 )
-from lake_sink.ledger import BY_COPY, FOLDER, Entry
-from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, evolved, find_field
+from lake_sink.ledger import BY_COPY, BY_SINK, FOLDER, Entry
+from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, find_field
+from lake_sink.rows.evolving import changed_fields, typed_paths
 from lake_sink.rows.merge import merged
 from lake_sink.rows.modes import Mode
 from lake_sink.rows.text_lengths import fit_lengths, has_lengths, is_padded
@@ -66,7 +68,6 @@ from windowlog.rows.spill import Spill
 from windowlog.spark.casts import quoted
 from windowlog.storage.local import Disk, explain_os_error
 from windowlog.wiring import Held
-from windowlog.words import Fix
 
 _LOG = "_delta_log"
 # Every commit replays the log since the last checkpoint, and deltalake's default interval is 100.
@@ -173,6 +174,7 @@ class Delta(Table):
         if table is not None:
             about = table.metadata()
             self.by_copy = BY_COPY in about.configuration
+            self.by_sink = self.by_copy or BY_SINK in about.configuration
             self.columns = pyarrow.schema(table.schema().to_arrow())
             settings = about.partition_columns, about.configuration, _protocol(table)
             self.layout = about.id, table.schema().to_json(), *settings
@@ -283,7 +285,7 @@ class Delta(Table):
 
     def create(self, columns: pyarrow.Schema) -> None:
         """Commit version 0, which fails if it exists."""
-        origin = {BY_COPY: "true"} if self.context.is_copy else {}
+        origin = {BY_COPY if self.context.is_copy else BY_SINK: "true"}
         DeltaTable.create(
             self._place.uri,
             columns,
@@ -299,13 +301,14 @@ class Delta(Table):
         assert self._table is not None
         assert self.columns is not None
         self._require_features()
-        if evolved(self.columns, columns, widen=False) != columns:
-            fix = Fix("keep the table's types", target={"evolve": "add_columns"})
-            raise self._needs_spark("a column must get a wider type").fixed_by(fix)
+        if paths := list(typed_paths(pyarrow.struct(self.columns), pyarrow.struct(columns))):
+            schema = without_notes(self._table.schema(), paths)
+            self._commit_file(self._table, partial(delta_stored.schema_commit, self._table, schema))
+        stored = list(self.columns)
+        if not (changed := [field for field in columns if field not in stored]):
+            return
         if self._is_mapped():
             raise self._needs_spark("it has column mapping, and must get new columns")
-        stored = list(self.columns)
-        changed = [field for field in columns if field not in stored]
         if limited := [field.name for field in changed if has_lengths(field)]:
             raise self._needs_spark(f"column {limited[0]!r} has a length, and must get new fields")
         fields = Schema.from_arrow(pyarrow.schema(changed)).fields
@@ -319,11 +322,42 @@ class Delta(Table):
             self._sync_log(self._table.version())
 
     def can_retype(self, columns: pyarrow.Schema) -> bool:
-        """Require the same partition columns, and no rule that refers to a column."""
+        """Require columns that can partition the table, and no rule that refers to a column."""
+        return self._takes_plain_files() and self._keeps_partitions(columns)
+
+    def _keeps_partitions(self, columns: pyarrow.Schema) -> bool:
         assert self._table is not None
         assert self.columns is not None
-        kept = map(self.columns.field, self._table.metadata().partition_columns)
-        return self.file_writer() is not None and all(field in list(columns) for field in kept)
+        stored = list(self.columns)
+        usable = {field.name for field in columns if field in stored or can_partition(field.type)}
+        return usable.issuperset(self._table.metadata().partition_columns)
+
+    def obstacle_to_widening(self, columns: pyarrow.Schema) -> str | None:
+        """Rules about other columns stay true, because no value changes."""
+        table = self._table
+        assert table is not None
+        assert self.columns is not None
+        properties = table.metadata().configuration
+        changed = changed_fields(self.columns, columns)
+        for rule, text in expressions(self.columns, properties).items():
+            if columns_in(text, self.columns) & {field.name for field in changed}:
+                return f"the table uses it in {rule}"
+        obstacles = {
+            "the table computes it or limits its length": any(
+                has_lengths(field) or GENERATED in (field.metadata or {}) for field in changed
+            ),
+            "the table's partitions cannot be written again with it": not (
+                self._has_plain_partitions() and self._keeps_partitions(columns)
+            ),
+            "the table has a feature such as column mapping": not self._has_plain_features(table),
+            "delta.appendOnly forbids writing the rows again": (
+                properties.get("delta.appendOnly", "").lower() == "true"
+            ),
+            "the change data feed would show all rows as deleted and inserted": (
+                _has_change_feed(table) and not self.by_copy
+            ),
+        }
+        return next((reason for reason, applies in obstacles.items() if applies), None)
 
     def _allow_types(self, table: DeltaTable, columns: pyarrow.Schema) -> None:
         """Add the feature for times without a zone, which an overwrite does not do by itself."""
@@ -381,7 +415,7 @@ class Delta(Table):
         for name in self._partition_by:
             if (field := find_field(columns, name)) is None:
                 yield f"the frame lacks the partition column {name!r}"
-            elif not can_partition(field.type) and field.type != "large_string":
+            elif not can_partition(field.type) and field.type not in ("large_string", "null"):
                 kinds = "a string, an integer, a boolean or a date"
                 yield f"the partition column {name!r} is {field.type}, but must be {kinds}"
         if wanted and {name.lower() for name in columns.names} <= set(wanted):
@@ -395,12 +429,14 @@ class Delta(Table):
         return self._files() if self._takes_plain_files() else None
 
     def _takes_plain_files(self) -> bool:
+        return self._has_plain_partitions() and not _NEEDS_LIBRARY.search(str(self.layout))
+
+    def _has_plain_partitions(self) -> bool:
         assert self._table is not None
         assert self.columns is not None
         partition_by = self._table.metadata().partition_columns
         kinds = [self.columns.field(name).type for name in partition_by]
-        is_plain = all(can_partition(kind) or _has_exact_text(kind) for kind in kinds)
-        return is_plain and not _NEEDS_LIBRARY.search(str(self.layout))
+        return all(can_partition(kind) or _has_exact_text(kind) for kind in kinds)
 
     def _files(self) -> DeltaFiles:
         assert self._table is not None
@@ -502,7 +538,8 @@ class Delta(Table):
         schema = table.schema()
         if change.columns is not None:
             self._allow_types(table, change.columns)
-            self.columns, schema = change.columns, Schema.from_arrow(change.columns)
+            self.columns = change.columns
+            schema = next_schema(schema, change.columns)
         has_rows = change.rows is not None or bool(change.files or change.removed)
         is_blind = not change.replaces_all and not (has_rows and self.mode.merges)
         change = self._as_files(table, change)
@@ -529,7 +566,7 @@ class Delta(Table):
     def _as_files(self, table: DeltaTable, change: Change) -> Change:
         """Write a change's rows unless only deltalake can, and note the files they replace."""
         assert self.columns is not None
-        if change.rows is None or self.file_writer() is None:
+        if change.rows is None or not (change.keeps_values or self._takes_plain_files()):
             return change
         stored, pieces = StoredRows(self._reader), self.conformed(change.rows)
         if self.merges(change):
@@ -542,7 +579,7 @@ class Delta(Table):
             if files is None or (files and is_special):
                 return change
             pieces = merged(stored, files, self.columns, mode, change.rows)
-        self.check_files(added := self.written(pieces))
+        self.check_files(added := self.written(pieces, self._files()))
         self._rewritable -= {self._uri(table, file.path) for file in stored.removed}
         self._rewritable |= {self._uri(table, file["path"]) for file in added}
         return replace(change, rows=None, files=added, removed=stored.removed)
@@ -629,7 +666,8 @@ class Delta(Table):
             change = replace(change, rows=rows)
         if self._rewritable.issuperset(self._file_uris(table)):
             return change
-        is_dated = self.merges(change) and any(has_times(field.type) for field in columns)
+        copies_rows = self.merges(change) or change.keeps_values
+        is_dated = copies_rows and any(has_times(field.type) for field in columns)
         unstable = []
         for file in self._within_reach(table, keys):
             if (uri := self._uri(table, file.path)) in self._rewritable:
@@ -688,10 +726,16 @@ class Delta(Table):
         if not (listed := list(moves)):
             return
         added, removed = [new for new, _ in listed], [file for _, old in listed for file in old]
+        self.check_files(added)
+        self._commit_file(table, partial(delta_stored.moving_commit, removed, added), added)
+
+    def _commit_file(
+        self, table: DeltaTable, encode: Callable[[bytes | None], bytes], added: Sequence[Any] = ()
+    ) -> None:
+        """Create the next file of the log, for a commit that deltalake has no call for."""
         version, properties = table.version() + 1, table.metadata().configuration
         is_timed = properties.get("delta.enableInCommitTimestamps", "").lower() == "true"
-        commit = delta_stored.moving_commit(removed, added, self._last_commit if is_timed else None)
-        self.check_files(added)
+        commit = encode(self._last_commit if is_timed else None)
         self._require_same_table(table)
         try:
             self._log.create(f"{version:020}.json", commit)

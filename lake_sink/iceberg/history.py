@@ -22,6 +22,16 @@ def summary(snapshot: Snapshot) -> Mapping[str, str]:
     return {} if snapshot.summary is None else snapshot.summary.additional_properties
 
 
+def has_other_stream(metadata: TableMetadata) -> bool:
+    """Tell whether a streaming job of another engine has written one of the snapshots."""
+    return any(_STREAM.match(key) for each in metadata.snapshots for key in summary(each))
+
+
+def has_other_writer(metadata: TableMetadata) -> bool:
+    """Tell whether another program has written one of the snapshots."""
+    return not all(any(map(KEY.fullmatch, summary(each))) for each in metadata.snapshots)
+
+
 def _ancestors(metadata: TableMetadata, head_id: int | None) -> Iterator[Snapshot]:
     """Yield a snapshot and its parents. pyiceberg would search the whole list for each."""
     by_id: dict[int | None, Snapshot] = {each.snapshot_id: each for each in metadata.snapshots}

@@ -21,7 +21,7 @@ import pyiceberg.table
 from pyiceberg import exceptions, transforms
 from pyiceberg.catalog import Catalog, MetastoreCatalog
 from pyiceberg.io.pyarrow import schema_to_pyarrow
-from pyiceberg.schema import Schema, assign_fresh_schema_ids
+from pyiceberg.schema import Schema, assign_fresh_schema_ids, index_by_id
 from pyiceberg.table import update
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
@@ -33,14 +33,15 @@ from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
-from lake_sink.ledger import BY_COPY, KEY, Entry
+from lake_sink.ledger import BY_COPY, BY_SINK, KEY, Entry
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
+from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets import object_store
 from windowlog.contracts import ExecutorNeeds, SinkContext
-from windowlog.errors import KitError, warn
+from windowlog.errors import KitError, tell, warn
 from windowlog.redaction import redacted
 from windowlog.rows.conversion import inner_types
 from windowlog.wiring import Held
@@ -96,7 +97,6 @@ class Iceberg(Table):
     """An Iceberg table. A catalog that `connect` opens is closed with it if `owns_catalog`."""
 
     smallest_integer_bits = 32
-    widest_evolve = "widen"
 
     def __init__(
         self,
@@ -203,6 +203,7 @@ class Iceberg(Table):
         self._table, self.version = table, table.metadata_location
         self._listed = None
         self.by_copy = BY_COPY in metadata.properties
+        self.by_sink = self.by_copy or BY_SINK in metadata.properties
         text = metadata.properties.get(self.key)
         stored = None if text is None else Entry.decode(text)
         self.entry = stored and history.after_rollbacks(metadata, stored)
@@ -235,7 +236,7 @@ class Iceberg(Table):
         """Create the table without columns, because the first entry comes before they are known."""
         self._catalog = self._catalog or self._connect()
         name, properties = self._settings.table, _NEW_PROPERTIES | dict(self._settings.properties)
-        properties |= {BY_COPY: "true"} if self.context.is_copy else {}
+        properties |= {BY_COPY if self.context.is_copy else BY_SINK: "true"}
         namespace = Catalog.namespace_from(name)
         if not self._catalog.namespace_exists(namespace):
             try:
@@ -261,24 +262,63 @@ class Iceberg(Table):
 
     def alter(self, columns: pyarrow.Schema) -> None:
         """Add and widen columns, on the condition that the schema is still the one we have."""
-        self._loaded.update_schema().union_by_name(columns).commit()
+        changes = self._loaded.update_schema().union_by_name(columns)
+        for path in typed_paths(pyarrow.struct(self.columns), pyarrow.struct(columns)):
+            changes.update_column(path, doc="")
+        changes.commit()
+
+    def can_alter(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
+        """Accept the type promotions of format version 2."""
+        return has_more_digits(old, wider)
 
     def can_retype(self, columns: pyarrow.Schema) -> bool:
-        """Require the same partition columns, and nothing else that refers to a column's id."""
-        assert self.columns is not None
-        table, schema = self._loaded, self._loaded.schema()
-        sources = {field.source_id for spec in table.specs().values() for field in spec.fields}
-        same = {schema.find_field(f.name).field_id for f in self.columns if f in list(columns)}
-        is_named = table.name_mapping() is not None or bool(schema.identifier_field_ids)
-        return sources <= same and not is_named and table.sort_order().is_unsorted
+        """The obstacles are the same, whichever rows the table gets."""
+        return self.obstacle_to_widening(columns) is None
+
+    def obstacle_to_widening(self, columns: pyarrow.Schema) -> str | None:
+        """Look for whatever refers to the id of a column that would get another."""
+        table = self._loaded
+        if table.name_mapping() is not None:
+            return "the table has a name mapping for imported files"
+        if history.has_other_stream(table.metadata):
+            return "another engine streams into the table, and would go on filling the old column"
+        kept = index_by_id(Schema(*self._kept_fields(columns).values())).keys()
+        users = {
+            "partitioning": {f.source_id for spec in table.specs().values() for f in spec.fields},
+            "sort order": {f.source_id for by in table.sort_orders().values() for f in by.fields},
+            "identifier": set(table.schema().identifier_field_ids),
+        }
+        return next((f"the table's {by} uses it" for by, ids in users.items() if ids - kept), None)
+
+    def widening(self, columns: pyarrow.Schema) -> Change:
+        """Text gets another type only if it is all NULL, which a new id reads from any file."""
+        stored = self.columns
+        assert stored is not None
+        if history.has_other_writer(self._loaded.metadata):
+            tell(
+                f"{self._name} gets new columns in place of those that change their type. If"
+                " another program is writing it now, its values for them will be read as NULL."
+            )
+        if all(stored.field(f.name).type == "string" for f in changed_fields(stored, columns)):
+            return Change(columns=columns)
+        return super().widening(columns)
+
+    def _kept_fields(self, columns: pyarrow.Schema) -> dict[str, Any]:
+        changed = {field.name for field in changed_fields(self.columns, columns)}
+        kept = set(columns.names) - changed
+        return {field.name: field for field in self._loaded.schema().fields if field.name in kept}
 
     def _schema_updates(self, columns: pyarrow.Schema) -> tuple[Any, ...]:
         """Iceberg cannot change most types, so such a column is a new one with the same name."""
-        metadata, before = self._loaded.metadata, list(self.columns or ())
+        metadata = self._loaded.metadata
+        kept = self._kept_fields(columns)
         ids = itertools.count(metadata.last_column_id + 1)
         new = assign_fresh_schema_ids(Catalog._convert_schema_if_needed(columns), ids.__next__)
-        fields = [(metadata.schema() if f in before else new).find_field(f.name) for f in columns]
-        schema = Schema(*fields, schema_id=max(each.schema_id for each in metadata.schemas) + 1)
+        schema = Schema(
+            *(kept.get(field.name, field) for field in new.fields),
+            schema_id=max(each.schema_id for each in metadata.schemas) + 1,
+            identifier_field_ids=metadata.schema().identifier_field_ids,
+        )
         return (
             update.AddSchemaUpdate.model_validate({"schema": schema}),
             update.SetCurrentSchemaUpdate.model_validate({"schema-id": -1}),

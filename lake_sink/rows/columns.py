@@ -6,8 +6,7 @@ This also runs in Spark's tasks.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Iterator
 from typing import Any
 
 import pyarrow
@@ -30,6 +29,7 @@ DECIMAL_DIGITS_MAX = 38
 GENERATED = b"delta.generationExpression"
 _INTEGERS = {8: pyarrow.int8(), 16: pyarrow.int16(), 32: pyarrow.int32(), 64: pyarrow.int64()}
 _SIMPLE = {
+    pyarrow.null(): pyarrow.string(),
     **{kind: kind for kind in (pyarrow.bool_(), pyarrow.float32(), pyarrow.float64())},
     **dict.fromkeys((pyarrow.date32(), pyarrow.date64()), pyarrow.date32()),
     **dict.fromkeys(
@@ -104,67 +104,6 @@ def _column_findings(ours: pyarrow.Field, table: pyarrow.Schema | None) -> Itera
             # Values decide for an existing column, but a variant would pass for a struct.
             if theirs is None or types.is_struct(error.args[0]):
                 yield f"column {ours.name!r} has the unsupported type {ours.type}"
-
-
-def evolved(table: pyarrow.Schema, frame: pyarrow.Schema, *, widen: bool) -> pyarrow.Schema:
-    """Return the table's columns with the frame's new columns and fields, and its wider types."""
-    return pyarrow.schema(_evolved_fields(list(table), list(frame), widen, str.lower))
-
-
-def _evolved_fields(
-    theirs: list[pyarrow.Field], ours: list[pyarrow.Field], widen: bool, fold: Callable[[str], str]
-) -> list[pyarrow.Field]:
-    given = {fold(field.name): field for field in ours}
-    fields = [
-        field.with_type(_evolved_type(field.type, given.get(fold(field.name), field).type, widen))
-        for field in theirs
-    ]
-    known = {field.name.lower() for field in theirs}
-    for field in (field for field in ours if field.name.lower() not in known):
-        with suppress(TypeError):  # `frame_findings` names the column
-            fields.append(pyarrow.field(field.name, stored_type(field.type)))
-    return fields
-
-
-def _evolved_type(
-    theirs: pyarrow.DataType, ours: pyarrow.DataType, widen: bool
-) -> pyarrow.DataType:
-    shape = shape_of(theirs)
-    if theirs == ours or shape != shape_of(ours):
-        return theirs
-    if shape == "struct":
-        return pyarrow.struct(_evolved_fields(list(theirs), list(ours), widen, str))
-    if shape == "map":
-        item = _evolved_type(theirs.item_type, ours.item_type, widen)
-        return pyarrow.map_(theirs.key_field, theirs.item_field.with_type(item))
-    if shape == "list":
-        item = _evolved_type(theirs.value_type, ours.value_type, widen)
-        make = pyarrow.large_list if types.is_large_list(theirs) else pyarrow.list_
-        return make(theirs.value_field.with_type(item))
-    with suppress(TypeError):
-        return stored_type(ours) if widen and _is_wider(stored_type(ours), theirs) else theirs
-    return theirs
-
-
-def retyped(table: pyarrow.Schema, frame: pyarrow.Schema, smallest_bits: int) -> pyarrow.Schema:
-    """Like `evolved`, but a column takes the frame's type unless its own is only a wider one."""
-    fields = []
-    for theirs in evolved(table, frame, widen=False):
-        ours, field = find_field(frame, theirs.name), theirs
-        with suppress(TypeError):  # `conform` decides by the values
-            kind = stored_type((ours or theirs).type, smallest_bits)
-            if kind != stored_type(theirs.type) and not _is_wider(theirs.type, kind):
-                field = pyarrow.field(theirs.name, kind)
-        fields.append(field)
-    return pyarrow.schema(fields)
-
-
-def _is_wider(ours: pyarrow.DataType, theirs: pyarrow.DataType) -> bool:
-    """These are the changes that both formats make without rewriting files."""
-    if types.is_decimal(ours) and types.is_decimal(theirs):
-        return bool(ours.scale == theirs.scale and ours.precision > theirs.precision)
-    alike = any(test(ours) and test(theirs) for test in (types.is_integer, types.is_floating))
-    return alike and bool(ours.bit_width > theirs.bit_width)
 
 
 def type_remarks(frame: pyarrow.Schema, table: pyarrow.Schema | None) -> Iterator[str]:

@@ -13,17 +13,17 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from lake_sink.rows.columns import conform, evolved, find_field, stored_type
+from lake_sink.rows.columns import conform, find_field, stored_type
+from lake_sink.rows.evolving import Permits, new_field, widened
 from lake_sink.rows.text_lengths import has_lengths
 from windowlog.ownership.guard import Verdict
 from windowlog.ownership.sharing import Risk, Sharing
-from windowlog.rows.conversion import is_text
+from windowlog.rows.conversion import is_text, lacks_type
 from windowlog.rows.history import CONFIRMED_AT, VALID_FROM, VALID_TO
 from windowlog.rows.migrations import holds_type, kept_name
 from windowlog.rows.pieces import ROW_BYTES, by_key, slices
 from windowlog.rows.row_numbers import filtered
 from windowlog.rows.spill import Spill
-from windowlog.rows.widening import is_wider
 
 if TYPE_CHECKING:
     from windowlog.rows.news import Migration
@@ -172,8 +172,7 @@ class Rewrite:
 
     def _add(self, name: str, value: pyarrow.Scalar | None) -> None:
         with suppress(TypeError):  # `frame_findings` names the column
-            kind = stored_type(self._frame.field(name).type, self._smallest_bits)
-            self._fields.append(pyarrow.field(name, kind))
+            self._fields.append(new_field(name, self._frame.field(name).type, self._smallest_bits))
             self._origins.append(value)
 
     def _has_values(self, at: int) -> bool:
@@ -188,18 +187,19 @@ class Rewrite:
                 self.steps.append(Step(f"column {field.name!r} must lose its NOT NULL"))
                 self._fields[at] = field.with_nullable(True)
 
-    def retype(self, names: Sequence[str], *, alter_widens: bool, is_copied: bool) -> None:
+    def retype(self, names: Sequence[str], can_alter: Permits, *, is_copied: bool) -> None:
         """Give columns the frame's types. Values that would change become NULL, or are kept."""
-        altered = evolved(self.columns, self._frame, widen=alter_widens)
         for name in names:
             if name not in self._frame.names or (at := self._place(name)) is None:
+                continue
+            if lacks_type(self._frame.field(name).type):
                 continue
             theirs = self._fields[at]
             with suppress(TypeError):  # `conform` decides by the values
                 kind = stored_type(self._frame.field(name).type, self._smallest_bits)
-                stored = stored_type(altered.field(at).type)
-                is_roomy = is_wider(stored, kind) and not types.is_floating(stored)
-                if (kind != stored and not is_roomy) or (has_lengths(theirs) and is_text(kind)):
+                stored = widened(stored_type(theirs.type), kind, can_alter)
+                is_roomy = kind == stored or holds_type(stored, kind)
+                if not is_roomy or (has_lengths(theirs) and is_text(kind)):
                     self._convert(at, kind, is_copied=is_copied)
 
     def _convert(self, at: int, kind: pyarrow.DataType, *, is_copied: bool) -> None:

@@ -17,8 +17,8 @@ from lake_sink.rows.columns import (
     conform,
     conformed,
     find_field,
-    stored_type,
 )
+from lake_sink.rows.evolving import new_field
 from windowlog.caller import words
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
@@ -140,8 +140,8 @@ class Mode:
     def new_columns(self, frame: pyarrow.Schema, smallest_bits: int) -> pyarrow.Schema:
         """Return the columns of a new table for this frame. Sums get the widest type."""
         sums = self.spelled_as_in(frame).add
-        kinds = {field.name: stored_type(field.type, smallest_bits) for field in frame}
-        return pyarrow.schema(kinds | {name: _sum_type(kinds[name]) for name in sums})
+        fields = (new_field(field.name, field.type, smallest_bits) for field in frame)
+        return pyarrow.schema((f.name, _sum_type(f.type)) if f.name in sums else f for f in fields)
 
     def collected(self, rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
         """Return a window's rows with the table's names and types, and one row for each key.

@@ -16,6 +16,7 @@ from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users ca
 
 from lake_sink.errors import TableUnavailable, TableUnsuitable
 from lake_sink.rows.columns import BadRowsError
+from lake_sink.rows.evolving import has_more_digits
 from lake_sink.rows.modes import Mode
 from lake_sink.sink import name_parts
 from lake_sink.spark import rows as spark_rows
@@ -118,6 +119,14 @@ class SparkTable(Table):
         old, new = spark_schema(self.columns), spark_schema(columns)
         for change in list(_alterations(old, new, ())):
             self._spark.sql(f"ALTER TABLE {self._name} {change}")
+
+    def can_alter(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
+        """Accept what ALTER TABLE does in both formats."""
+        return has_more_digits(old, wider)
+
+    def obstacle_to_widening(self, columns: pyarrow.Schema) -> str:
+        """Spark's REPLACE TABLE would not keep the table's settings and rules."""
+        return "Spark writes the table, and ALTER TABLE cannot make this change"
 
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Check that a MERGE can get a session of its own."""

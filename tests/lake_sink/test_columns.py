@@ -76,7 +76,7 @@ def test_a_value_that_would_change_is_refused(lake, field, values):
     ("frame", "options", "message"),
     [
         (pyarrow.table({"x": pyarrow.array([1], "duration[s]")}), {}, "unsupported type duration"),
-        (pyarrow.table({"x": [None]}), {}, "unsupported type null"),
+        (pyarrow.table({"x": [{}]}), {}, "unsupported type struct"),
         (pyarrow.table({"x": [1], "X": [2]}), {}, "2 columns named 'x'"),
         (pyarrow.table({"x": [1]}), {"partition_by": ["day"]}, "lacks the partition column 'day'"),
         (pyarrow.table({"x": [1], "y": [1.5]}), {"partition_by": ["y"]}, "partition .*'y'"),

@@ -7,11 +7,11 @@ from decimal import Decimal
 import pyarrow
 import pytest
 
-from lake_sink.errors import RowsUnsuitable, TableUnsuitable
-from lake_sink.rows.widening import as_widened
+from lake_sink.errors import BecameText, RowsUnsuitable, TableUnsuitable
 from tests.copying import Tables, copy, start_over
 from windowlog.contracts import SinkContext
 from windowlog.rows.declared import Declared, with_declared, with_key_position
+from windowlog.rows.widening import widen_values
 
 NOON = datetime(2026, 1, 2, 12)  # noqa: DTZ001 (Delta needs a feature for times without a zone)
 
@@ -21,7 +21,7 @@ def test_its_own_table_gets_new_columns_and_says_so_once(lake, tmp_path, capsys)
     declared = pyarrow.schema([with_declared(field, Declared("postgresql", "bigint"))])
     source = Tables(pyarrow.table({"id": [1]}, declared), {"id": [2]}, {"id": [3], "note": ["x"]})
     copy(source, lake.sink(), tmp_path)
-    assert (source.target.adds, source.target.follows) == (True, False)
+    assert (source.target.adds, source.target.follows) == (True, True)
     assert lake.rows() == [(1, None), (2, None), (3, "x")]
     assert "windowed" not in str(lake.read().schema.field("id").metadata)
     (line,) = capsys.readouterr().err.splitlines()
@@ -46,7 +46,8 @@ def test_its_own_table_gets_wider_types(lake, tmp_path, capsys, options, tiny_bu
     source = Tables(first)
     copy(source, lake.sink(**options), tmp_path)
     source.add(second | {"note": ["x"]})
-    copy(source, lake.sink(**options), tmp_path)
+    with pytest.warns(BecameText, match="Column zip .* was int64"):
+        copy(source, lake.sink(**options), tmp_path)
     expected = [{name: rows[name][0] for name in changes} for rows in (after, second)]
     expected = [expected[0] | {"note": None}, expected[1] | {"note": "x"}]
     assert sorted(lake.read().to_pylist(), key=lambda row: row["id"]) == expected
@@ -64,12 +65,12 @@ def test_widening_changes_no_stored_value(lake, tmp_path, stored):
 def test_widening_keeps_what_another_program_appends_meanwhile(lake, tmp_path, monkeypatch):
     rivals = [{"n": [7]}]
 
-    def interrupted(rows, columns):
+    def interrupted(values, kind):
         if rivals:
             lake.append(rivals.pop())
-        return as_widened(rows, columns)
+        return widen_values(values, kind)
 
-    monkeypatch.setattr("lake_sink.run.as_widened", interrupted)
+    monkeypatch.setattr("lake_sink.table.widen_values", interrupted)
     copy(Tables({"n": [1]}, {"n": [Decimal("1.5")]}), lake.sink(), tmp_path)
     assert lake.rows() == [(1,), (1.5,), (7,)]
 
@@ -99,7 +100,8 @@ def test_a_full_load_brings_its_types_in_the_commit_of_its_rows(lake, tmp_path, 
     assert lake.rows() == [("a", 1, Decimal("1.5"), True)]
     source.add(later)
     source.add(later | {"n": [[2]]})
-    copy(source, lake.sink(**options, **refused.value.fixes[0].target), tmp_path)
+    with pytest.warns(BecameText, match="Column n "):
+        copy(source, lake.sink(**options, **refused.value.fixes[0].target), tmp_path)
     assert lake.rows() == [("b", [2], Decimal("1.125"), None, NOON)]
 
 

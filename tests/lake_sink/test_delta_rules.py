@@ -167,11 +167,10 @@ def test_a_sink_that_has_written_through_spark_stays_there(delta):
     assert len(delta.rows()) == 3
 
 
-def test_a_wider_type_is_left_to_spark(delta):
+def test_a_wider_type_needs_no_spark(delta):
     delta.create(pyarrow.schema({"n": "int32"}))
-    with pytest.raises(NeedsSpark, match="wider type"):
-        delta.write({"n": [1], "more": [1]}, evolve="widen")
-    assert delta.read().schema.names == ["n"]
+    delta.write({"n": [1], "more": [1]}, evolve="widen")
+    assert delta.read().schema == pyarrow.schema({"n": "int64", "more": "int64"})
 
 
 def test_compaction_leaves_larger_files_and_the_ledger_alone(delta):
