@@ -12,7 +12,7 @@ import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 import pyarrow
@@ -31,8 +31,9 @@ from file_sink.writing.spark_types import (
 from file_sink.writing.writers import TIMESTAMP_TYPE, misread_in_orc
 from windowlog.caller import words
 from windowlog.errors import KitError, RecordNotFound, warn
-from windowlog.rows.conversion import cast_array, leaves, normalized
+from windowlog.rows.conversion import cast_array, completed, lacks_type, leaves, normalized
 from windowlog.rows.pieces import map_slices
+from windowlog.rows.widening import widened_type
 from windowlog.spark.casts import cast_frame
 from windowlog.spark.versions import RAISED
 from windowlog.words import Fix
@@ -49,22 +50,26 @@ class FolderColumns:
     """The columns inside a folder's files, and the Spark options that keep new files like them.
 
     `foreign` has the columns of another program's file, while the sink has published none.
+    `typed_partitions` says that a copy began the partition folders with `TargetColumns.is_typed`.
     """
 
     schema: pyarrow.Schema | None = None
     options: Mapping[str, str] = field(default_factory=dict)
     foreign: pyarrow.Schema | None = None
+    typed_partitions: bool = False
 
     def to_json(self) -> Json:
         """Return the manifest's entry. The schema is in Arrow's IPC format."""
         data = b"" if self.schema is None else self.schema.serialize().to_pybytes()
-        return {"schema": base64.b64encode(data).decode(), "options": dict(self.options)}
+        more = {"typed_partitions": True} if self.typed_partitions else {}
+        return {"schema": base64.b64encode(data).decode(), "options": dict(self.options), **more}
 
     @classmethod
     def from_json(cls, body: Any) -> FolderColumns:
         """Parse a manifest's entry."""
         data = pyarrow.py_buffer(base64.b64decode(body["schema"]))
-        return cls(pyarrow.ipc.read_schema(data) if data.size else None, body["options"])
+        schema = pyarrow.ipc.read_schema(data) if data.size else None
+        return cls(schema, body["options"], typed_partitions="typed_partitions" in body)
 
 
 # ----------------------------------------------------------------------------
@@ -157,11 +162,8 @@ def _merged(
     schemas: list[pyarrow.Schema], given: pyarrow.Schema, file_format: str
 ) -> pyarrow.Schema:
     """Return the widest columns of these files, or the last file's if they conflict."""
-    try:
-        merged = pyarrow.unify_schemas(schemas[::-1], promote_options="permissive")
-    except pyarrow.ArrowException:
-        merged = schemas[-1]
-    kinds = _kinds(merged)
+    merged = reduce(widened_type, map(pyarrow.struct, reversed(schemas)))
+    kinds = {each.name: each.type for each in merged}
     for name, kind in _kinds(given).items():
         # A footer does not tell these types: Spark stores some as plain numbers, or without zone.
         vague = ("time", "duration", "date64", "fixed_size", "extension")
@@ -206,6 +208,10 @@ _ADDED = (
     "column {name} is new. Readers leave it out or fail unless they merge schemas (mergeSchema in"
     " Spark, union_by_name in DuckDB). Pass {add} to accept new columns, or {fail} to refuse them"
 )
+_WAITS = (
+    "column {name} has no value yet, so the files leave it out until its first values give it a"
+    " type. To have it in all files, declare its type in the source"
+)
 _FOREIGN = (
     "column {name} is {given} in the new rows, but {foreign} in the files that were there before."
     " Readers take one file's types, and may round the other values or fail. Cast the column"
@@ -220,8 +226,14 @@ _FAIL = Fix("refuse new columns", target={"evolve": FAIL})
 class Conforming:
     """Converts the frames of one run to the columns of the folder `path`."""
 
-    def __init__(self, settings: Settings, sink: str, path: str) -> None:
+    def __init__(self, settings: Settings, sink: str, path: str, *, is_copy: bool) -> None:
         self._settings = settings
+        # No reader can merge a placeholder with a later type. So a copy stores one only in files
+        # that are all written again, and otherwise leaves out a column that has no value yet.
+        follows_values = is_copy and settings.format in COUNTED
+        is_rewritten = settings.replaces_all or settings.single_file
+        self._stores_placeholders = follows_values and is_rewritten
+        self._omits_untyped = follows_values and not is_rewritten and settings.evolve != FAIL
         self._sink = sink
         self._path = path
         self._warned: set[str] = set()
@@ -245,9 +257,7 @@ class Conforming:
         given = _kinds(schema)
         folders = {name: given.pop(name) for name in settings.partition_by}
         kinds = self._target(given, None if published is None else _kinds(published))
-        written = dict(kinds)
-        if settings.format == "csv" and settings.evolve != FAIL:
-            written |= {n: given[n] for n in given if n in kinds and _fits_csv(given[n], kinds[n])}
+        written = self._written_types(given, kinds)
         findings = self._findings(given, written)
         target = pyarrow.schema({**written, **folders})
         if settings.format == "json" and settings.evolve != FAIL:
@@ -329,28 +339,46 @@ class Conforming:
         """Return the published columns in their order, followed by those that may be added."""
         kinds = dict(published or {})
         adds = not kinds or self._settings.evolve != FAIL
+        is_typed = self._settings.format in COUNTED
+        # A file needs at least one column.
+        omits = self._omits_untyped and not all(map(types.is_null, given.values()))
         for name, kind in given.items():
             if name in kinds:
-                settles = pyarrow.null() in leaves(kinds[name])
-            else:
-                # A column without a type can wait for its first value.
-                waits = bool(published) and kind == pyarrow.null()
-                clashes = name.lower() in map(str.lower, published or ())
-                settles = (adds and not waits and not clashes) or name in self._settings.sort_by
-            if settles:
+                if lacks_type(kinds[name]):
+                    settled = completed(kinds[name], kind) if is_typed else kind
+                    kinds[name] = self._stored_type(name, settled)
+                continue
+            # A column without a type can wait for its first value.
+            waits = (bool(published) or omits) and types.is_null(kind)
+            clashes = name.lower() in map(str.lower, published or ())
+            if (adds and not waits and not clashes) or name in self._settings.sort_by:
                 kinds[name] = self._stored_type(name, kind)
-                if published and name not in published and self._settings.evolve == WARN:
+                if published and self._settings.evolve == WARN:
                     self._warn(_ADDED.format(name=name, **self._advice()))
+            elif waits and not published:
+                self._warn(_WAITS.format(name=name))
+        return kinds
+
+    def _written_types(
+        self, given: dict[str, pyarrow.DataType], kinds: dict[str, pyarrow.DataType]
+    ) -> dict[str, pyarrow.DataType]:
+        """Return the types in this window's files, for a folder that records `kinds`."""
+        if self._stores_placeholders:
+            untyped = [name for name in kinds if lacks_type(kinds[name])]
+            return kinds | {name: normalized(kinds[name], pyarrow.string()) for name in untyped}
+        if self._settings.format == "csv" and self._settings.evolve != FAIL:
+            fitting = [n for n in given if n in kinds and _fits_csv(given[n], kinds[n])]
+            return kinds | {name: given[name] for name in fitting}
         return kinds
 
     def _stored_type(self, name: str, kind: pyarrow.DataType) -> pyarrow.DataType:
         if self._settings.format in ("csv", "json"):
             return normalized(kind)
-        if pyarrow.null() in leaves(kind):
+        if pyarrow.null() in leaves(kind) and not self._stores_placeholders:
             stored = normalized(kind, pyarrow.string())
             self._warn(
                 f"column {name} has only NULLs and no type, so it is stored as {stored}. If later"
-                " rows have values of another type, cast it to that type before the write"
+                " rows have values of another type, declare that type in the source or cast to it"
             )
             return stored
         if self._settings.format != "parquet":

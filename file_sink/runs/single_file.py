@@ -63,7 +63,9 @@ class SingleFileRun(SinkRun):
         self._has_overwritten = False  # No folder is set aside.
         # All rows get a new column, so readers need no warning.
         quiet = settings if settings.evolve == FAIL else replace(settings, evolve=ADD_COLUMNS)
-        self._conforming = Conforming(quiet, self._context.sink, self._places.path)
+        self._conforming = Conforming(
+            quiet, self._context.sink, self._places.path, is_copy=self._context.is_copy
+        )
         self._is_file_checked = False
         self._waiting_bytes = 0
         self._waiting_window: int | None = None

@@ -50,7 +50,7 @@ from file_sink.publishing.overwriting import (
 from file_sink.publishing.owners import Owners
 from file_sink.rollups import joiners
 from file_sink.rollups.rolling import Rolling
-from file_sink.settings import FAIL, WARN, row_counter, schema_findings, schema_fixes
+from file_sink.settings import ANY, COUNTED, FAIL, WARN, row_counter, schema_findings, schema_fixes
 from file_sink.writing.staging import Staging
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
@@ -139,7 +139,7 @@ class SinkRun:
             self._rolling,
         )
         self.owners = Owners(tree, places, settings, context)
-        self._conforming = Conforming(settings, context.sink, places.path)
+        self._conforming = Conforming(settings, context.sink, places.path, is_copy=context.is_copy)
         # The folder's columns, from this run's first window on.
         self._columns: FolderColumns | None = None
         self._seen_columns: Json = None
@@ -178,21 +178,30 @@ class SinkRun:
         """Implement `Sink.target_columns`."""
         import pyarrow
 
-        if self.starts_over:
-            return TargetColumns()
-        newest, settings = self._newest(), self._settings
-        found = self._find_columns({} if newest is None else newest.columns, pyarrow.schema([]))
+        settings = self._settings
+        newest = None
+        found = FolderColumns()
+        if not self.starts_over:
+            newest = self._newest()
+            found = self._find_columns({} if newest is None else newest.columns, pyarrow.schema([]))
         schema = found.schema or (None if settings.replaces_all else found.foreign)
         types = {f.name: normalized(f.type) for f in schema or () if not lacks_type(f.type)}
         by_copy = self._context.is_copy and (newest is None or newest.by_copy)
         adds = by_copy if settings.evolve == WARN else settings.evolve != FAIL
         is_free = settings.replaces_all or settings.format in ("csv", "json")
-        published = self._published_schema(found)
+        published = None if self.starts_over else self._published_schema(found)
         filled = ((*published.names, *settings.partition_by),) if published else ()
-        is_typed = settings.format in ("parquet", "orc")
+        is_typed = self._is_typed(found)
         return TargetColumns(
             types, follows=adds and is_free, adds=adds, filled=filled, is_typed=is_typed
         )
+
+    def _is_typed(self, found: FolderColumns) -> bool:
+        """Partition folders do not show their type, and another one could respell their names."""
+        settings = self._settings
+        is_new = settings.replaces_all or not (found.schema or found.foreign)
+        knows_folders = is_new or found.typed_partitions or not settings.partition_by
+        return settings.format in COUNTED and settings.evolve != ANY and knows_folders
 
     def _published_schema(self, found: FolderColumns) -> pyarrow.Schema | None:
         """Return the columns of the files that are there, whoever has written them."""
@@ -389,7 +398,10 @@ class SinkRun:
             except BaseException:
                 self._staging.drop(staged)
                 raise
-        return staged, FolderColumns(after, before.options) if staged.rows else before
+        is_typed = self._context.is_copy and self._is_typed(before)
+        typed_partitions = is_typed and bool(self._settings.partition_by)
+        columns = FolderColumns(after, before.options, typed_partitions=typed_partitions)
+        return staged, columns if staged.rows else before
 
     def _refuse_dynamic(self, spark: Any) -> None:
         """Do not delete partitions that Spark's own overwrite would keep in this session."""
