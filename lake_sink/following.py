@@ -128,14 +128,14 @@ class Following:
                 return columns
         return None
 
-    def fitting(self, frame: pyarrow.Schema) -> Fitting:
+    def fitting(self, frame: pyarrow.Schema, *, migrates: bool) -> Fitting:
         """Return what is done to frames with these columns before anything else."""
         columns = self._table.columns
         if columns is None or self.evolve == "fail":
             return Fitting()
         untyped = (f.name for f in self._table.mode.stored(frame) if types.is_null(f.type))
         new = tuple(name for name in untyped if find_field(columns, name) is None)
-        keeps_types = self.evolve == "widen" and not self.is_full_load
+        keeps_types = self.evolve == "widen" and not (migrates or self.is_full_load)
         wider = wider_in_table(frame, columns) if keeps_types else {}
         return Fitting(
             waiting=new if new and not self._can_widen else (),

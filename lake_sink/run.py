@@ -373,7 +373,7 @@ class Run:
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""
         self.load()
-        self._fitting = self._following.fitting(given)
+        self._fitting = self._following.fitting(given, migrates=self._due is not None)
         given = self._fitting.schema(given)
         with self._refusing_changes():
             self._derived = derived_for(self._mode, given, self._where)

@@ -178,9 +178,9 @@ def test_a_delta_table_keeps_its_definition(delta):
     for note in (None, "x"):
         delta.write(row | {"note": [note]}, evolve="widen", mode=upsert("day"))
     with pytest.raises(RowsUnsuitable, match="Invalid data"):
-        delta.write(row | {"id": [-1]}, evolve="widen")
+        delta.write(row | {"id": [-1]}, evolve="widen", mode=upsert("day"))
     with pytest.raises(RowsUnsuitable, match="uses it in its constraint 'positive'"):
-        delta.write(row | {"id": [1.5]}, evolve="widen")
+        delta.write(row | {"id": [1.5]}, evolve="widen", mode=upsert("day"))
     assert definition() == before
     assert "checkConstraints" in DeltaTable(delta.url).protocol().writer_features
     assert delta.rows() == [(1, 1, 1, NOON.replace(hour=0), None), (2, 2**40, 2.5, NOON, "x")]
@@ -221,7 +221,7 @@ def test_an_iceberg_table_keeps_the_columns_that_another_stream_fills(iceberg):
 
 
 def test_a_column_that_must_stay_does_not_hold_back_the_others(delta):
-    mode = accumulate("id", sum=["large", "n"])
+    mode = accumulate("id", add=["large", "n"])
     delta.write({"id": [1], "large": [2**53 + 1], "n": [1]}, mode=mode)
     delta.write({"id": [1.0], "large": [2.0], "n": [0.5]}, mode=mode, evolve="widen")
     assert delta.rows() == [(1, 2**53 + 3, 1.5)]

@@ -120,6 +120,16 @@ def test_widening_a_delta_table_names_its_property(delta):
         delta.create("id int").write({"id": [1]}, evolve="widen")
 
 
+def test_spark_alters_what_the_format_can_and_waits_for_first_values(lake):
+    lake.create("id int, n int", "TBLPROPERTIES ('delta.enableTypeWidening' = 'true')")
+    lake.write("SELECT 1 AS id, 1 AS n, NULL AS late", evolve="widen")
+    n = 2.5 if lake.format == "delta" else 2.0
+    lake.write(f"SELECT 5000000000 AS id, {n}D AS n, 9 AS late", evolve="widen")
+    with pytest.raises(RowsUnsuitable, match="'id' cannot become double"):
+        lake.write("SELECT 0.5D AS id", evolve="widen")
+    assert lake.rows() == [(1, 1, None), (5_000_000_000, n, 9)]
+
+
 def test_insert_only_columns_keep_their_first_value(lake):
     lake.create("id int, a string, b string").sql("INSERT INTO {} VALUES (1, 'old', 'old')")
     rows = "SELECT id, '{0}' AS a, '{0}' AS b FROM VALUES (1), (2) t(id)"
