@@ -108,7 +108,8 @@ def test_a_copy_follows_the_same_changes_unasked(lake, tmp_path, mode, places):
 @pytest.mark.slow
 @pytest.mark.spark
 def test_tasks_write_untyped_and_narrower_columns(delta, spark):
-    first = "NULL AS late, array() AS items, date'2026-01-02' AS hour, CAST(0.1 AS dec(38,9)) AS n"
+    first = "NULL AS late, slice(array(NULL), 1, 0) AS items,"
+    first += " date'2026-01-02' AS hour, CAST(0.1 AS dec(38,9)) AS n"
     second = "9 AS late, array(1) AS items, timestamp_ntz'2026-01-02 12:00' AS hour, 1e-40 AS n"
     for columns in (first, second, first):
         delta.write(spark.sql(f"SELECT {columns}"), evolve="widen", load="executors")

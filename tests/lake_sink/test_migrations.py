@@ -6,7 +6,7 @@ import pyarrow
 import pytest
 
 from lake_sink.errors import TableUnsuitable
-from tests.migrating import Follower
+from tests.migrating import TYPES, Follower
 from windowlog.errors import Fenced
 
 AB = {"id": "integer", "a": "text", "b": "text"}
@@ -82,3 +82,12 @@ def test_rows_that_lack_or_repeat_a_new_key_are_removed_or_closed(lake, mode, ti
     table.key, hint = ["n"], {"added": {"n": None}, "has_new_key": True, "is_exact": False}
     table.write({"n": "integer", "a": "text"}, (7, "x"), is_copied=True, **hint)
     assert rows(lake, "n a", is_current=True) == [(7, "x")]
+
+
+def test_a_column_of_doubles_follows_its_source_to_decimals(delta, monkeypatch):
+    monkeypatch.setitem(TYPES, "double precision", pyarrow.float64())
+    table = Follower(delta.sink, mode="apply_changes", evolve="widen")
+    table.write({"id": "integer", "n": "integer"}, (1, 1))
+    table.write({"id": "integer", "n": "double precision"}, (2, 2.5))
+    table.write({"id": "integer", "n": "numeric(8,2)"}, (3, 3), rewritten=["n"])
+    assert [str(n) for _, n in rows(delta, "id n")] == ["1.00", "2.50", "3.00"]

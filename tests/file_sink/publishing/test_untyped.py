@@ -29,7 +29,7 @@ class Frames(Tables):
         self.spark = context.spark
 
     def read(self, plan, skips):
-        first = "1, NULL, NULL, array()"
+        first = "1, NULL, NULL, slice(array(NULL), 1, 0)"
         second = "2, 7, explode(array(9, 100)), array('a')"
         rows = super().read(plan, skips)
         return self.spark.sql(f"SELECT {first if len(rows) == 1 else second}").toDF(*FIRST)
