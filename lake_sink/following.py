@@ -209,7 +209,7 @@ class Following:
             return completed(known, normalized(given))
         if self.evolve == "add_columns":
             return widened(known, given, lambda *_: False)
-        if is_text(known) and self._table.by_sink and not types.is_null(given):
+        if is_text(known) and not types.is_null(given):
             # A transform gets a column of NULLs as text. `_loss` keeps text that has a value.
             return normalized(given)
         mode = self._table.mode.spelled_as_in(pyarrow.schema([stored]))

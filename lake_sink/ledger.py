@@ -20,8 +20,6 @@ KEY = re.compile(r"windowed/[^/]+/[^/]+")
 ROWS_IN = "windowed.rows-in"
 # The property of a table that a pipeline without a transform has created.
 BY_COPY = "windowed.created-by-copy"
-# The property of a table that any other job has created.
-BY_SINK = "windowed.created-by-sink"
 # The name of the plan in a window of a batch job.
 BATCH_JOB = "write_once"
 # A Delta table has the entries' files in this folder.

@@ -85,7 +85,6 @@ class Table(ABC):
         columns: The table's columns, or None until it has any.
         layout: Equal for two versions if data files written for one are valid in the other.
         by_copy: Whether a copy has created the table, or this one is about to.
-        by_sink: Whether any job has created it, so that its types are those of a frame.
         next_claim: The claim for the commit that is being sent, if that changes it.
     """
 
@@ -103,7 +102,6 @@ class Table(ABC):
         self.columns: pyarrow.Schema | None = None
         self.layout: object = None
         self.by_copy = False
-        self.by_sink = False
         self.next_claim: Claim | None = None
         self.written_count: int | None = None
 

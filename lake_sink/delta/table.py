@@ -49,7 +49,7 @@ from lake_sink.errors import (
     TableUnavailable,
     TableUnsuitable,
 )
-from lake_sink.ledger import BY_COPY, BY_SINK, FOLDER, Entry
+from lake_sink.ledger import BY_COPY, FOLDER, Entry
 from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, find_field
 from lake_sink.rows.evolving import changed_fields, typed_paths
 from lake_sink.rows.merge import merged
@@ -174,7 +174,6 @@ class Delta(Table):
         if table is not None:
             about = table.metadata()
             self.by_copy = BY_COPY in about.configuration
-            self.by_sink = self.by_copy or BY_SINK in about.configuration
             self.columns = pyarrow.schema(table.schema().to_arrow())
             settings = about.partition_columns, about.configuration, _protocol(table)
             self.layout = about.id, table.schema().to_json(), *settings
@@ -285,7 +284,7 @@ class Delta(Table):
 
     def create(self, columns: pyarrow.Schema) -> None:
         """Commit version 0, which fails if it exists."""
-        origin = {BY_COPY if self.context.is_copy else BY_SINK: "true"}
+        origin = {BY_COPY: "true"} if self.context.is_copy else {}
         DeltaTable.create(
             self._place.uri,
             columns,

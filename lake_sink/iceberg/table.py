@@ -33,7 +33,7 @@ from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
-from lake_sink.ledger import BY_COPY, BY_SINK, KEY, Entry
+from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
@@ -203,7 +203,6 @@ class Iceberg(Table):
         self._table, self.version = table, table.metadata_location
         self._listed = None
         self.by_copy = BY_COPY in metadata.properties
-        self.by_sink = self.by_copy or BY_SINK in metadata.properties
         text = metadata.properties.get(self.key)
         stored = None if text is None else Entry.decode(text)
         self.entry = stored and history.after_rollbacks(metadata, stored)
@@ -236,7 +235,7 @@ class Iceberg(Table):
         """Create the table without columns, because the first entry comes before they are known."""
         self._catalog = self._catalog or self._connect()
         name, properties = self._settings.table, _NEW_PROPERTIES | dict(self._settings.properties)
-        properties |= {BY_COPY if self.context.is_copy else BY_SINK: "true"}
+        properties |= {BY_COPY: "true"} if self.context.is_copy else {}
         namespace = Catalog.namespace_from(name)
         if not self._catalog.namespace_exists(namespace):
             try:

@@ -130,10 +130,12 @@ def test_first_values_need_no_evolve_and_only_delta_rewrites_for_them(lake):
     assert lake.rows() == [("x", None, 2), (None, 100, 3), (None, None, 1)]
 
 
-def test_text_that_a_user_chose_is_not_untyped(lake):
+def test_text_that_a_user_chose_changes_only_if_asked(lake):
     lake.create(pyarrow.schema({"n": "string"}))
     with pytest.raises(TableUnsuitable, match="string in the table"):
-        lake.write({"n": [1]}, evolve="widen")
+        lake.write({"n": [1]}, evolve="add_columns")
+    lake.write({"n": [1]}, evolve="widen")
+    assert lake.rows() == [(1,)]
 
 
 def test_an_untyped_column_keeps_the_text_of_another_program(lake):
