@@ -59,6 +59,7 @@ nav:
   - Inputs:
       - CSV, JSON and lines: file_input.md
       - Parquet, ORC and Avro: binary_input.md
+      - JSON values: json_values.md
       - Kafka: kafka.md
       - Avro in Kafka: kafka_avro.md
       - Debezium: debezium.md

@@ -20,10 +20,10 @@ import pyarrow.compute as arrow
 from connectors.decoding.connect_types import is_envelope, resolver, struct_of
 from connectors.decoding.envelopes import Envelopes
 from connectors.decoding.json_batches import BatchDecoder, without
+from connectors.decoding.json_decoder import JsonDecoder
 from connectors.decoding.json_values import (
     PLACEHOLDER,
     REGISTRY_HEADER_BYTES,
-    JsonDecoder,
     JsonOptions,
     Note,
     Unfit,

@@ -12,6 +12,7 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
+from connectors.decoding.json_keys import FieldNames
 from connectors.decoding.json_values import (
     INTEGER_LENGTH_MAX,
     JsonOptions,
@@ -193,12 +194,13 @@ def resolver(kind: Any, *, writes_text: bool) -> Resolve | None:
         return inner and _elements(inner)
     found = {one["name"]: resolver(one["type"], writes_text=writes_text) for one in kind["fields"]}
     fields = {name: inner for name, inner in found.items() if inner}
+    names = FieldNames(found)
 
     def struct(given: Any, schema: dict[str, Any]) -> Any:
         """Resolve the fields in place."""
-        for name, one in described_fields(schema) if type(given) is dict else ():
-            if name in fields and given.get(name) is not None:
-                given[name] = fields[name](given[name], one)
+        for key, one in described_fields(schema) if type(given) is dict else ():
+            if (name := names.field_of(key)) in fields and given.get(key) is not None:
+                given[key] = fields[name](given[key], one)
         return given
 
     return struct if fields else None

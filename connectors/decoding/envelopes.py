@@ -37,13 +37,13 @@ from connectors.decoding.json_batches import (
     number_forms,
     one_by_one,
 )
+from connectors.decoding.json_scalars import scalar_converter
 from connectors.decoding.json_values import (
     EPOCH_UNITS,
     JsonOptions,
     JsonParser,
     Unfit,
     WholeNumber,
-    scalar_of,
 )
 from connectors.decoding.survey import Path, Survey
 from windowlog.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
@@ -128,7 +128,8 @@ class Envelopes:
         if isinstance(kind, str):
             resolve = resolver(kind, writes_text=self._writes_text)
             if resolve is not None and str(schema.get("name")) in LOGICAL:
-                convert = scalar_of(kind, self._options)
+                options = self._options.of_field(path[0]) if path else self._options
+                convert = scalar_converter(kind, options)
 
                 def meant(given: Any) -> Any:
                     sent = given if type(given) is str else WholeNumber(given)

@@ -1,4 +1,4 @@
-"""Decodes a batch of JSON records with Arrow's parser, where it agrees with `json_values`.
+"""Decodes a batch of JSON records with Arrow's parser, where it agrees with `json_decoder`.
 
 This also runs in Spark's tasks. Arrow sees only the joined records, accepts more than JSON, and in
 some versions does not check the values that it skips. So a regular expression, which is made from
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import re
+import unicodedata
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import partial, reduce
@@ -20,15 +21,18 @@ import pyarrow.compute as arrow
 import pyarrow.json
 from pyarrow import types
 
+from connectors.decoding.inference import name_key
+from connectors.decoding.json_scalars import scalar_converter
 from connectors.decoding.json_values import (
     DELETED,
     EPOCH_UNITS,
     JsonOptions,
     Unfit,
+    WholeNumber,
     respellings,
-    scalar_of,
 )
 from connectors.decoding.survey import Path, Survey
+from connectors.decoding.text.parser import without as without_texts
 from windowlog.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
 
 # ----------------------------------------------------------------------------
@@ -44,9 +48,10 @@ _ESCAPE = (
 STRING = rf'"(?:[^"\\\x00-\x1f]|{_ESCAPE})*"'
 # These numbers are far from the limits of a double.
 _DOUBLE = r"-?(?:0|[1-9]\d{0,19})(?:\.\d{1,24})?(?:[eE][+-]?\d\d?)?"
-# These have at most 17 significant digits, or 15 without a fraction.
+# These have at most 17 significant digits, or 15 if over ten are before the point.
 _PRINTED_DOUBLE = (
-    r"-?(?:0(?:\.0{0,9}\d{1,17})?|[1-9]\d{0,14}(?:\.\d\d?)?|[1-9]\.\d{1,16}(?:[eE][+-]?\d\d?)?|"
+    r"-?(?:0(?:\.0{0,9}\d{1,17})?|[1-9]\d{0,14}(?:\.0)?|[1-9]\d{0,12}\.\d\d?|"
+    r"[1-9]\.\d{1,16}(?:[eE][+-]?\d\d?)?|"
     + "|".join(rf"[1-9]\d{{{more}}}\.\d{{1,{16 - more}}}" for more in range(1, 10))
     + ")"
 )
@@ -65,11 +70,13 @@ class Form(NamedTuple):
         pattern: Matches a value in this form.
         read_as: The type for Arrow's parser. Only a decimal takes both numbers and strings.
         convert: Makes the wanted type from that. A value that it turns into null is in doubt.
+        takes_empty: Whether an empty string stands for null.
     """
 
     pattern: str
     read_as: pyarrow.DataType
     convert: Callable[[pyarrow.Array, pyarrow.DataType], pyarrow.Array] = arrow.cast
+    takes_empty: bool = False
 
 
 def _digits(most: int) -> str:
@@ -92,14 +99,25 @@ def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[F
     elif kind == "string":
         yield Form(STRING, wanted)
         yield Form(r"0|-?[1-9]\d{0,29}", _WHOLE)
+    elif kind == "binary":
+        yield Form(STRING, _TEXT, partial(one_by_one, scalar_converter(kind, options)))
     elif kind != "json":
-        if kind == "date":
-            yield Form(f'"{_DATE}"', _TEXT, _dates)
-        elif kind != "binary":
-            yield from _iso_forms(kind, options)
-            if options.epoch_unit and not is_described:
-                yield _epoch_form(options.epoch_unit, truncates=options.truncate_nanos)
-        yield Form(STRING, _TEXT, partial(one_by_one, scalar_of(kind, options)))
+        for form in _time_forms(kind, options, is_described=is_described):
+            yield form._replace(takes_empty=form.read_as == _TEXT and not options.is_released)
+
+
+def _time_forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[Form]:
+    convert = scalar_converter(kind, options)
+    if kind == "date":
+        yield Form(f'"{_DATE}"', _TEXT, _dates)
+        if not is_described:
+            convert_numbers = partial(one_by_one, lambda number: convert(WholeNumber(number)))
+            yield Form(f"-?{_digits(19)}", _LONG, convert_numbers)
+    else:
+        yield from _iso_forms(kind, options)
+        if options.epoch_unit and not is_described:
+            yield _epoch_form(options.epoch_unit, truncates=options.truncate_nanos)
+    yield Form(STRING, _TEXT, partial(one_by_one, convert))
 
 
 def number_forms(wanted: pyarrow.DataType) -> Iterator[Form]:
@@ -258,7 +276,8 @@ class _Choices(NamedTuple):
 def _layout(kind: Any, path: Path, choose: _Choices, *, nullable: bool) -> _Layout:
     if isinstance(kind, str):
         form = choose.form(kind, path)
-        found = _Layout(form.pattern, form.read_as, arrow_type(kind), nullable, form=form)
+        pattern = f'{form.pattern}|""' if form.takes_empty and nullable else form.pattern
+        found = _Layout(pattern, form.read_as, arrow_type(kind), nullable, form=form)
     elif kind["type"] == "struct":
         found = _object(kind, path, choose)
     elif kind["type"] == "array":
@@ -282,10 +301,13 @@ def _object(kind: Any, path: Path, choose: _Choices) -> _Layout:
     for name, part in parts.items():
         keys.setdefault(part.pattern, []).append(_key(name))
     taken = {name.lower() for name in (*parts, *choose.refused(path), *respellings(kind))}
+    taken |= {unicodedata.normalize(form, name_key(n)) for n in parts for form in ("NFC", "NFD")}
     unread = choose.unread(path)
     keys[_UNREAD if unread is None else "null"] = [_other_key(taken)]
     if known := sorted(
-        key for key in unread or () if key.isprintable() and key.lower() not in taken
+        key
+        for key in unread or ()
+        if key.isprintable() and taken.isdisjoint([key.lower(), name_key(key)])
     ):
         keys[_UNREAD] = list(map(_key, known))
     members = (f"(?:{'|'.join(own)}){_BLANK}:{_BLANK}{value}" for value, own in keys.items())
@@ -308,7 +330,7 @@ def _key(name: str) -> str:
 
 
 def _other_key(names: Collection[str]) -> str:
-    """Match a key that is none of these names, in whatever case. RE2 has no negation."""
+    """Match a key that is none of these names, in whatever spelling. RE2 has no negation."""
     differs, ends_early = _departures({name[:_KEY_CHARACTERS_MAX] for name in names})
     return f'"(?:{differs}{_REST_OF_STRING}|{ends_early}")'
 
@@ -319,14 +341,18 @@ def _departures(names: Collection[str], length: int = 0) -> tuple[str, str]:
     if length == _KEY_CHARACTERS_MAX:
         return never, never
     firsts = sorted({name[0] for name in names if name})
-    plain = [one for one in firsts if one.isascii() and one not in '"\\']
+    plain = [one for one in firsts if one.isascii() and one not in ' "\\']
     is_ascii = all(map(str.isascii, firsts))
-    # In lower case, U+0130 and U+212A become i and k. These are their first bytes.
-    unsure = r"\xc4\xe2" if is_ascii else r"\x80-\xff"
+    # In lower case, U+0130 and U+212A become i and k. These are the first bytes of those two, and
+    # of the blanks that `name_key` changes.
+    unsure = r" \xc2\xc4\xe1-\xe3\xef" if is_ascii else r" \x80-\xff"
     cases = {one: _literal(one + one.upper()) for one in plain}
     differs = [rf'[^"\\\x00-\x1f{unsure}{"".join(cases.values())}]']
     if is_ascii and not length:
-        differs.append(rf"\\u(?:00[89a-f]|(?:0[2-9]|[3-9a-f]{_HEX}){_HEX}){_HEX}")
+        differs.append(r"\xe1[\x80-\x99]|\xe3[\x81-\xbf]")
+        differs.append(
+            rf"\\u(?:00[b-f]|30[1-9a-f]|(?:0[2-9]|3[1-9a-f]|[4-9a-e]{_HEX}){_HEX}){_HEX}"
+        )
     ends_early = [never if "" in names else ""]
     for one in plain:
         rests = _departures({name[1:] for name in names if name[:1] == one}, length + 1)
@@ -338,6 +364,8 @@ def _departures(names: Collection[str], length: int = 0) -> tuple[str, str]:
 def _converted(values: pyarrow.Array, layout: _Layout) -> tuple[pyarrow.Array, list[pyarrow.Array]]:
     """Return the values in the wanted type, and masks of those that are in doubt."""
     if layout.form is not None:
+        if layout.form.takes_empty and layout.nullable:
+            values = without_texts(values, arrow.equal(values, ""))
         found = layout.form.convert(values, layout.wanted)
         lost = found.null_count > values.null_count
         return found, [arrow.and_(found.is_null(), values.is_valid())] if lost else []
@@ -460,7 +488,8 @@ class BatchDecoder:
         def form(kind: str, path: Path) -> Form:
             forms = self._forms.get(path[depth:])
             if forms is None:
-                forms = list(_forms(kind, self._options, is_described=is_described))
+                options = self._options.of_field(path[depth]) if path[depth:] else self._options
+                forms = list(_forms(kind, options, is_described=is_described))
             if not forms:
                 raise _Unsupported
             return _most_frequent(forms, path[-1], sample)
@@ -513,7 +542,7 @@ def _states(kind: Any) -> int:
 def _most_frequent(forms: Sequence[Form], key: str, sample: bytes) -> Form:
     """Only the speed depends on this choice, as a record in another form is left to Python."""
     found = re.findall(rf'(?:{_key(key)})\s*:[\s\[]*("[^"]*"|[-+.\w]+)'.encode(), sample)
-    values = [value for value in found if value != b"null"]
+    values = [value for value in found if value not in (b"null", b'""')]
     counts = []
     for form in forms:
         counts.append(sum(map(bool, map(re.compile(form.pattern.encode()).fullmatch, values))))

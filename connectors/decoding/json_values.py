@@ -1,4 +1,4 @@
-"""Decode JSON according to a schema, accepting what has one meaning and loses nothing.
+"""Parses JSON, and converts scalars in the plain forms that programs write.
 
 This also runs in Spark's tasks. Sinks store the rejection reasons, so rewording one changes the
 rows of a replayed window.
@@ -15,7 +15,7 @@ import struct
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import ROUND_FLOOR, Context, Decimal
 from functools import partial
@@ -40,7 +40,7 @@ _INTEGERS = {
 INTEGER_LENGTH_MAX = 20
 _DECIMAL = re.compile(r"decimal\((\d+),(\d+)\)")
 # No program needs more significant digits to print a double.
-_DOUBLE_DIGITS = 17
+DOUBLE_DIGITS = 17
 _EXACT = Context(prec=50)
 # Numbers in strings follow JSON's grammar, so that "007" does not lose its zeros.
 _NUMBER = re.compile(r"-?(?:0|[1-9][0-9]*)((?:\.[0-9]+)?(?:[eE][+-]?[0-9]+)?)")
@@ -53,13 +53,19 @@ EPOCH_UNITS = {"s": 6, "ms": 3, "us": 0, "ns": -3}
 _COMPACT_DATE = re.compile(r"(?:19|20)\d\d(?:0[1-9]|1[0-2])[0-3]\d(?:\d{6}|\d{9})?")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY_S = 86_400
+ROUNDED = Reason("has more digits than double, which was inferred for it", Flaw.ROUNDED_BY_DOUBLE)
+TIME_IN_DATE = Reason("has a time of day, which a date cannot keep", Flaw.TIME_IN_DATE)
 
 
 @dataclass(frozen=True, slots=True)
 class JsonOptions:
     """KafkaInput's arguments of the same names. `unwrap` is split into its keys.
 
-    With `keeps_digits`, a number is bad if a double would round it. Nobody has chosen that type.
+    Attributes:
+        keeps_digits: Whether the types were inferred. A value is then bad if its type would drop
+            digits, as a double does with a long number, and an integer with "007".
+        declared_fields: The fields of a declared schema, if the record's others were inferred.
+        is_released: Whether the rules in `released` apply.
     """
 
     unwrap: tuple[str, ...] = ()
@@ -67,6 +73,14 @@ class JsonOptions:
     time_zone: str | None = None
     truncate_nanos: bool = False
     keeps_digits: bool = False
+    declared_fields: frozenset[str] | None = None
+    is_released: bool = False
+
+    def of_field(self, name: str) -> JsonOptions:
+        """Return the options for one field of the record, and for all that is inside it."""
+        if self.declared_fields is None or self.is_released:
+            return self
+        return replace(self, keeps_digits=name not in self.declared_fields, declared_fields=None)
 
 
 class Unfit(Exception):
@@ -139,7 +153,7 @@ def other_type(given: Any, wanted: str, flaw_of_number: Flaw = Flaw.OTHER) -> Un
 
 
 def scalar_of(kind: str, options: JsonOptions) -> Convert:
-    """Return a function that converts a non-null JSON value to this type or raises Unfit."""
+    """Return a function that converts a value in a plain form to this type, or raises Unfit."""
     if kind in _INTEGERS:
         return _integer(*_INTEGERS[kind])
     match = _DECIMAL.fullmatch(kind)
@@ -148,7 +162,7 @@ def scalar_of(kind: str, options: JsonOptions) -> Convert:
     converters: dict[str, Convert] = {
         "boolean": _boolean,
         "float": _single,
-        "double": _exact_double if options.keeps_digits else _double,
+        "double": _double,
         "string": _string,
         "binary": _binary,
         "date": _date,
@@ -200,20 +214,9 @@ def _double(given: Any) -> float:
     return _float(given, "double")
 
 
-def _exact_double(given: Any) -> float:
-    """Programs differ in the last digit of a double, so a short fraction is trusted."""
-    number = _double(given)
-    if math.isfinite(number) and number:
-        exact = Decimal(given)
-        digits = len(bytes(exact.as_tuple().digits).rstrip(b"\0"))
-        is_printed = digits <= _DOUBLE_DIGITS and not given.lstrip("-").isdigit()
-        if not (is_printed or exact in (Decimal(number), Decimal(repr(number)))):
-            raise Unfit(
-                Reason(
-                    "has more digits than double, which was inferred for it", Flaw.ROUNDED_BY_DOUBLE
-                )
-            )
-    return number
+def significant_digits(number: str) -> int:
+    """Count a finite number's digits, without the zeros at either end."""
+    return len(bytes(Decimal(number).as_tuple().digits).rstrip(b"\0"))
 
 
 def _single(given: Any) -> float:
@@ -309,7 +312,7 @@ def _date(given: Any) -> date:
     if type(given) is Since1970:
         found, finer = _counted(given, "date")
         if finer or found.time() != time():
-            raise Unfit(Reason("has a time of day, which a date cannot keep", Flaw.TIME_IN_DATE))
+            raise Unfit(TIME_IN_DATE)
         return found.date()
     if type(given) is not str:
         raise other_type(given, "date (a string)", flaw_of_number=Flaw.NUMBER_AS_DATE)
@@ -394,7 +397,7 @@ def _since_epoch(given: str, name: str, unit: str | None) -> tuple[datetime, boo
 
 
 # ----------------------------------------------------------------------------
-# Documents and nested values
+# Documents
 #
 # A record must mean the same with every reader, session and Spark version. Spark's parser turns
 # mismatches into null, accepts duplicate keys, and depends on the session's time zone.
@@ -407,17 +410,18 @@ _NAME_SHOWN_MAX = 40
 _STRINGS = re.compile(rb'"(?:[^"\\]|\\.)*+"?', re.DOTALL)
 _BRACKETS = re.compile(rb"[\[{\]}]")
 # An escaped backslash can begin such an escape in JSON that is wrapped in a string.
-_SURROGATE = re.compile(rb"\\u(?:[dD][89a-fA-F]|005[cC])")
+SURROGATE = re.compile(rb"\\u(?:[dD][89a-fA-F]|005[cC])")
 # A schema registry's serializer writes a zero and a four-byte schema id before the document.
 REGISTRY_HEADER_BYTES = 5
 
-_HALF_A_PAIR = "has half of a surrogate pair"
+HALF_A_PAIR = "has half of a surrogate pair"
 
 # Either (value, None) or (None, rejection reason).
 Decoded: TypeAlias = "tuple[Any, str | None]"
 # What a decoder has seen in a good record, for a warning in the driver: a kind and its details.
 Note: TypeAlias = "tuple[str, ...]"
 PLACEHOLDER, UNMATCHED, RESPELLED = "placeholder", "unmatched", "respelled"
+DECIMAL_COMMA = "decimal comma"
 # Debezium's flattened events have this field. It says nothing about which table's they are.
 DELETED = "__deleted"
 
@@ -451,67 +455,9 @@ class JsonParser:
             document = self._parse(text)
         except json.JSONDecodeError as error:
             raise Unfit(f"is not JSON from character {error.pos + 1} on") from None
-        if self._lenient or not _SURROGATE.search(data) or _is_utf8(json_text(document)):
+        if self._lenient or not SURROGATE.search(data) or _is_utf8(json_text(document)):
             return document
-        raise Unfit(_HALF_A_PAIR)
-
-
-class JsonDecoder:
-    """Decodes bytes to a type. Maps are dicts for Spark, or with `pairs` lists for pyarrow.
-
-    Attributes:
-        notes: What the driver should warn of. UNMATCHED has the first object that had keys, but
-            none of the schema's, as JSON without its values. RESPELLED has a field that an object
-            lacked, and the key that it had instead.
-    """
-
-    def __init__(self, schema: Any, *, pairs: bool, options: JsonOptions | None = None) -> None:
-        options = options or JsonOptions()
-        self.notes: set[Note] = set()
-        self._has_unmatched = False
-        self._given = schema, pairs, options
-        self._kind, self._unwrap = schema, options.unwrap
-        self._names, self._respellings = lower_names(schema), respellings(schema)
-        self._telling = self._names - {DELETED} or self._names
-        self._convert = _converter_of(schema, pairs, options)
-        self._document = JsonParser(lenient=True)
-
-    def __reduce__(self) -> tuple[object, ...]:
-        return _rebuild, self._given
-
-    def __call__(self, data: bytes | None) -> Decoded:
-        """Return the value or the rejection reason. A tombstone has neither."""
-        if data is None:
-            return None, None
-        try:
-            return self._decode(as_utf8(bytes(data))), None
-        except Unfit as why:
-            return None, why.reason
-
-    def _decode(self, data: bytes) -> Any:
-        row = self._row(self._document(data))
-        if _SURROGATE.search(data):
-            check_texts(row, self._kind, _HALF_A_PAIR)
-        return row
-
-    def _row(self, document: Any) -> Any:
-        document = unwrapped(document, self._unwrap, self._document)
-        return None if document is None and self._unwrap else self._converted(document)
-
-    def _converted(self, document: Any) -> Any:
-        if not self._has_unmatched and self._has_only_other_keys(document):
-            self._has_unmatched = True
-            self.notes.add((UNMATCHED, json.dumps(_keys_of(document))))
-        row = self._convert(document)
-        for key in document if self._respellings and type(document) is dict else ():
-            if (name := self._respellings.get(key.lower())) and row[name] is None:
-                self.notes.add((RESPELLED, name, key))
-        return row
-
-    def _has_only_other_keys(self, document: Any) -> bool:
-        if type(document) is not dict or document.keys() <= self._names:
-            return False
-        return bool(self._telling) and self._telling.isdisjoint(map(str.lower, document))
+        raise Unfit(HALF_A_PAIR)
 
 
 def unwrapped(document: Any, keys: tuple[str, ...], parse: JsonParser) -> Any:
@@ -527,10 +473,6 @@ def unwrapped(document: Any, keys: tuple[str, ...], parse: JsonParser) -> Any:
     return document
 
 
-def _rebuild(schema: Any, pairs: bool, options: JsonOptions) -> JsonDecoder:
-    return JsonDecoder(schema, pairs=pairs, options=options)
-
-
 def lower_names(kind: Any) -> set[str]:
     """Return the names of a struct's fields in lower case. Other types have none."""
     fields = () if isinstance(kind, str) else kind.get("fields", ())
@@ -543,10 +485,6 @@ def respellings(kind: Any) -> dict[str, str]:
     words = {name: re.split("_|(?<=[a-z0-9])(?=[A-Z])", name) for name in names}
     found = {joint.join(words[name]).lower(): name for name in names for joint in ("", "_")}
     return {key: found[key] for key in found.keys() - lower_names(kind)}
-
-
-def _keys_of(document: Any) -> Any:
-    return {key: _keys_of(one) for key, one in document.items()} if type(document) is dict else None
 
 
 def path_of(keys: Iterable[str]) -> str:
@@ -623,93 +561,3 @@ def _depth(data: bytes) -> int:
     """Return the deepest nesting of brackets, even in invalid JSON."""
     found = _BRACKETS.findall(_STRINGS.sub(b"", data))
     return max(accumulate(1 if one in b"[{" else -1 for one in found), default=0)
-
-
-def _converter_of(kind: Any, pairs: bool, options: JsonOptions) -> Convert:
-    if isinstance(kind, str):
-        return scalar_of(kind, options)
-    if kind["type"] == "array":
-        return _array(_converter_of(kind["elementType"], pairs, options), kind["containsNull"])
-    if kind["type"] == "map":
-        return _map(
-            _converter_of(kind["valueType"], pairs, options), kind["valueContainsNull"], pairs
-        )
-    return _struct(
-        [
-            (field["name"], _converter_of(field["type"], pairs, options), field["nullable"])
-            for field in kind["fields"]
-        ]
-    )
-
-
-def _struct(fields: list[tuple[str, Convert, bool]]) -> Convert:
-    names = {name for name, _, _ in fields}
-
-    def convert(given: Any) -> dict[str, Any]:
-        if type(given) is not dict:
-            raise other_type(given, "an object")
-        found: dict[str, Any] = {}
-        for name, inner, nullable in fields:
-            one = given.get(name)
-            if one is None:
-                _check_absent(name, given, nullable, names)
-                found[name] = None
-                continue
-            try:
-                found[name] = inner(one)
-            except Unfit as why:
-                why.below(f".{name}")
-                raise
-        return found
-
-    return convert
-
-
-def _check_absent(name: str, given: dict[str, Any], nullable: bool, names: set[str]) -> None:
-    if name in given:
-        if not nullable:
-            raise Unfit("is null, which it may not be", f".{name}")
-        return
-    # Returning null would silently lose a value whose key differs only in case.
-    if any(key.lower() == name.lower() and key not in names for key in given):
-        raise Unfit("is there in other upper and lower case", f".{name}")
-    if not nullable:
-        raise Unfit("is missing", f".{name}")
-
-
-def _array(inner: Convert, nullable: bool) -> Convert:
-    def convert(given: Any) -> list[Any]:
-        if type(given) is not list:
-            raise other_type(given, "an array")
-        found = []
-        for number, one in enumerate(given):
-            try:
-                found.append(_or_null(one, inner, nullable))
-            except Unfit as why:
-                why.below(f"[{number}]")
-                raise
-        return found
-
-    return convert
-
-
-def _map(inner: Convert, nullable: bool, pairs: bool) -> Convert:
-    def convert(given: Any) -> Any:
-        if type(given) is not dict:
-            raise other_type(given, "an object")
-        try:
-            found = {key: _or_null(one, inner, nullable) for key, one in given.items()}
-        except Unfit as why:
-            why.below("[…]")
-            raise
-        return list(found.items()) if pairs else found
-
-    return convert
-
-
-def _or_null(given: Any, inner: Convert, nullable: bool) -> Any:
-    if given is not None:
-        return inner(given)
-    if not nullable:
-        raise Unfit("is null, which it may not be")
-    return None

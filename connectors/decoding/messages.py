@@ -11,7 +11,14 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import PLACEHOLDER_TEXT
-from connectors.decoding.json_values import PLACEHOLDER, RESPELLED, UNMATCHED, JsonOptions, Note
+from connectors.decoding.json_values import (
+    DECIMAL_COMMA,
+    PLACEHOLDER,
+    RESPELLED,
+    UNMATCHED,
+    JsonOptions,
+    Note,
+)
 from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
 from connectors.decoding.reason_arrays import no_reasons, reason_array
 from connectors.decoding.reasons import Flaw
@@ -123,7 +130,10 @@ _REMEDIES = {
     Flaw.NO_TIME_ZONE: "Set time_zone= to the sender's zone, such as 'UTC', or use timestamp_ntz",
     Flaw.NANOSECONDS: "Set truncate_nanos=True, or declare the field as string",
     Flaw.CLOCK_CHANGE: "Declare the field as timestamp_ntz, and convert it in the transform",
-    Flaw.NUMBER_AS_DATE: "Declare the field as bigint, and convert it in the transform",
+    Flaw.NUMBER_AS_DATE: (
+        "Set epoch_unit='ms' for days or milliseconds since 1970. Otherwise declare the field as"
+        " bigint, and convert it in the transform"
+    ),
     Flaw.UNCONVERTIBLE_TEXT: "Declare the field as string, and parse it in the transform",
     Flaw.REGISTRY_HEADER: (
         "For Avro, pass value='avro' and schema_registry=. For Protobuf, pass value='bytes' and"
@@ -181,7 +191,7 @@ class ValueWarnings:
         self._told: set[Note] = set()
 
     def issue(self, name: str, notes: Iterable[Note], read: ValueDecoding | None = None) -> None:
-        """Warn of records whose keys miss the schema, and of Debezium's placeholder.
+        """Warn of keys that miss the schema, of decimal commas and of Debezium's placeholder.
 
         `read` has the schema that was read with, if it is not the declared one.
         """
@@ -197,6 +207,14 @@ class ValueWarnings:
                     " records do."
                 )
                 warn(NoKeyMatches(text))
+            elif note[0] == DECIMAL_COMMA and note not in self._told:
+                text = (
+                    f"Input {name}: value{note[1]} has a number with a decimal comma. Each record"
+                    " is read by itself, so a text such as '1.250' still means 1.25. If the sender"
+                    " groups digits with points, declare the field as string, and parse it in the"
+                    " transform."
+                )
+                warn(DecimalComma(text))
             elif note[0] == PLACEHOLDER and note not in self._told:
                 option = "--changes" if words().has_flags else "value='debezium' to KafkaInput"
                 text = (
@@ -329,6 +347,10 @@ def _text(data: bytes | None) -> tuple[str | None, str | None]:
 
 class NoKeyMatches(KitWarning):
     """A JSON record has none of the keys in `schema`, or one of them in another spelling."""
+
+
+class DecimalComma(KitWarning):
+    """A message has a number such as "1,50", so "1.250" in another may be meant as 1250."""
 
 
 class ValueUnavailable(KitWarning):

@@ -73,14 +73,12 @@ class Decoder:
     def __init__(self, decoding: ValueDecoding, name: str) -> None:
         self._decoding, self._name = decoding, name
         self._warnings = ValueWarnings(decoding)
-        self._parse = None
-        if decoding.value == JSON:
-            self._parse = MessageDecoder(decoding.schema, pairs=True, options=decoding.json)
+        self._parser_by_rules: dict[bool, MessageDecoder] = {}
         self.fields = fields_of(_COLUMNS | {"value": decoding.value_kind}, decoding.flat)
         self.counts = RecordCounts(records=0)
 
     def tables(
-        self, recorded: pyarrow.Table, skipped: Iterable[str], window_id: int
+        self, recorded: pyarrow.Table, skipped: Iterable[str], window_id: int, *, is_released: bool
     ) -> tuple[pyarrow.Table, pyarrow.Table]:
         """Return the rows and the rejects, or raise BadMessage or TooManyBadMessages."""
         gone = set(map(message_number, skipped))
@@ -88,7 +86,7 @@ class Decoder:
         if gone:
             numbers = [number for number in numbers if number not in gone]
             recorded = recorded.take(pyarrow.array([n - 1 for n in numbers], pyarrow.int64()))
-        values, reasons = self._values(recorded)
+        values, reasons = self._values(recorded, is_released)
         raw = _with_times(recorded.drop_columns("why_no_id"))
         rows = raw.set_column(1, "value", values)
         rejects = raw.append_column("reason", reason_texts(reasons)).filter(reasons.is_valid())
@@ -103,16 +101,26 @@ class Decoder:
             rows = pyarrow.Table.from_arrays(columns, schema=arrow_columns(self.fields))
         return rows, rejects
 
-    def _values(self, recorded: pyarrow.Table) -> tuple[pyarrow.Array, pyarrow.Array]:
+    def _json_parser(self, is_released: bool) -> MessageDecoder:
+        if is_released not in self._parser_by_rules:
+            options = replace(self._decoding.json, is_released=is_released)
+            parser = MessageDecoder(self._decoding.schema, pairs=True, options=options)
+            self._parser_by_rules[is_released] = parser
+        return self._parser_by_rules[is_released]
+
+    def _values(
+        self, recorded: pyarrow.Table, is_released: bool
+    ) -> tuple[pyarrow.Array, pyarrow.Array]:
         """Return the decoded bodies, and for each message why it is rejected, or null."""
         decoding, bodies = self._decoding, recorded["value"]
         id_reasons = no_reasons(len(recorded))
         if recorded["why_no_id"].null_count < len(recorded):
             id_reasons = reason_array(recorded["why_no_id"].to_pylist())
-        if self._parse is not None:
+        if decoding.value == JSON:
+            parser = self._json_parser(is_released)
             whole = bodies.combine_chunks()
-            values, problems = as_structs(whole, self._parse, arrow_type(decoding.schema))
-            self._warnings.issue(self._name, self._parse.notes)
+            values, problems = as_structs(whole, parser, arrow_type(decoding.schema))
+            self._warnings.issue(self._name, parser.notes)
             if decoding.flat is not None:
                 problems = requiring_values(values, problems)
         elif decoding.value == UTF8:

@@ -18,6 +18,7 @@ from connectors.decoding.messages import (
     checked_json_options,
     checked_value_decoding,
 )
+from connectors.decoding.released import MARK, NOTICE, is_released
 from connectors.decoding.spark_types import spark_columns
 from connectors.rabbit.consumer import PREFETCH_MAX, Consumer, checked_hosts
 from connectors.rabbit.decode import PART, REJECTS, Decoder, flattened, message_number
@@ -47,7 +48,7 @@ from windowlog.contracts import (
     SkipsPieces,
     WatchesSource,
 )
-from windowlog.errors import BadArgument, pipeline_command
+from windowlog.errors import BadArgument, pipeline_command, tell
 from windowlog.findings import Findings
 from windowlog.retry import Backoff
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
@@ -331,7 +332,16 @@ class RabbitInput(
             "rule": self._id_of.shown,
         }
         offer.part, count = Part(PART, detail), len(offer.messages)
-        return Plan((offer.part,), {"messages": _count(after) + count}, offer.bytes, count)
+        end: Json = {"messages": _count(after) + count, **self._json_mark(after)}
+        return Plan((offer.part,), end, offer.bytes, count)
+
+    def _json_mark(self, after: Any) -> dict[str, int]:
+        """Return the mark for a new plan of JSON, and say so if it is the log's first."""
+        if self._decoding.value != JSON:
+            return {}
+        if _count(after) and is_released(after) and RESET not in after:
+            tell(f"Input {self._context.name}: {NOTICE}", logger)
+        return MARK
 
     def _check_queue(self, backlog: _Backlog) -> None:
         """Report how the broker may lose messages, before any is received."""
@@ -548,7 +558,9 @@ class RabbitInput(
             recorded = RECORDED.empty_table()
         else:
             recorded = self._context.recorder.rows(plan.parts[0].detail["rows"])
-        return self._decoder.tables(recorded, skipped, self._last_committed + 1)
+        return self._decoder.tables(
+            recorded, skipped, self._last_committed + 1, is_released=is_released(plan.end)
+        )
 
     def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
         """Do nothing, because a recording cannot change."""

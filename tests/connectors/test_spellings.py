@@ -9,7 +9,7 @@ import pytest
 from pyspark.sql import types as t
 
 from connectors import FileInput, KafkaInput, RabbitInput, TableInput
-from connectors.decoding.json_values import JsonDecoder
+from connectors.decoding.json_decoder import JsonDecoder
 from connectors.files import formats
 from file_sink import FileSink
 from windowed import Pipeline

@@ -118,7 +118,7 @@ class Converter:
             orders = self._evidence(texts, date_orders, column)
             parser = TimeParser(target, self._notation, orders)
         elif pa.types.is_boolean(target):
-            parser = _BooleanParser()
+            parser = BooleanParser()
         else:
             raise TypeError(f"Text cannot be converted to {target}. Check can_convert() first.")
         values, bad = parser.convert(texts)
@@ -262,15 +262,19 @@ class Converter:
         return cache(signs)
 
 
-class _BooleanParser(Parser):
+class BooleanParser(Parser):
+    """Reads the words and digits for true and false."""
+
     type = pa.bool_()
 
     def parse(self, text: str) -> bool:
+        """Return the value of a word in any case."""
         if text.lower() not in _TRUE + _FALSE:
             raise BadValue("is not a boolean, such as true, false, yes, no, 1 or 0")
         return text.lower() in _TRUE
 
     def cast_clean(self, texts: pa.Array) -> pa.Array:
+        """Cast true, false, 1 and 0."""
         return texts.cast(self.type)
 
 

@@ -15,6 +15,7 @@ from connectors.decoding.text.notation import AmbiguousValue, BadValue
 
 # Spreadsheets pad and group with no-break and thin spaces too.
 SPACES = " \u00a0\u2009\u202f"
+BLANKS = f"{SPACES}\t\r\n"
 # This many first values show which form a column has, without a pass over all of it.
 GLANCE_ROWS = 32
 _FEW_BYTES = 1024
@@ -117,5 +118,5 @@ def without(texts: pa.Array, unwanted: pa.Array) -> pa.Array:
 
 def trimmed(texts: pa.Array) -> pa.Array:
     """Return the texts without blanks around them, and NULL where nothing is left."""
-    texts = pc.utf8_trim(texts, f"{SPACES}\t\r\n")
+    texts = pc.utf8_trim(texts, BLANKS)
     return without(texts, pc.equal(texts, ""))

@@ -1,12 +1,13 @@
 """Turns parsed JSON into typed columns, and infers their types.
 
 Values are taken apart level by level, so that each leaf of the schema is converted as one array.
+`json_scalars` decides on the values that this leaves over.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from itertools import accumulate, chain
 from typing import Any, NamedTuple
 
@@ -22,14 +23,16 @@ from connectors.decoding.inference import (
     name_key,
     spellings,
 )
+from connectors.decoding.json_keys import FieldNames
+from connectors.decoding.json_scalars import scalar_converter
 from connectors.decoding.json_values import (
     JsonOptions,
     Unfit,
     json_text,
     other_type,
-    scalar_of,
 )
 from connectors.decoding.reasons import Flaw, Reason
+from connectors.decoding.released import file_epoch_converter
 from connectors.decoding.text.converter import (
     NOT_AS_INFERRED,
     AmbiguousValue,
@@ -44,11 +47,13 @@ from connectors.files.formats._columns import (
     is_json,
 )
 from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
+from windowlog.rows.schema import parse_ddl, to_ddl
 
 # A block with more cells is almost all NULL, and would fill the memory.
 _CELLS_MAX = 5 * 10**7
-# Column names ignore case, so the key E beside e has the column E__2.
-_NUMBERED = re.compile(r"__\d+\Z")
+# With one of these options, a text of that family of types means only what the option says.
+_NUMBER_OPTIONS = frozenset({"decimal", "currency"})
+_TIME_OPTIONS = frozenset({"dateFormat", "timestampFormat", "timestampNTZFormat"})
 _CHARACTERS_SHOWN = 60
 _EPOCH_HINT = "; for a time since 1970, pass options={'epochUnit': 's'} or 'ms'"
 _NULL = type(None)
@@ -190,53 +195,71 @@ class Columns:
 
     def _uniform(self, column: Column, shape: type, kind: pyarrow.DataType) -> pyarrow.Array:
         if types.is_binary(kind) or (types.is_string(kind) and shape is not str):
-            return self._one_by_one(column, scalar_of(str(kind), JsonOptions()), kind)
-        if shape in NUMBERS and types.is_temporal(kind):
-            return self._times(column, kind)
+            return self._one_by_one(column, scalar_converter(str(kind), JsonOptions()), kind)
+        if shape in NUMBERS and types.is_temporal(kind) and "epochUnit" in self._format.options:
+            build = file_epoch_converter if self._format.guesses.is_released else scalar_converter
+            return self._one_by_one(column, build(_kind_name(kind), self._options(column)), kind)
         if shape is bool and types.is_boolean(kind):
             return pyarrow.array(column.values, kind)
-        if not issubclass(shape, str):
-            column = column._replace(values=self._uniform(column, shape, _TEXT).to_pylist())
-        array = self._parsed(column, self.strings if shape is str else self.numbers, kind)
-        if column.inferred and not (types.is_string(kind) or types.is_temporal(kind)):
-            rows = rounded_rows(_texts(column.values)) if types.is_floating(kind) else []
-            if (shape is str or types.is_boolean(kind)) and not self._format.guesses.by_older_rules:
-                rows = rows_of(array.is_valid())
-            for row in rows:
-                self._reject(column, row, "is a string, and " * (shape is str) + NOT_AS_INFERRED)
+        array, reasons = self._parsed(column, shape, kind)
+        notations = _TIME_OPTIONS if types.is_temporal(kind) else _NUMBER_OPTIONS
+        is_stated = shape is str and not notations.isdisjoint(self._format.options)
+        if reasons and not (is_stated or self._format.guesses.is_released):
+            left_over = self._convert_rows(column, reasons, kind)
+            for row in rows_of(left_over.is_valid()):
+                del reasons[row]
+            array = pyarrow.compute.coalesce(left_over, array)
+        for row, why in reasons.items():
+            self._reject(column, row, why)
         return array
 
-    def _times(self, numbers: Column, kind: pyarrow.DataType) -> pyarrow.Array:
-        """Read numbers as times since 1970 if their unit is given, or else like 20261224."""
-        unit = self._format.options.get("epochUnit")
-        if unit is None:
-            return self._parsed(numbers, self.strings, kind, may_be_epoch=True)
-        truncates = types.is_timestamp(kind) and self._format.options.get("truncateNanos", False)
-        moment = scalar_of("timestamp_ntz", JsonOptions(epoch_unit=unit, truncate_nanos=truncates))
-        if types.is_timestamp(kind):
-            return self._one_by_one(numbers, moment, kind)
-        day = scalar_of("date", JsonOptions())
-        return self._one_by_one(numbers, lambda value: day(moment(value).isoformat()), kind)
+    def _options(self, column: Column) -> JsonOptions:
+        stated = self._format.options
+        return JsonOptions(
+            epoch_unit=stated.get("epochUnit"),
+            time_zone=str(stated["timeZone"]) if "timeZone" in stated else None,
+            truncate_nanos=stated.get("truncateNanos", False),
+            keeps_digits=column.inferred,
+        )
 
     def _parsed(
-        self,
-        column: Column,
-        converter: Converter,
-        kind: pyarrow.DataType,
-        *,
-        may_be_epoch: bool = False,
-    ) -> pyarrow.Array:
+        self, column: Column, shape: type, kind: pyarrow.DataType
+    ) -> tuple[pyarrow.Array, dict[int, str]]:
+        """Convert the values' texts as one array, and give the reason for each row that fails."""
+        if issubclass(shape, str):
+            texts = _texts(column.values)
+        else:
+            texts = self._uniform(column, shape, _TEXT)
+        may_be_epoch = shape in NUMBERS and types.is_temporal(kind)
+        converter = self.strings if shape is str or may_be_epoch else self.numbers
         inferred = column.inferred and converter is self.strings
         try:
-            texts = _texts(column.values)
             array, bad = converter.convert(texts, kind, column.name, inferred=inferred)
         except AmbiguousValue as fault:
             reason = f"{_shown(fault.value)} in column {column.name} {fault.reason}"
             raise Ambiguous(reason, fault.remedy, column.offsets[fault.row], fault.fixes) from None
-        for row, why in sorted(bad.items()):
-            cause = Reason(why + _EPOCH_HINT, Flaw.NUMBER_AS_TIME) if may_be_epoch else why
-            self._reject(column, row, cause)
-        return array
+        reasons = {
+            row: Reason(why + _EPOCH_HINT, Flaw.NUMBER_AS_TIME) if may_be_epoch else why
+            for row, why in sorted(bad.items())
+        }
+        if column.inferred and not (types.is_string(kind) or types.is_temporal(kind)):
+            rows = rounded_rows(texts) if types.is_floating(kind) else []
+            if (shape is str or types.is_boolean(kind)) and not self._format.guesses.by_older_rules:
+                rows = rows_of(array.is_valid())
+            for row in rows:
+                reasons.setdefault(row, "is a string, and " * (shape is str) + NOT_AS_INFERRED)
+        return array, reasons
+
+    def _convert_rows(
+        self, column: Column, rows: Iterable[int], kind: pyarrow.DataType
+    ) -> pyarrow.Array:
+        """Return the values of those of the rows that fit, and null in all other places."""
+        convert = scalar_converter(_kind_name(kind), self._options(column))
+        found: list[Any] = [None] * len(column.values)
+        for row in rows:
+            with suppress(Unfit):
+                found[row] = convert(column.values[row])
+        return pyarrow.array(found, kind)
 
     def _one_by_one(
         self, column: Column, convert: Callable[[Any], Any], kind: pyarrow.DataType
@@ -280,14 +303,16 @@ def _matched(
     objects: Iterable[dict[str, Any]], fields: Sequence[pyarrow.Field]
 ) -> tuple[list[tuple[pyarrow.Field, list[str]]], list[str]]:
     """Return each field with its keys, of which the exact one is last, and the other keys."""
-    by_key = {name_key(field.name): field.name for field in fields}
-    exact = {_NUMBERED.sub("", field.name): field.name for field in fields}
-    exact = {key: name for key, name in exact.items() if name_key(key) in by_key}
-    exact |= {field.name: field.name for field in fields}
+    names = FieldNames([field.name for field in fields])
     keys: dict[str | None, list[str]] = {}
-    for key in sorted(keys_in(objects), key=exact.__contains__):
-        keys.setdefault(exact.get(key) or by_key.get(name_key(key)), []).append(key)
+    for key in sorted(keys_in(objects), key=names.is_exact):
+        keys.setdefault(names.field_of(key), []).append(key)
     return [(field, keys.get(field.name, [])) for field in fields], keys.get(None, [])
+
+
+def _kind_name(kind: pyarrow.DataType) -> str:
+    """Return a scalar type in the form of `windowlog.rows.schema`."""
+    return str(parse_ddl(to_ddl([pyarrow.field("_", kind)]))["fields"][0]["type"])
 
 
 def _items(objects: Iterable[dict[str, Any]]) -> list[Any]:

@@ -7,6 +7,7 @@ in one step with the plan, is the same for every driver, and outlives purging.
     schema_since  Set by a command: the schema also replaces that of the windows that were logged
                   from this many bytes on. No sink held them yet.
     rules         The version of the rules by which files are read. Older plans have none.
+    json_rules    For JSON, the mark that `connectors.decoding.released` describes.
     shown         As in `Guesses`.
     widens        Present if this version inferred the schema. It has `untyped` and `sampled`, as in
                   `Widening`, unless they are empty.
@@ -28,6 +29,7 @@ import pyarrow
 
 from connectors.decoding.inference import name_key
 from connectors.decoding.options import did_you_mean
+from connectors.decoding.released import MARK, NOTICE, is_released
 from connectors.decoding.text.converter import merge_types
 from connectors.decoding.text.notation import Guesses
 from connectors.files.chosen_columns import some_names
@@ -149,7 +151,7 @@ class Schemas:
     def position(self, after: Json, end: Any, pieces: Sequence[FileRange]) -> Any:
         """Return the `end` of a new plan with its schema, if the log needs one and it is known."""
         self._notes = _notes_at(after)
-        schema, end = self.given, {**end, "rules": RULES}
+        schema, end = self.given, {**end, "rules": RULES, **self._json_mark(after, pieces)}
         if pieces:
             self._notes.pop("follows", None)
             # The first files must fit a declared schema, in which a name may be misspelt.
@@ -167,6 +169,15 @@ class Schemas:
             schema, end["schema"] = _parsed(ddl), ddl
         self._planned = self._with_shown({**end, **self._notes}, schema, pieces)
         return self._planned
+
+    def _json_mark(self, after: Any, pieces: Sequence[FileRange]) -> dict[str, int]:
+        """Return the mark for a new plan of JSON, and say so if it is the log's first."""
+        if self.sampler.format.name != "json":
+            return {}
+        # The position of a reset has no rules at all.
+        if pieces and is_released(after) and "rules" in after:
+            self._tell(NOTICE)
+        return MARK
 
     def _known(self, after: Any, pieces: Sequence[FileRange]) -> str | None:
         """Return the schema from which a new window starts."""
@@ -239,7 +250,12 @@ class Schemas:
         given.update(notes.get("taken", ()))
         names = () if notes.get("declared") else schema.names
         free = (n for n in names if n not in given and self.sampler.declared_type(n) is None)
-        return Guesses(tuple(free), notes.get("shown", {}), by_older_rules="widens" not in notes)
+        return Guesses(
+            tuple(free),
+            notes.get("shown", {}),
+            by_older_rules="widens" not in notes,
+            is_released=is_released(position),
+        )
 
     def untyped(self, position: Any) -> list[str] | None:
         """Return the columns that have had no value, or None if this schema does not widen."""

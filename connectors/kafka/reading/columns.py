@@ -6,6 +6,7 @@ and a replay has the same columns. Besides the schema ids of `avro_input`, such 
     schema      The value's fields as DDL, if they come from JSON records.
     key_schema  The same for the key.
     new_copy    Present if this version began the log, for a pipeline without a transform.
+    json_rules  For JSON, the mark that `connectors.decoding.released` describes.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ from connectors.decoding.message_types import (
     with_json_marks,
 )
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
+from connectors.decoding.released import MARK, NOTICE, is_released
 from connectors.decoding.shaping import Shape
 from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Client, Connection
@@ -74,7 +76,8 @@ Records = Callable[[], Chunks]
 def state_at(position: Json) -> State:
     """Return what a position says of the columns, if it has them for all topics together."""
     found: Any = position or {}
-    return {key: found[key] for key in (*_LOGGED.values(), _NEW_COPY, *AVRO_STATE) if key in found}
+    keys = *_LOGGED.values(), _NEW_COPY, *MARK, *AVRO_STATE
+    return {key: found[key] for key in keys if key in found}
 
 
 class _Kept(NamedTuple):
@@ -171,6 +174,7 @@ class TopicColumns:
         state = state_at(before)
         if self._replayed is not None and self._replayed[0] == state:
             state = dict(self._replayed[1])
+        state |= self._json_mark(before)
         if before is None and self._is_copy and self._decoding.roles(JSON, AVRO):
             state[_NEW_COPY] = True
         if self.avro is not None:
@@ -189,6 +193,14 @@ class TopicColumns:
         if self._decoding.flat is not None or self._decoding.shape:
             self.decoding_at(state)
         return state
+
+    def _json_mark(self, before: Json) -> State:
+        """Return the mark for a new plan of JSON, and say so if it is the log's first."""
+        if not self._decoding.roles(JSON):
+            return {}
+        if is_released(before) and self.knows(before):
+            tell(f"Input {self._connection.name}, topic {self._place}: {NOTICE}", logger)
+        return MARK
 
     def knows(self, state: Json) -> bool:
         """Tell whether this state, or a position with it, gives the columns."""
@@ -302,7 +314,7 @@ class TopicColumns:
             found[role] = MessageTypes(
                 self._kind(role, state),
                 decoding.kind(role),
-                self._options(role),
+                self._options(role, state),
                 adds=decoding.adds_columns or self._target_adds,
                 is_key=is_key,
                 shape=Shape() if is_key else decoding.shape,
@@ -378,8 +390,14 @@ class TopicColumns:
                 self.avro_columns["value"] = replace(self.avro_columns["value"], kind=value)
         return self._decoding.with_kinds(kinds) if kinds else self._decoding
 
-    def _options(self, role: str) -> JsonOptions:
-        options = replace(self._decoding.json, keeps_digits=self._decoding.kind(role) is None)
+    def _options(self, role: str, state: State) -> JsonOptions:
+        given = self._decoding.kind(role)
+        options = replace(
+            self._decoding.json,
+            keeps_digits=given is None,
+            declared_fields=None if given is None else frozenset(fields_in(given)),
+            is_released=is_released(state),
+        )
         return replace(options, unwrap=()) if role == "key" else options
 
     def _must_match(self, state: State) -> bool:
@@ -394,7 +412,7 @@ class TopicColumns:
             role: MessageDecoder(
                 decoding.kind(role),
                 pairs=True,
-                options=self._options(role),
+                options=self._options(role, state),
                 is_key=role == "key",
                 is_inferred=role in self._learned,
                 watch=watch if role == "value" else Watch() if role in self._learned else None,

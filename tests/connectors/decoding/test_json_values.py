@@ -17,7 +17,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from connectors.decoding import times
-from connectors.decoding.json_values import JsonDecoder, JsonOptions
+from connectors.decoding.json_decoder import JsonDecoder
+from connectors.decoding.json_values import JsonOptions
 from tests.connectors.decoding.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
 from windowlog.rows.schema import schema_of
 from windowlog.spark.shipping import pickled

@@ -15,6 +15,7 @@ from connectors.rabbit.errors import (
     TimestampLost,
     TooManyBadMessages,
 )
+from tests.connectors.decoding.upgrading import SCHEMA, check_upgrade
 from tests.connectors.rabbit.world import names
 from windowlog.errors import BadArgument
 from windowlog.spark.versions import to_arrow
@@ -261,3 +262,15 @@ def test_with_spark(world, spark):
     assert world.rows == [{"n": 1, "at": "2024-03-01 12:00:00", "shop": "north", "seconds": 86_400}]
     assert world.rejects == [{"id": "b", "value": b"?"}]
     assert world.pipeline(transform=transform, **options).preview(spark)["out"].count() == 0
+
+
+def test_an_unmarked_window_keeps_its_rejects(world, tmp_path, capsys):
+    def source(**options):
+        return RabbitInput(
+            world.broker.url, world.queue, value="json", schema=SCHEMA, flatten=True, **options
+        )
+
+    def send(number, record):
+        world.send(record, message_id=str(number))
+
+    check_upgrade(source, send, RabbitInput, tmp_path, capsys)

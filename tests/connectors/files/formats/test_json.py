@@ -250,13 +250,13 @@ def test_a_first_line_that_is_cut_inside_an_array_is_one_bad_record():
 @pytest.mark.parametrize(
     ("kind", "good", "changed"),
     [
-        ("bigint", "1e3", '"7"'),
-        ("decimal(38,9)", "1.1", '"1.10"'),
+        ("bigint", "1e3", '"007"'),
+        ("decimal(38,9)", "1.1", '"1,10"'),
         ("boolean", "true", '"NO"'),
-        ("boolean", "false", "1"),
+        ("boolean", "false", "1.0"),
         ("double", "0.30000000000000004", "9007199254740993"),
         ("double", "1e-30", "0.123456789012345678901"),
-        ("date", '"2026-12-24"', '"20261224"'),
+        ("date", '"2026-12-24"', "20261224"),
     ],
 )
 def test_an_inferred_column_is_not_parsed_or_rounded(kind, good, changed, nested):
@@ -270,7 +270,7 @@ def test_an_inferred_column_is_not_parsed_or_rounded(kind, good, changed, nested
 
 def test_a_schema_of_an_earlier_version_still_takes_quoted_numbers():
     older = Guesses(("v",), by_older_rules=True)
-    assert decode(lines_of('"1.5"'), "v decimal(38,9)", guesses=older)[0] == [{"v": 1.5}]
+    assert decode(lines_of('"1,5"'), "v decimal(38,9)", guesses=older)[0] == [{"v": 1.5}]
 
 
 def test_the_order_that_earlier_files_showed_decides():

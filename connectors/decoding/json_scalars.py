@@ -1,0 +1,148 @@
+"""Defines which value of a scalar type a JSON value is, for files, topics and queues alike.
+
+A value is in one of the plain forms of `json_values`, or in a notation that the parsers in `text/`
+know. The readers of batches and of files convert whole columns, and leave the rest to this module.
+Only a file can also decide between two meanings, by its options and its other values. This also
+runs in Spark's tasks.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from contextlib import suppress
+from dataclasses import replace
+from datetime import date, time
+from functools import partial
+from typing import Any
+
+import pyarrow
+from pyarrow import types
+
+from connectors.decoding.json_values import (
+    DOUBLE_DIGITS,
+    ROUNDED,
+    TIME_IN_DATE,
+    Convert,
+    JsonOptions,
+    OtherNumber,
+    Since1970,
+    Unfit,
+    WholeNumber,
+    scalar_of,
+    significant_digits,
+)
+from connectors.decoding.released import message_converter
+from connectors.decoding.text.converter import BooleanParser
+from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
+from connectors.decoding.text.numbers import NumberParser, rounded_rows
+from connectors.decoding.text.parser import BLANKS
+from connectors.decoding.text.times import OTHER_THAN_DATE, TimeParser
+from connectors.decoding.times import zone_named
+from windowlog.rows.schema import arrow_type
+
+_NUMBERS = (WholeNumber, OtherNumber)
+# The year 9999 ends before day 3,000,000.
+_DAYS = re.compile(r"-?(?:\d{1,6}|[12]\d{6})")
+# Programs differ in the last digit of a double. That digit is far behind the point in these.
+_SMALL_FRACTION = re.compile(r"-?\d{1,10}\.")
+
+
+def scalar_converter(kind: str, options: JsonOptions) -> Convert:
+    """Return a function that converts a non-null JSON value to this type, or raises Unfit.
+
+    The function returns None for a blank text, unless the type can hold that text.
+    """
+    if options.is_released:
+        return message_converter(kind, options)
+    convert_plain = _plain_converter(kind, options)
+    if kind in ("string", "binary", "json"):
+        return convert_plain
+    parse_by_type = _notation_parsers(arrow_type(kind), options)
+
+    def convert(given: Any) -> Any:
+        try:
+            return convert_plain(given)
+        except Unfit:
+            if type(given) is str and not given.strip(BLANKS):
+                return None
+            if parse := parse_by_type.get(type(given)):
+                with suppress(BadValue, AmbiguousValue):
+                    return parse(given.strip(BLANKS))
+            raise
+
+    return convert
+
+
+def _plain_converter(kind: str, options: JsonOptions) -> Convert:
+    convert = scalar_of(kind, options)
+    if kind == "double" and options.keeps_digits:
+        return partial(_unrounded, convert)
+    if kind == "date" and options.epoch_unit:
+        return _epoch_date_converter(options)
+    return convert
+
+
+def _unrounded(convert: Convert, given: Any) -> float:
+    number: float = convert(given)
+    if not number or not math.isfinite(number):
+        return number
+    if len(given) <= DOUBLE_DIGITS - 2 or given == repr(number):
+        return number
+    is_printed = _SMALL_FRACTION.match(given) and significant_digits(given) <= DOUBLE_DIGITS
+    if not is_printed and rounded_rows(pyarrow.array([given])):
+        raise Unfit(ROUNDED)
+    return number
+
+
+def _epoch_date_converter(options: JsonOptions) -> Convert:
+    """Read a number as a midnight in `epoch_unit`, or as the days that Debezium sends for a date.
+
+    In milliseconds or a finer unit, all counts of days are within an hour of 1970-01-01 00:00, so
+    no number can be two dates. In seconds, 86400 could be, so days are not read with that unit.
+    """
+    to_date = scalar_of("date", options)
+    to_moment = scalar_of("timestamp_ntz", replace(options, truncate_nanos=False))
+
+    def convert(given: Any) -> Any:
+        if type(given) not in _NUMBERS:
+            return to_date(given)
+        if options.epoch_unit != "s" and _DAYS.fullmatch(given):
+            return to_date(Since1970(int(given), "days", is_local=True))
+        moment = to_moment(given)
+        if moment.time() != time():
+            raise Unfit(TIME_IN_DATE)
+        return moment.date()
+
+    return convert
+
+
+def _notation_parsers(wanted: pyarrow.DataType, options: JsonOptions) -> dict[type, Convert]:
+    """Return the parser for each type of JSON value that may be in another notation.
+
+    A type that was inferred takes no text that is as likely to be a code, such as "007" or "NO".
+    """
+    is_inferred = options.keeps_digits
+    if types.is_temporal(wanted):
+        zone = zone_named(options.time_zone) if options.time_zone else None
+        notation = Notation(time_zone=zone, truncate_nanos=options.truncate_nanos)
+        parser = TimeParser(wanted, notation, seen_orders=set)
+        if is_inferred:
+            return {str: partial(_parse_inferred_time, parser)}
+        return dict.fromkeys([str] if options.epoch_unit else [str, *_NUMBERS], parser.parse)
+    if types.is_boolean(wanted):
+        return {} if is_inferred else dict.fromkeys([str, *_NUMBERS], BooleanParser().parse)
+    parsers: dict[type, Convert] = {}
+    is_integer = types.is_integer(wanted)
+    if is_integer:
+        parsers[OtherNumber] = NumberParser(wanted, ".", set, point_is_usual=True).parse
+    if not is_inferred:
+        # As an integer, "1.000" is as likely to be a thousand.
+        parsers[str] = NumberParser(wanted, None, set, point_is_usual=not is_integer).parse
+    return parsers
+
+
+def _parse_inferred_time(parser: TimeParser, text: str) -> date:
+    if re.fullmatch(OTHER_THAN_DATE, text):
+        raise BadValue("may be a version or a number")
+    return parser.parse(text)
