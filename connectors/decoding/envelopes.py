@@ -128,8 +128,7 @@ class Envelopes:
         if isinstance(kind, str):
             resolve = resolver(kind, writes_text=self._writes_text)
             if resolve is not None and str(schema.get("name")) in LOGICAL:
-                options = self._options.of_field(path[0]) if path else self._options
-                convert = scalar_converter(kind, options)
+                convert = scalar_converter(kind, self._options.below(*path))
 
                 def meant(given: Any) -> Any:
                     sent = given if type(given) is str else WholeNumber(given)

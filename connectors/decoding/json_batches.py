@@ -22,7 +22,7 @@ import pyarrow.json
 from pyarrow import types
 
 from connectors.decoding.inference import name_key
-from connectors.decoding.json_scalars import scalar_converter
+from connectors.decoding.json_scalars import DAYS_LIMIT, scalar_converter
 from connectors.decoding.json_values import (
     DELETED,
     EPOCH_UNITS,
@@ -108,15 +108,19 @@ def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[F
 
 def _time_forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[Form]:
     convert = scalar_converter(kind, options)
+    convert_numbers = partial(one_by_one, lambda number: convert(WholeNumber(number)))
     if kind == "date":
         yield Form(f'"{_DATE}"', _TEXT, _dates)
         if not is_described:
-            convert_numbers = partial(one_by_one, lambda number: convert(WholeNumber(number)))
             yield Form(f"-?{_digits(19)}", _LONG, convert_numbers)
     else:
         yield from _iso_forms(kind, options)
         if options.epoch_unit and not is_described:
-            yield _epoch_form(options.epoch_unit, truncates=options.truncate_nanos)
+            epoch = _epoch_form(options.epoch_unit, truncates=options.truncate_nanos)
+            if options.is_for_date:
+                yield Form(f"-?{_digits(7)}", _LONG, convert_numbers)
+                epoch = epoch._replace(convert=partial(_unless_days, epoch))
+            yield epoch
     yield Form(STRING, _TEXT, partial(one_by_one, convert))
 
 
@@ -162,6 +166,11 @@ def _epoch_form(unit: str, *, truncates: bool) -> Form:
         pyarrow.decimal128(DECIMAL_DIGITS_MAX, power),
         lambda counts, wanted: counts.view(_WHOLE).cast(_LONG).cast(wanted),
     )
+
+
+def _unless_days(epoch: Form, counts: pyarrow.Array, wanted: pyarrow.DataType) -> pyarrow.Array:
+    may_be_days = arrow.less(arrow.abs(counts.cast(pyarrow.float64(), safe=False)), DAYS_LIMIT)
+    return arrow.if_else(may_be_days, None, epoch.convert(counts, wanted))
 
 
 def _floats(values: pyarrow.Array, wanted: pyarrow.DataType) -> pyarrow.Array:
@@ -488,7 +497,7 @@ class BatchDecoder:
         def form(kind: str, path: Path) -> Form:
             forms = self._forms.get(path[depth:])
             if forms is None:
-                options = self._options.of_field(path[depth]) if path[depth:] else self._options
+                options = self._options.below(*path[depth:])
                 forms = list(_forms(kind, options, is_described=is_described))
             if not forms:
                 raise _Unsupported

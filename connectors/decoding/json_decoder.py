@@ -131,7 +131,7 @@ class _Converters:
         fields = []
         for field in kind["fields"]:
             name = field["name"]
-            convert = self.build(field["type"], options.of_field(name), f"{path}.{name}")
+            convert = self.build(field["type"], options.below(name), f"{path}.{name}")
             fields.append((name, convert, field["nullable"]))
         return _struct(fields, is_released=options.is_released)
 

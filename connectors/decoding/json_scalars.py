@@ -32,6 +32,7 @@ from connectors.decoding.json_values import (
     scalar_of,
     significant_digits,
 )
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.released import message_converter
 from connectors.decoding.text.converter import BooleanParser
 from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
@@ -42,8 +43,9 @@ from connectors.decoding.times import zone_named
 from windowlog.rows.schema import arrow_type
 
 _NUMBERS = (WholeNumber, OtherNumber)
-# The year 9999 ends before day 3,000,000.
-_DAYS = re.compile(r"-?(?:\d{1,6}|[12]\d{6})")
+# The year 9999 ends before this day since 1970.
+DAYS_LIMIT = 3_000_000
+_DAY_S = 86_400
 # Programs differ in the last digit of a double. That digit is far behind the point in these.
 _SMALL_FRACTION = re.compile(r"-?\d{1,10}\.")
 
@@ -79,7 +81,9 @@ def _plain_converter(kind: str, options: JsonOptions) -> Convert:
     if kind == "double" and options.keeps_digits:
         return partial(_unrounded, convert)
     if kind == "date" and options.epoch_unit:
-        return _epoch_date_converter(options)
+        return partial(_with_days, options.epoch_unit, _midnight_converter(options))
+    if kind == "timestamp_ntz" and options.epoch_unit and options.is_for_date:
+        return partial(_with_days, options.epoch_unit, convert)
     return convert
 
 
@@ -95,20 +99,28 @@ def _unrounded(convert: Convert, given: Any) -> float:
     return number
 
 
-def _epoch_date_converter(options: JsonOptions) -> Convert:
-    """Read a number as a midnight in `epoch_unit`, or as the days that Debezium sends for a date.
+def _with_days(unit: str, convert: Convert, given: Any) -> Any:
+    """Read a small whole number as the days since 1970 that Debezium sends for a date.
 
-    In milliseconds or a finer unit, all counts of days are within an hour of 1970-01-01 00:00, so
-    no number can be two dates. In seconds, 86400 could be, so days are not read with that unit.
+    In milliseconds or a finer unit, all such numbers are within an hour of 1970-01-01 00:00, so
+    they cannot tell dates apart. In seconds they can, and only a midnight is then accepted.
     """
+    if type(given) not in _NUMBERS or not abs(count := float(given)) < DAYS_LIMIT:
+        return convert(given)
+    if unit == "s" and not count % _DAY_S:
+        return convert(given)
+    if unit == "s" or not count.is_integer():
+        raise Unfit(Reason(f"may count days, and not in the unit {unit!r}", Flaw.NUMBER_AS_DATE))
+    return convert(Since1970(int(count), "days", is_local=True))
+
+
+def _midnight_converter(options: JsonOptions) -> Convert:
     to_date = scalar_of("date", options)
     to_moment = scalar_of("timestamp_ntz", replace(options, truncate_nanos=False))
 
     def convert(given: Any) -> Any:
         if type(given) not in _NUMBERS:
             return to_date(given)
-        if options.epoch_unit != "s" and _DAYS.fullmatch(given):
-            return to_date(Since1970(int(given), "days", is_local=True))
         moment = to_moment(given)
         if moment.time() != time():
             raise Unfit(TIME_IN_DATE)

@@ -66,6 +66,7 @@ class JsonOptions:
             digits, as a double does with a long number, and an integer with "007".
         declared_fields: The fields of a declared schema, if the record's others were inferred.
         is_released: Whether the rules in `released` apply.
+        date_paths: The keys that lead to each value for one of the `date_columns`.
     """
 
     unwrap: tuple[str, ...] = ()
@@ -75,12 +76,25 @@ class JsonOptions:
     keeps_digits: bool = False
     declared_fields: frozenset[str] | None = None
     is_released: bool = False
+    date_paths: frozenset[tuple[str, ...]] = frozenset()
 
-    def of_field(self, name: str) -> JsonOptions:
-        """Return the options for one field of the record, and for all that is inside it."""
-        if self.declared_fields is None or self.is_released:
+    @property
+    def is_for_date(self) -> bool:
+        """Whether the value itself goes into one of the `date_columns`."""
+        return () in self.date_paths
+
+    def below(self, *keys: str) -> JsonOptions:
+        """Return the options for the value that these keys lead to."""
+        if not keys or self.is_released:
             return self
-        return replace(self, keeps_digits=name not in self.declared_fields, declared_fields=None)
+        declared = self.declared_fields
+        inner_paths = (path[len(keys) :] for path in self.date_paths if path[: len(keys)] == keys)
+        return replace(
+            self,
+            keeps_digits=self.keeps_digits if declared is None else keys[0] not in declared,
+            declared_fields=None,
+            date_paths=frozenset(inner_paths),
+        )
 
 
 class Unfit(Exception):

@@ -71,12 +71,14 @@ class Guesses:
         by_older_rules: Whether an earlier version inferred the types. It also took quoted values
             and texts such as 123,456,789 for numbers, so these still fit.
         is_released: Whether JSON is read by the rules in `released`.
+        date_columns: The names that the module `date_columns` has logged.
     """
 
     columns: tuple[str, ...] = ()
     shown: Mapping[str, str] = field(default_factory=dict)
     by_older_rules: bool = False
     is_released: bool = False
+    date_columns: frozenset[str] = frozenset()
     _names: frozenset[str] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:

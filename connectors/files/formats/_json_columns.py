@@ -215,11 +215,13 @@ class Columns:
 
     def _options(self, column: Column) -> JsonOptions:
         stated = self._format.options
+        is_for_date = column.name.lower() in self._format.guesses.date_columns
         return JsonOptions(
             epoch_unit=stated.get("epochUnit"),
             time_zone=str(stated["timeZone"]) if "timeZone" in stated else None,
             truncate_nanos=stated.get("truncateNanos", False),
             keeps_digits=column.inferred,
+            date_paths=frozenset([()] if is_for_date else []),
         )
 
     def _parsed(

@@ -8,6 +8,7 @@ in one step with the plan, is the same for every driver, and outlives purging.
                   from this many bytes on. No sink held them yet.
     rules         The version of the rules by which files are read. Older plans have none.
     json_rules    For JSON, the mark that `connectors.decoding.released` describes.
+    date_columns  For JSON, the target's columns of dates.
     shown         As in `Guesses`.
     widens        Present if this version inferred the schema. It has `untyped` and `sampled`, as in
                   `Widening`, unless they are empty.
@@ -27,6 +28,7 @@ from typing import Any
 
 import pyarrow
 
+from connectors.decoding.date_columns import date_columns_entry, logged_date_columns
 from connectors.decoding.inference import name_key
 from connectors.decoding.options import did_you_mean
 from connectors.decoding.released import MARK, NOTICE, is_released
@@ -170,14 +172,14 @@ class Schemas:
         self._planned = self._with_shown({**end, **self._notes}, schema, pieces)
         return self._planned
 
-    def _json_mark(self, after: Any, pieces: Sequence[FileRange]) -> dict[str, int]:
+    def _json_mark(self, after: Any, pieces: Sequence[FileRange]) -> dict[str, Any]:
         """Return the mark for a new plan of JSON, and say so if it is the log's first."""
         if self.sampler.format.name != "json":
             return {}
         # The position of a reset has no rules at all.
         if pieces and is_released(after) and "rules" in after:
             self._tell(NOTICE)
-        return MARK
+        return MARK | date_columns_entry(after, self._target)
 
     def _known(self, after: Any, pieces: Sequence[FileRange]) -> str | None:
         """Return the schema from which a new window starts."""
@@ -255,6 +257,7 @@ class Schemas:
             notes.get("shown", {}),
             by_older_rules="widens" not in notes,
             is_released=is_released(position),
+            date_columns=logged_date_columns(position),
         )
 
     def untyped(self, position: Any) -> list[str] | None:

@@ -7,6 +7,7 @@ and a replay has the same columns. Besides the schema ids of `avro_input`, such 
     key_schema  The same for the key.
     new_copy    Present if this version began the log, for a pipeline without a transform.
     json_rules  For JSON, the mark that `connectors.decoding.released` describes.
+    date_columns  For JSON, the target's columns of dates.
 """
 
 from __future__ import annotations
@@ -22,6 +23,7 @@ import pyarrow
 
 from connectors.decoding.connect import MessageDecoder, Watch
 from connectors.decoding.connect_types import kind_of_schema, schema_below
+from connectors.decoding.date_columns import DATE_COLUMNS, date_columns_entry, logged_date_columns
 from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.inference import FIELDS_MAX
 from connectors.decoding.json_values import DELETED, JsonOptions, Note
@@ -35,7 +37,7 @@ from connectors.decoding.message_types import (
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
 from connectors.decoding.released import MARK, NOTICE, is_released
 from connectors.decoding.shaping import Shape
-from connectors.decoding.survey import fields_in
+from connectors.decoding.survey import Path, fields_in, paths_in
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.cluster.ranges import BATCHES_HELD, Chunks
@@ -76,8 +78,15 @@ Records = Callable[[], Chunks]
 def state_at(position: Json) -> State:
     """Return what a position says of the columns, if it has them for all topics together."""
     found: Any = position or {}
-    keys = *_LOGGED.values(), _NEW_COPY, *MARK, *AVRO_STATE
+    keys = *_LOGGED.values(), _NEW_COPY, *MARK, DATE_COLUMNS, *AVRO_STATE
     return {key: found[key] for key in keys if key in found}
+
+
+def _date_paths(decoding: Decoding, role: str, state: State) -> frozenset[Path]:
+    """Return the paths of the fields that go into the target's columns of dates."""
+    names = logged_date_columns(state)
+    parts = paths_in(decoding.kind(role)) if names and role == "value" else ()
+    return frozenset(path for path, _ in parts if decoding.shape.renamed(*path).lower() in names)
 
 
 class _Kept(NamedTuple):
@@ -200,7 +209,8 @@ class TopicColumns:
             return {}
         if is_released(before) and self.knows(before):
             tell(f"Input {self._connection.name}, topic {self._place}: {NOTICE}", logger)
-        return MARK
+        # A window is often logged without `epoch_unit`, and replayed once an error has advised it.
+        return MARK | date_columns_entry(before, self._target)
 
     def knows(self, state: Json) -> bool:
         """Tell whether this state, or a position with it, gives the columns."""
@@ -400,6 +410,11 @@ class TopicColumns:
         )
         return replace(options, unwrap=()) if role == "key" else options
 
+    def key_options(self, state: State) -> JsonOptions:
+        """Return the options by which a record's key gives the same primary key as its value."""
+        date_paths = _date_paths(self.decoding_at(state), "value", state)
+        return replace(self._decoding.json, is_released=is_released(state), date_paths=date_paths)
+
     def _must_match(self, state: State) -> bool:
         return _NEW_COPY in state and self._is_copy and not self._decoding.shape.columns
 
@@ -412,7 +427,9 @@ class TopicColumns:
             role: MessageDecoder(
                 decoding.kind(role),
                 pairs=True,
-                options=self._options(role, state),
+                options=replace(
+                    self._options(role, state), date_paths=_date_paths(decoding, role, state)
+                ),
                 is_key=role == "key",
                 is_inferred=role in self._learned,
                 watch=watch if role == "value" else Watch() if role in self._learned else None,

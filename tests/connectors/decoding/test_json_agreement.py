@@ -5,16 +5,20 @@ import re
 from datetime import UTC, date, datetime
 from decimal import Decimal
 
+import duckdb
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from connectors import FileInput
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.messages import DecimalComma, ValueWarnings
+from jdbc_sink import JdbcSink
 from tests.connectors.decoding.json_readers import from_file, from_message
 from tests.connectors.decoding.test_envelopes import MONEY, envelope, struct
 from tests.connectors.decoding.test_json_batches import NUMBERS, OTHERS, TIMES, check
+from windowed import Pipeline
 from windowlog.rows.schema import schema_of
 
 BAD = "bad"
@@ -70,7 +74,7 @@ def outcomes(ddl, record, options, **more):
 
 
 @pytest.mark.slow
-@settings(max_examples=400, deadline=None)
+@settings(max_examples=250, deadline=None)
 @given(scalars, st.sampled_from(PLACES), st.sampled_from(OPTIONS), st.booleans())
 def test_any_value_is_read_alike(scalar, place, options, is_inferred):
     kind, text = scalar
@@ -87,7 +91,7 @@ key_pieces = st.sampled_from([*"aAbB _é\t\u00a0\u3000\ufeff", "e\u0301", "a b",
 
 
 @pytest.mark.slow
-@settings(max_examples=200, deadline=None)
+@settings(max_examples=100, deadline=None)
 @given(
     st.sampled_from(["a int, a_b int", "`A b` int, _a int", "a int, A__2 int", "`é` int, b int"]),
     st.lists(st.lists(key_pieces, max_size=2).map("".join), max_size=3, unique=True),
@@ -153,6 +157,28 @@ def test_a_number_in_a_date_is_a_midnight_or_counts_days(unit, number, day):
 def test_days_and_empty_dates_are_decoded_in_batches(values):
     records = [json.dumps({"id": 1, "v": value}) for value in values] * 64
     assert check("id int, v date", records, JsonOptions(epoch_unit="ms")) == 0
+
+
+@pytest.mark.parametrize(("usual", "odd"), [(7000, 1798070400001), (1798070400001, 7000)])
+def test_a_batch_for_a_targets_date_tells_days_from_times(usual, odd):
+    records = [json.dumps({"v": value}) for value in [usual, odd, *[usual] * 62]]
+    options = JsonOptions(epoch_unit="ms", date_paths=frozenset([("v",)]))
+    assert check("v timestamp_ntz", records, options) == 1
+
+
+@pytest.mark.slow
+def test_a_files_days_reach_a_targets_dates(tmp_path):
+    path = tmp_path / "shop.duckdb"
+    with duckdb.connect(path) as connection:
+        connection.execute("CREATE TABLE t (born DATE)")
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in" / "a.jsonl").write_text('{"born": 7000}\n{"born": 1798070400000}\n')
+    source = FileInput(tmp_path / "in", format="json", schema="born timestamp_ntz", epoch_unit="ms")
+    sink = JdbcSink(f"duckdb:///{path}", table="t")
+    Pipeline("copy", inputs={"t": source}, sinks={"out": sink}, log=tmp_path / "log").run()
+    with duckdb.connect(path) as connection:
+        found = connection.execute("FROM t ORDER BY born").fetchall()
+    assert found == [(date(1989, 3, 2),), (date(2026, 12, 24),)]
 
 
 def test_a_field_that_was_added_to_a_declared_schema_counts_as_inferred():

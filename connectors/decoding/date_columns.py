@@ -1,0 +1,27 @@
+"""Logs which columns of a copy's target are dates, because a number for them may count days.
+
+Numbers for such a column are read as timestamps, of which the sink keeps the day. Debezium's 7000
+would then be seven seconds into 1970. The names are in the plan, so a replay needs no target.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from pyarrow import types
+
+from windowlog.wiring import TargetColumns
+
+DATE_COLUMNS = "date_columns"
+
+
+def logged_date_columns(position: Any) -> frozenset[str]:
+    """Return the names in a position, in lower case."""
+    return frozenset((position or {}).get(DATE_COLUMNS, ()))
+
+
+def date_columns_entry(before: Any, target: TargetColumns) -> dict[str, Any]:
+    """Return the entry for the next position. A column that was widened still gets days."""
+    names = {name.lower() for name, kind in target.types.items() if types.is_date(kind)}
+    names |= logged_date_columns(before)
+    return {DATE_COLUMNS: sorted(names)} if names else {}
