@@ -184,7 +184,9 @@ class KeyedFrame(TopicFrame):
         converter = ChangeConverter(
             layout=layout,
             deletes=self._keyed.deletes,
-            key_reader=self._key_columns.key_reader,
+            key_reader=partial(
+                self._key_columns.key_reader, options=self.columns.key_options(state)
+            ),
             read_earlier=partial(read_earlier_records, self._connection, decoder),
         )
         with closing(self.columns.read(state, pieces, records)) as batches:

@@ -15,7 +15,7 @@ import pyarrow
 
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.connect_types import struct_of
-from connectors.decoding.json_values import DELETED
+from connectors.decoding.json_values import DELETED, JsonOptions
 from connectors.decoding.messages import JSON
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.offsets import OffsetRange
@@ -47,14 +47,14 @@ class KeyColumns:
         self._keyed = keyed
         timeout_s = connection.settings.stall_timeout_s
         self._registry = connect(keyed.registry, timeout_s) if keyed.registry else None
-        self._key_readers: dict[str, RecordKeys] = {}
+        self._key_readers: dict[tuple[str, JsonOptions], RecordKeys] = {}
 
-    def key_reader(self, topic: str) -> RecordKeys:
+    def key_reader(self, topic: str, options: JsonOptions | None = None) -> RecordKeys:
         """Return the reader of a topic's keys, which remembers the form that they have."""
-        if topic not in self._key_readers:
-            options = self._connection.settings.decoding.json
-            self._key_readers[topic] = RecordKeys(self._keyed, options, self._registry)
-        return self._key_readers[topic]
+        options = options or self._connection.settings.decoding.json
+        if (topic, options) not in self._key_readers:
+            self._key_readers[topic, options] = RecordKeys(self._keyed, options, self._registry)
+        return self._key_readers[topic, options]
 
     def missing_columns(self, state: State, decoding: Decoding) -> list[str]:
         """Return the primary key's columns that are neither in the values nor in the state."""
