@@ -46,6 +46,8 @@ _NUMBERS = (WholeNumber, OtherNumber)
 # The year 9999 ends before this day since 1970.
 DAYS_LIMIT = 3_000_000
 _DAY_S = 86_400
+# Arrow reads an hour without minutes before a zone, so files have always taken it.
+_WHOLE_HOUR = re.compile(r"\A\d{4}-\d\d-\d\d[T ]\d\d(?=[-+Z])")
 # Programs differ in the last digit of a double. That digit is far behind the point in these.
 _SMALL_FRACTION = re.compile(r"-?\d{1,10}\.")
 
@@ -139,9 +141,8 @@ def _notation_parsers(wanted: pyarrow.DataType, options: JsonOptions) -> dict[ty
         zone = zone_named(options.time_zone) if options.time_zone else None
         notation = Notation(time_zone=zone, truncate_nanos=options.truncate_nanos)
         parser = TimeParser(wanted, notation, seen_orders=set)
-        if is_inferred:
-            return {str: partial(_parse_inferred_time, parser)}
-        return dict.fromkeys([str] if options.epoch_unit else [str, *_NUMBERS], parser.parse)
+        parse = partial(_parse_time, parser, is_inferred=is_inferred)
+        return dict.fromkeys([str] if options.epoch_unit else [str, *_NUMBERS], parse)
     if types.is_boolean(wanted):
         return {} if is_inferred else dict.fromkeys([str, *_NUMBERS], BooleanParser().parse)
     parsers: dict[type, Convert] = {}
@@ -154,7 +155,7 @@ def _notation_parsers(wanted: pyarrow.DataType, options: JsonOptions) -> dict[ty
     return parsers
 
 
-def _parse_inferred_time(parser: TimeParser, text: str) -> date:
-    if re.fullmatch(OTHER_THAN_DATE, text):
+def _parse_time(parser: TimeParser, text: str, *, is_inferred: bool) -> date:
+    if is_inferred and re.fullmatch(OTHER_THAN_DATE, text):
         raise BadValue("may be a version or a number")
-    return parser.parse(text)
+    return parser.parse(_WHOLE_HOUR.sub(r"\g<0>:00", text))

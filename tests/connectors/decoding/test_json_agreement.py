@@ -124,6 +124,7 @@ def test_any_key_fills_the_same_field(ddl, keys, escapes):
         ("date", '"24.12.2026"', {}, *[date(2026, 12, 24)] * 2),
         ("date", '"01/02/2026"', {}, BAD, BAD),
         ("date", "20261224", {}, date(2026, 12, 24), BAD),
+        ("timestamp", '"2026-12-24T01+01:00"', {}, *[datetime(2026, 12, 24, tzinfo=UTC)] * 2),
         ("timestamp", '"1798070400000"', MILLIS, *[datetime(2026, 12, 24, tzinfo=UTC)] * 2),
     ],
 )
