@@ -65,6 +65,7 @@ def scalar_converter(kind: str, options: JsonOptions) -> Convert:
     parse_by_type = _notation_parsers(arrow_type(kind), options)
 
     def convert(given: Any) -> Any:
+        """If no notation fits either, the plain form gives the reason."""
         try:
             return convert_plain(given)
         except Unfit:

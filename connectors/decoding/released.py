@@ -42,6 +42,7 @@ def message_converter(kind: str, options: JsonOptions) -> Convert:
     convert = scalar_of(kind, options)
 
     def convert_inferred_double(given: Any) -> float:
+        """Any fraction of up to 17 digits was trusted, even 9007199254740993.0."""
         number: float = convert(given)
         if math.isfinite(number) and number:
             is_whole = given.lstrip("-").isdigit()
