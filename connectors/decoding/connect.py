@@ -150,6 +150,8 @@ class MessageDecoder(JsonDecoder):
 
     Attributes:
         schemas: If `is_inferred`, the latest distinct schemas that the records have carried.
+        survey: Present if there is a `watch`.
+        unusual: The good records in which the survey has met an unusual value.
     """
 
     def __init__(
@@ -166,7 +168,8 @@ class MessageDecoder(JsonDecoder):
         self.schemas: deque[Any] = deque(maxlen=_SCHEMAS_KEPT)
         self._is_key, self._is_inferred, self._watch = is_key, is_inferred, watch
         self._placeholders = Placeholders(schema, self.notes)
-        self._survey = Survey(schema, self.notes, watch.only) if watch else None
+        self.survey = Survey(schema, self.notes, watch.only) if watch else None
+        self.unusual: list[bytes] = []
         self._is_sampled = False
         unwrap, asked = options.unwrap, set(options.unwrap[:1]) or self._names
         self._drops_any = is_key and "payload" not in self._names
@@ -180,13 +183,13 @@ class MessageDecoder(JsonDecoder):
             options,
             drops_envelope=self._drops_any,
             may_be_envelope=self._drops,
-            survey=self._survey,
+            survey=self.survey,
         )
         self._envelopes = None
         if self._drops or unwrap[:1] == ("payload",):
             inner = options if self._drops else replace(options, unwrap=unwrap[1:])
             self._envelopes = Envelopes(
-                schema, inner, self._survey, self._met, writes_text=writes_text
+                schema, inner, self.survey, self._met, writes_text=writes_text
             )
 
     def __reduce__(self) -> tuple[object, ...]:
@@ -199,7 +202,7 @@ class MessageDecoder(JsonDecoder):
 
     def natively(self, column: pyarrow.Array, *_: pyarrow.Array) -> pyarrow.Array | None:
         """Decode a batch, with null for each record that needs `__call__`. See `Parse`."""
-        if self._survey is not None and not self._is_sampled:
+        if self.survey is not None and not self._is_sampled:
             # Otherwise one other key in all records would leave the whole batch to Python.
             self._is_sampled = True
             for at in range(0, len(column), -(-len(column) // _SAMPLE_RECORDS) or 1):
@@ -207,8 +210,8 @@ class MessageDecoder(JsonDecoder):
         values = self._natively(self._without_headers(column))
         if values is None or values.null_count == len(values):
             return values
-        if self._survey is not None:
-            self._survey.batch(values)
+        if self.survey is not None:
+            self.survey.batch(values)
         return without(values, list(self._placeholders.suspects(column, values)))
 
     def _without_headers(self, column: pyarrow.Array) -> pyarrow.Array:
@@ -235,6 +238,9 @@ class MessageDecoder(JsonDecoder):
     def _decode(self, data: bytes) -> Any:
         row = super()._decode(data)
         self._placeholders(data, row)
+        if self.survey is not None and self.survey.has_met_unusual:
+            self.survey.has_met_unusual = False
+            self.unusual.append(data)
         return row
 
     def _row(self, document: Any) -> Any:
@@ -256,8 +262,9 @@ class MessageDecoder(JsonDecoder):
         if self._watch and self._watch.refuses_unmatched and self._has_only_other_keys(document):
             raise Unfit(Reason(NO_MATCH, Flaw.NO_EXPECTED_FIELD))
         row = super()._converted(document)
-        if self._survey is not None:
-            self._survey.record(document)
+        if self.survey is not None:
+            self.survey.record(document)
+            self.survey.check_usual(document)
         return row
 
 

@@ -1,28 +1,35 @@
-"""Infers the types of parsed JSON, and merges and widens types, for files and topics alike."""
+"""Infers the types of parsed JSON, for files and topics alike."""
 
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import Callable, Collection, Iterable, Sequence
-from functools import partial, reduce
+from collections.abc import Collection, Iterable, Sequence
+from functools import reduce
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 import pyarrow
 from pyarrow import types
 
 from connectors.decoding.json_values import NotFinite, OtherNumber, WholeNumber
-from connectors.decoding.text.converter import Converter, Notation, merge_types
-from windowlog.rows.conversion import inner_types, is_number, is_text, shape_of
+from connectors.decoding.learner import EMPTY_OBJECT, NO_VALUE, TEXT, merge_guesses
+from connectors.decoding.text.converter import (
+    DECIMAL,
+    AmbiguousValue,
+    Converter,
+    Notation,
+    can_convert,
+)
+from connectors.decoding.text.numbers import rounded_rows, with_scale
+from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
+from windowlog.rows.conversion import inner_types, is_number
 
 # An object with more keys has data as its keys, and is inferred as JSON text.
 FIELDS_MAX = 1000
 # Deeper values are inferred as JSON text, because Arrow cannot exchange more than 64 levels.
 _LEVELS_MAX = 32
 NUMBERS = (WholeNumber, OtherNumber, NotFinite)
-_TEXT = pyarrow.string()
 
-_Merge = Callable[[pyarrow.DataType, pyarrow.DataType], pyarrow.DataType]
 _Objects = Sequence[dict[str, Any]]
 
 
@@ -68,23 +75,44 @@ def members(objects: _Objects, keys: Sequence[str]) -> list[Any]:
 class Inference:
     """Finds the types of values from `JsonParser`. Where there is no value, the type is null.
 
+    Where earlier windows have `settled` a type, only the values that widen it count. A word among
+    numbers therefore hides no fraction.
+
     Args:
         strings: Finds the times among quoted values.
         keeps_scale: Whether a column of fractions gets only the decimal places that were seen.
+        is_typed: Whether the values are for the target of a copy that `is_typed`.
+        knows_zone: As in `merge_guesses`.
     """
 
-    def __init__(self, strings: Converter, *, keeps_scale: bool) -> None:
-        self._strings, self._keeps_scale = strings, keeps_scale
+    # Whether keys that differ only in their spelling are one field.
+    _folds_names = True
+
+    def __init__(
+        self, strings: Converter, *, keeps_scale: bool, is_typed: bool, knows_zone: bool
+    ) -> None:
+        self._strings = strings
+        self._keeps_scale = keeps_scale
+        self._is_typed = is_typed
+        self._knows_zone = knows_zone
         self._numbers = Converter(Notation.from_options({"decimal": "."}))
 
     def fields(
-        self, objects: _Objects, known: Collection[str] = (), level: int = 0
+        self,
+        objects: _Objects,
+        known: Collection[str] = (),
+        settled: pyarrow.DataType = NO_VALUE,
+        level: int = 0,
     ) -> pyarrow.StructType:
         """Return a field for each key, in the order of their first appearance."""
-        found = {
-            name: self.type_of(members(objects, keys), level + 1, name)
-            for name, keys in self._columns(objects, known).items()
-        }
+        exact = inner_types(settled)
+        folded = {name_key(name): kind for name, kind in exact.items() if self._folds_names}
+        found = {}
+        for name, keys in self._columns(objects, known).items():
+            # The key E beside e is a new field.
+            respelled = folded.pop(name_key(name), NO_VALUE)
+            inner = exact.get(name, respelled)
+            found[name] = self.type_of(members(objects, keys), inner, level + 1, name)
         return pyarrow.struct(found)
 
     def _columns(self, objects: _Objects, known: Collection[str]) -> dict[str, list[str]]:
@@ -98,15 +126,33 @@ class Inference:
                 found[keys[0]] = keys
         return found
 
-    def type_of(self, values: Sequence[Any], level: int = 0, name: str = "") -> pyarrow.DataType:
+    def type_of(
+        self,
+        values: Sequence[Any],
+        settled: pyarrow.DataType = NO_VALUE,
+        level: int = 0,
+        name: str = "",
+    ) -> pyarrow.DataType:
         """Return the type that holds all the values. A record's fields are at level 1."""
         shapes: dict[type, list[Any]] = {}
         for value in values:
             if value is not None:
                 shape = type(value)
                 shapes.setdefault(OtherNumber if shape in NUMBERS else shape, []).append(value)
-        found = (self._uniform(own, shape, level, name) for shape, own in shapes.items())
-        return reduce(partial(merged_type, merge=merge_types), found, pyarrow.null())
+        if types.is_null(settled):
+            found = (self._uniform(own, shape, level, name) for shape, own in shapes.items())
+            return reduce(merge_guesses, found, NO_VALUE)
+        if types.is_struct(settled):
+            names = set(inner_types(settled))
+            return self.fields(shapes.get(dict, []), names, settled, level)
+        if types.is_list(settled):
+            items = list(chain.from_iterable(shapes.get(list, [])))
+            return pyarrow.list_(self.type_of(items, settled.value_type, level + 1))
+        if is_number(settled) and can_convert(settled):
+            return self._wider_number(shapes.get(OtherNumber, []), settled, level)
+        if types.is_date(settled):
+            return self._wider_date(shapes.get(str, []), level, name)
+        return NO_VALUE
 
     def _uniform(
         self, values: Sequence[Any], shape: type, level: int, name: str
@@ -114,87 +160,68 @@ class Inference:
         if shape is bool:
             return pyarrow.bool_()
         if shape is str:
-            texts = pyarrow.array(values, _TEXT)
-            return self._strings.infer_quoted(texts, name if level == 1 else None)
+            return self._time_or_text(values, name if level == 1 else None)
         if shape in NUMBERS:
-            # Few targets can widen a type inside another.
-            keeps_scale = self._keeps_scale and level == 1
-            return self._numbers.infer_number(pyarrow.array(values, _TEXT), keeps_scale=keeps_scale)
+            return self._number(values, level, may_be_ids=not self._is_typed)
         if level > _LEVELS_MAX or (shape is dict and len(keys_in(values)) > FIELDS_MAX):
-            return _TEXT
+            return TEXT
         if shape is list:
-            return pyarrow.list_(self.type_of(list(chain.from_iterable(values)), level + 1))
-        return self.fields(values, (), level) if any(values) else pyarrow.null()
+            return pyarrow.list_(self.type_of(list(chain.from_iterable(values)), level=level + 1))
+        if any(values):
+            return self.fields(values, level=level)
+        return EMPTY_OBJECT if self._is_typed else NO_VALUE
+
+    def _time_or_text(self, values: Sequence[str], column: str | None) -> pyarrow.DataType:
+        texts = pyarrow.array(values, TEXT)
+        found = self._strings.infer_quoted(texts, column)
+        if found == TIMESTAMP and not self._knows_zone:
+            # Without a time zone, the converter refuses the local times among the instants.
+            _, local_times = self._strings.convert(texts, TIMESTAMP, column or "")
+            return TEXT if local_times else found
+        return found
+
+    def _number(self, values: Sequence[str], level: int, *, may_be_ids: bool) -> pyarrow.DataType:
+        """Integers beyond bigint are text if they `may_be_ids`, and otherwise decimals."""
+        # Few targets can widen a type inside another.
+        keeps_scale = self._keeps_scale and level == 1
+        found = self._numbers.infer_number(pyarrow.array(values, TEXT), keeps_scale=keeps_scale)
+        if found != TEXT or may_be_ids or _split(values, DECIMAL, self._numbers).unfit:
+            return found
+        return with_scale(0) if keeps_scale else DECIMAL
+
+    def _wider_number(
+        self, values: Sequence[str], settled: pyarrow.DataType, level: int
+    ) -> pyarrow.DataType:
+        """Only text is wider than a double. It stands for numbers that the double would round."""
+        if settled == pyarrow.float64():
+            return TEXT if rounded_rows(pyarrow.array(values, TEXT)) else NO_VALUE
+        unfit = _split(values, settled, self._numbers).unfit
+        decimals, others = _split(unfit, DECIMAL, self._numbers)
+        doubles = _split(others, pyarrow.float64(), self._numbers).fitting
+        if len(doubles) > len(rounded_rows(pyarrow.array(doubles, TEXT))):
+            return pyarrow.float64()
+        return self._number(decimals, level, may_be_ids=False) if decimals else NO_VALUE
+
+    def _wider_date(self, values: Sequence[str], level: int, name: str) -> pyarrow.DataType:
+        try:
+            unfit = _split(values, pyarrow.date32(), self._strings, name).unfit
+            times = _split(unfit, TIMESTAMP_NTZ, self._strings, name).fitting
+        except AmbiguousValue:
+            return NO_VALUE  # The read reports it, with the option that decides.
+        is_local = any(self._uniform([time], str, level, name) == TIMESTAMP_NTZ for time in times)
+        return TIMESTAMP_NTZ if is_local else NO_VALUE
 
 
-# ----------------------------------------------------------------------------
-# Merging and widening
+class _Split(NamedTuple):
+    fitting: list[str]
+    unfit: list[str]
 
 
-def merged_fields(fields: Iterable[pyarrow.Field], merge: _Merge) -> list[pyarrow.Field]:
-    """Merge the fields that have the same name. The first gives the spelling and the place."""
-    merged: dict[str, pyarrow.Field] = {}
-    for field in fields:
-        key = name_key(field.name)
-        known = merged.get(key)
-        if known is None or types.is_null(known.type):
-            merged[key] = field if known is None else field.with_name(known.name)
-        else:
-            merged[key] = known.with_type(merged_type(known.type, field.type, merge))
-    return list(merged.values())
-
-
-def merged_type(one: pyarrow.DataType, other: pyarrow.DataType, merge: _Merge) -> pyarrow.DataType:
-    """Merge two types at every level. `merge` decides where they conflict."""
-    if one == other or types.is_null(other):
-        return one
-    if types.is_null(one):
-        return other
-    if types.is_struct(one) and types.is_struct(other):
-        return pyarrow.struct(merged_fields([*one, *other], merge))
-    if types.is_list(one) and types.is_list(other):
-        return pyarrow.list_(merged_type(one.value_type, other.value_type, merge))
-    if types.is_map(one) and types.is_map(other):
-        return pyarrow.map_(one.key_type, merged_type(one.item_type, other.item_type, merge))
-    return merge(one, other)
-
-
-def wider_declared(one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
-    """Merge two declared types. If they conflict, the first stays."""
-    schemas = [pyarrow.schema([("", kind)]) for kind in (one, other)]
-    try:
-        wider = pyarrow.unify_schemas(schemas, promote_options="permissive").types[0]
-    except (pyarrow.ArrowTypeError, pyarrow.ArrowInvalid):
-        return one
-    return one if types.is_decimal256(wider) else wider
-
-
-def may_widen(known: pyarrow.DataType, found: pyarrow.DataType) -> bool:
-    """A word among numbers stays a bad record, and a local time never becomes an instant."""
-    if types.is_date(known):
-        return bool(types.is_timestamp(found) and found.tz is None)
-    return is_number(known) and is_number(found)
-
-
-# ----------------------------------------------------------------------------
-# What the target of a copy decides
-
-
-def has_objects(kind: pyarrow.DataType) -> bool:
-    """Tell whether this is a struct, or a list of them."""
-    return types.is_struct(kind) or (types.is_list(kind) and has_objects(kind.value_type))
-
-
-def with_texts(found: pyarrow.DataType, wanted: pyarrow.DataType) -> pyarrow.DataType:
-    """Use string wherever the target has it inside a struct or a list."""
-    if is_text(wanted):
-        return _TEXT
-    if types.is_list(found) and shape_of(wanted) == "list":
-        return pyarrow.list_(with_texts(found.value_type, wanted.value_type))
-    if types.is_struct(found) and types.is_struct(wanted):
-        inner = {name.lower(): kind for name, kind in inner_types(wanted).items()}
-        return pyarrow.struct(
-            one.with_type(with_texts(one.type, inner.get(one.name.lower(), one.type)))
-            for one in found
-        )
-    return found
+def _split(
+    values: Sequence[str], kind: pyarrow.DataType, converter: Converter, column: str = ""
+) -> _Split:
+    """Tell the distinct values that a type holds from the others."""
+    texts = list(dict.fromkeys(values))
+    _, bad = converter.convert(pyarrow.array(texts, TEXT), kind, column)
+    fitting = [text for row, text in enumerate(texts) if row not in bad]
+    return _Split(fitting, [texts[row] for row in bad])

@@ -94,6 +94,8 @@ def _forms(kind: str, options: JsonOptions, *, is_described: bool) -> Iterator[F
         yield Form(_PRINTED_DOUBLE, wanted)
     elif types.is_integer(wanted) or types.is_floating(wanted) or types.is_decimal(wanted):
         yield from (f for f in number_forms(wanted) if not (is_described and '"' in f.pattern))
+    elif types.is_null(wanted):
+        yield Form("null", _TEXT, lambda nulls, _: pyarrow.nulls(len(nulls)))
     elif kind == "boolean":
         yield Form("true|false", wanted)
     elif kind == "string":
@@ -122,6 +124,15 @@ def _time_forms(kind: str, options: JsonOptions, *, is_described: bool) -> Itera
                 epoch = epoch._replace(convert=partial(_unless_days, epoch))
             yield epoch
     yield Form(STRING, _TEXT, partial(one_by_one, convert))
+
+
+def plain_pattern(kind: str, options: JsonOptions) -> str:
+    """Match values of a scalar type that inference would give no other type, or a narrower one."""
+    wanted = arrow_type(kind)
+    if not types.is_decimal(wanted):
+        return next(_forms(kind, options, is_described=False)).pattern
+    fraction = rf"(?:\.\d{{1,{wanted.scale}}})?" if wanted.scale else ""
+    return f"-?{_digits(wanted.precision - wanted.scale)}{fraction}"
 
 
 def number_forms(wanted: pyarrow.DataType) -> Iterator[Form]:
@@ -275,11 +286,13 @@ class _Choices(NamedTuple):
         unread: Returns the only other keys that the object at a path may have a value for, or None
             if it may have any.
         refused: Returns the keys that the object at a path must not have.
+        passes_nulls: Whether an object may have any other key if its value is null.
     """
 
     form: Callable[[str, Path], Form]
     unread: Callable[[Path], Collection[str] | None]
     refused: Callable[[Path], Collection[str]]
+    passes_nulls: bool
 
 
 def _layout(kind: Any, path: Path, choose: _Choices, *, nullable: bool) -> _Layout:
@@ -312,7 +325,8 @@ def _object(kind: Any, path: Path, choose: _Choices) -> _Layout:
     taken = {name.lower() for name in (*parts, *choose.refused(path), *respellings(kind))}
     taken |= {unicodedata.normalize(form, name_key(n)) for n in parts for form in ("NFC", "NFD")}
     unread = choose.unread(path)
-    keys[_UNREAD if unread is None else "null"] = [_other_key(taken)]
+    if unread is None or choose.passes_nulls:
+        keys[_UNREAD if unread is None else "null"] = [_other_key(taken)]
     if known := sorted(
         key
         for key in unread or ()
@@ -501,7 +515,7 @@ class BatchDecoder:
                 forms = list(_forms(kind, options, is_described=is_described))
             if not forms:
                 raise _Unsupported
-            return _most_frequent(forms, path[-1], sample)
+            return self._choose_form(forms, path, sample)
 
         def unread(path: Path) -> Collection[str] | None:
             return survey.unread(path[depth:]) if survey and len(path) >= depth else None
@@ -510,7 +524,14 @@ class BatchDecoder:
             awaited = survey.only if survey and len(path) == depth else None
             return {*(() if path else refused), *(awaited or ())}
 
-        return _object(self._schema, (), _Choices(form, unread, refused_at))
+        passes_nulls = not (survey and survey.notes_nulls)
+        return _object(self._schema, (), _Choices(form, unread, refused_at, passes_nulls))
+
+    def _choose_form(self, forms: Sequence[Form], path: Path, sample: bytes) -> Form:
+        """A value that the survey does not expect is left to Python, where the survey sees it."""
+        if self._survey and (usual := self._survey.usual.get(path[len(self._unwrap) :])):
+            return forms[0]._replace(pattern=usual.pattern, takes_empty=False)
+        return _most_frequent(forms, path[-1], sample)
 
     def _decoded(self, records: pyarrow.Array, layout: _Layout) -> pyarrow.Array:
         table = read_objects(

@@ -60,7 +60,7 @@ def scalar_converter(kind: str, options: JsonOptions) -> Convert:
     if options.is_released:
         return message_converter(kind, options)
     convert_plain = _plain_converter(kind, options)
-    if kind in ("string", "binary", "json"):
+    if kind in ("string", "binary", "json", "void"):
         return convert_plain
     parse_by_type = _notation_parsers(arrow_type(kind), options)
 

@@ -183,8 +183,13 @@ def scalar_of(kind: str, options: JsonOptions) -> Convert:
         "json": json_text,
         "timestamp": partial(_timestamp, options),
         "timestamp_ntz": partial(_timestamp_ntz, options),
+        "void": _no_value,
     }
     return converters[kind]
+
+
+def _no_value(given: Any) -> None:
+    raise Unfit("has a value, but had none when its window was planned")
 
 
 def _is_number(given: Any) -> bool:

@@ -1,125 +1,90 @@
-"""Finds the type of a window's JSON keys or values from the records themselves.
+"""Shows the learner the JSON keys or values of a window's records.
 
 The user's declaration comes first, and then what earlier windows have logged. A new field has the
 type that its record declares, which the sink converts, or else the target's, or else a guess.
-Types are in the form of `windowlog.rows.schema`, with None where there has been no value.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import partial
 from typing import Any
 
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.connect_types import is_envelope, kind_of_schema, schema_below, struct_of
-from connectors.decoding.flattening import IS_JSON
-from connectors.decoding.inference import (
-    FIELDS_MAX,
-    Inference,
-    has_objects,
-    keys_in,
-    may_widen,
-    wider_declared,
-    with_texts,
-)
+from connectors.decoding.connect_types import is_envelope, kind_of_schema, schema_below
+from connectors.decoding.inference import FIELDS_MAX, Inference, keys_in, name_key
+from connectors.decoding.json_batches import plain_pattern
+from connectors.decoding.json_scalars import scalar_converter
 from connectors.decoding.json_values import (
     JsonOptions,
     JsonParser,
     Unfit,
-    WholeNumber,
     as_utf8,
     scalar_of,
     unwrapped,
 )
+from connectors.decoding.kinds import to_kind, to_type
+from connectors.decoding.learner import (
+    BLANK,
+    EMPTY_OBJECT,
+    NO_VALUE,
+    TEXT,
+    Place,
+    add_fields,
+    fit_to_target,
+    merge_guesses,
+    part_finder,
+    parts_of,
+    replace_parts,
+    widen,
+)
 from connectors.decoding.shaping import Shape
-from connectors.decoding.survey import Path, fields_in, paths_in
-from connectors.decoding.text.converter import DECIMAL, Converter, Notation, merge_types
-from connectors.decoding.text.times import TIMESTAMP
-from windowlog.rows.conversion import is_number, is_text
-from windowlog.rows.schema import arrow_type, parse_ddl, to_ddl
-from windowlog.rows.widening import decimal_for_both
+from connectors.decoding.survey import Path
+from connectors.decoding.text.converter import DECIMAL, Converter, Notation
+from windowlog.rows.conversion import inner_types, is_number, is_text, lacks_type, leaves, shape_of
 from windowlog.wiring import TargetColumns
 
-# So many of a window's bad records are tried alone for a wider type. Each takes milliseconds.
-_RECORDS_TRIED = 500
-_JSON = {b"type": b"json"}
-# The type that records have declared, the guessed one, and those that single bad records need.
-Evidence = tuple[Any, Any, list[Any]]
-
-
-def kind_to_ddl(kind: Any) -> str:
-    """Write a struct's fields as DDL, or another type by itself."""
-    if isinstance(kind, str) or kind["type"] != "struct":
-        return kind_to_ddl(struct_of({"_": kind})).removeprefix("_ ")
-    return to_ddl(map(_field, kind["fields"]))
-
-
-def _field(one: dict[str, Any]) -> pyarrow.Field:
-    kind = one["type"]
-    if isinstance(kind, dict) and kind["type"] == "struct":
-        return pyarrow.field(one["name"], pyarrow.struct(map(_field, kind["fields"])))
-    return pyarrow.field(one["name"], arrow_type(kind), metadata=_JSON if kind == "json" else None)
-
-
-def kind_from_ddl(ddl: str) -> Any:
-    """Undo `kind_to_ddl`. Unlike in a user's schema, names may differ only in case."""
-    try:
-        return parse_ddl(ddl)
-    except ValueError:
-        return parse_ddl(f"_ {ddl}")["fields"][0]["type"]
-
-
-def with_json_marks(kind: Any, given: Any) -> Any:
-    """Mark the json fields that were not `given`, so that their columns get the target's JSON."""
-    if isinstance(kind, str) or kind["type"] != "struct":
-        return kind
-    declared, fields = fields_in(given), []
-    for one in kind["fields"]:
-        is_ours = one["type"] == "json" and one["name"] not in declared
-        inner = with_json_marks(one["type"], declared.get(one["name"]))
-        fields.append(one | {"type": inner, "metadata": {IS_JSON: True} if is_ours else {}})
-    return kind | {"fields": fields}
-
-
-def _kind(found: pyarrow.DataType) -> Any:
-    if types.is_struct(found):
-        return struct_of({one.name: _kind(one.type) for one in found})
-    if types.is_list(found):
-        return {"type": "array", "elementType": _kind(found.value_type), "containsNull": True}
-    if types.is_null(found):
-        return None
-    return parse_ddl(to_ddl([pyarrow.field("_", found)]))["fields"][0]["type"]
+# The type that records have declared, and the guessed one.
+Evidence = tuple[pyarrow.DataType, pyarrow.DataType]
 
 
 class _Guesses(Inference):
-    """Guesses as for a file, but only what a message's decoder reads. It matches keys exactly."""
+    """Guesses as for a file, but only what a message's decoder reads."""
 
-    def __init__(self, options: JsonOptions, *, keeps_scale: bool, widens: bool = False) -> None:
+    def __init__(self, options: JsonOptions, target: TargetColumns, *, folds_names: bool) -> None:
         stated = {"timeZone": options.time_zone, "truncateNanos": options.truncate_nanos}
         notation = Notation.from_options({name: one for name, one in stated.items() if one})
-        super().__init__(Converter(notation), keeps_scale=keeps_scale)
-        self._options, self._widens = options, widens
+        super().__init__(
+            Converter(notation),
+            keeps_scale=target.follows,
+            is_typed=target.is_typed,
+            knows_zone=bool(options.time_zone),
+        )
+        self._options = options
+        self._folds_names = folds_names
 
     def _columns(self, objects: Any, known: Collection[str]) -> dict[str, list[str]]:
-        return {key: [key] for key in keys_in(objects)}
+        if not self._folds_names:
+            return {key: [key] for key in keys_in(objects)}
+        # The decoder is faster with the key itself, so E becomes E__2 only in `Shape`.
+        return {keys[0]: keys for keys in super()._columns(objects, known).values()}
 
     def _uniform(self, values: Any, shape: type, level: int, name: str) -> pyarrow.DataType:
         found = super()._uniform(values, shape, level, "")
-        if types.is_null(found):  # An empty object or a blank text is a value too.
-            return pyarrow.struct([]) if shape is dict else pyarrow.string()
+        if types.is_null(found) and shape is dict:
+            return EMPTY_OBJECT
+        if types.is_null(found):
+            return BLANK if self._is_typed else TEXT
         if shape is str and types.is_temporal(found):
-            return found if self._reads(_kind(found), values) else pyarrow.string()
-        # Alone, an integer beyond bigint would be taken for an id.
-        is_long = self._widens and is_text(found) and type(values[0]) is WholeNumber
-        return DECIMAL if is_long and self._reads(_kind(DECIMAL), values) else found
+            return found if self._reads(to_kind(found), values) else TEXT
+        return found
 
     def _reads(self, kind: str, values: Iterable[Any]) -> bool:
-        convert = scalar_of(kind, self._options)
+        # A transform keeps getting text for notations such as 24.12.2026.
+        convert = (scalar_converter if self._is_typed else scalar_of)(kind, self._options)
         try:
             for value in set(values):
                 convert(value)
@@ -128,88 +93,65 @@ class _Guesses(Inference):
         return True
 
 
-_Leaf = Callable[[Any, Any, Path], Any]
-
-
-def _merged(known: Any, found: Any, leaf: _Leaf, new: Callable[..., Any], path: Path = ()) -> Any:
-    """Merge two types. `new` gives the fields to add to a struct, and `leaf` decides all else."""
-    if known is None or found is None or known == found:
-        return known or found
-    if isinstance(known, str) or isinstance(found, str) or known["type"] != found["type"]:
-        return leaf(known, found, path)
-    if known["type"] != "struct":
-        part = "elementType" if known["type"] == "array" else "valueType"
-        return known | {part: _merged(known[part], found[part], leaf, new, path)}
-    others = fields_in(found)
-    fields = [
-        one | {"type": _merged(one["type"], others.pop(name, None), leaf, new, (*path, name))}
-        for one in known["fields"]
-        for name in [one["name"]]
-    ]
-    return known | {"fields": fields + struct_of(new(others, path))["fields"]}
-
-
-def _all(others: dict[str, Any], _: Path) -> dict[str, Any]:
-    return others
-
-
-def _none(*_: Any) -> dict[str, Any]:
-    return {}
-
-
-def _paths(kind: Any) -> set[Path]:
-    return {path for path, _ in paths_in(kind)}
-
-
-def _widened(fixed: set[Path], known: Any, found: Any, path: Path) -> Any:
-    return known if path in fixed else wider_kind(known, found) or known
-
-
-def extended(given: Any, logged: Any) -> Any:
-    """Return a declared type with the fields that only the logged one has."""
-    return _merged(given, logged, lambda ours, *_: ours, _all)
-
-
-def wider_kind(known: Any, found: Any) -> Any:
-    """Return a type of the same family that holds both, or None if there is none."""
-    if isinstance(known, str) and isinstance(found, str):
-        one, other = arrow_type(known), arrow_type(found)
-        if types.is_decimal(one) and types.is_decimal(other):
-            # Connect's decimals often have no precision. A value that is too large stays refused.
-            return _kind(decimal_for_both(one, other))
-        if may_widen(one, other) or may_widen(other, one):
-            wider = merge_types(one, other)
-            return _kind(wider_declared(one, other) if is_text(wider) else wider)
-    return None
+def _spelled_as(known: pyarrow.DataType, found: pyarrow.DataType) -> pyarrow.DataType:
+    """Give each found field the name of the known one that its key fills."""
+    if types.is_list(known) and types.is_list(found):
+        return pyarrow.list_(_spelled_as(known.value_type, found.value_type))
+    if not (types.is_struct(known) and types.is_struct(found)):
+        return found
+    ours = inner_types(known)
+    theirs = inner_types(found)
+    unfilled = {name_key(name): name for name in ours if name not in theirs}
+    fields = {}
+    for key, kind in theirs.items():
+        name = key if key in ours else unfilled.pop(name_key(key), key)
+        fields[name] = _spelled_as(ours.get(name, NO_VALUE), kind)
+    return pyarrow.struct(fields)
 
 
 @dataclass
 class MessageTypes:
-    """Collects what one window shows of its keys or its values.
+    """Collects what one window shows of its keys or its values, in any order and in any parts.
 
     Attributes:
-        known: The declared and logged type, or None.
-        given: The declared type, whose fields never change, or None.
+        known: The declared and logged type, or the null type.
+        given: The declared type, whose fields never change, or the null type.
         adds: Whether `known` gains fields.
+        optional: Columns, in lower case, that are left out until they have a value.
     """
 
-    known: Any
-    given: Any
+    known: pyarrow.DataType
+    given: pyarrow.DataType
     options: JsonOptions
     adds: bool
     is_key: bool = False
     shape: Shape = field(default_factory=Shape)
     target: TargetColumns = field(default_factory=TargetColumns)
-    _declared: Any = None
-    _guessed: Any = None
-    # What single bad records need. It only widens the fields of `known`.
-    _needed: list[Any] = field(default_factory=list)
-    _tried: int = 0
+    optional: Collection[str] = ()
+    _declared: pyarrow.DataType = NO_VALUE
+    _guessed: pyarrow.DataType = NO_VALUE
+    # The last result of `learned`, and the evidence for it. Most batches add none.
+    _last: tuple[Evidence, pyarrow.DataType] | None = None
 
     @property
     def has_schemas(self) -> bool:
         """Whether a record has declared its own types, in Connect's envelope."""
-        return self._declared is not None
+        return not types.is_null(self._declared)
+
+    @property
+    def gains_fields(self) -> bool:
+        """Whether a new key with a value becomes a field."""
+        return self.adds or types.is_null(self.known)
+
+    @property
+    def gains_empty_fields(self) -> bool:
+        """Whether a new key that is null does so too."""
+        return self.gains_fields and (self.target.is_typed or not self.adds)
+
+    @property
+    def has_new_doubles(self) -> bool:
+        """Whether a field has become a double, which may round the integers that came before."""
+        return pyarrow.float64() in leaves(self._guessed)
 
     def see_schemas(self, schemas: Iterable[Any]) -> None:
         """Take the schemas of records in Connect's envelope."""
@@ -218,34 +160,48 @@ class MessageTypes:
             inner = schema_below(schema, keys[1:] if keys[:1] == ("payload",) else keys)
             kind = inner and kind_of_schema(inner)
             if kind and (self.is_key or "fields" in kind):
-                self._declared = _merged(self._declared, kind, self._holding, _all)
+                self._declared = self._merge(self._declared, to_type(kind))
 
     def see(self, records: pyarrow.Array, *, are_bad: bool = False) -> None:
-        """Take the records of a batch. Those that are no JSON objects are passed over."""
-        values = self._values(records)
-        keeps_scale = self.target.follows
-        found = _Guesses(self.options, keeps_scale=keeps_scale).type_of(values)
+        """Take some records. Those that are no JSON objects are passed over."""
+        if not (values := self._values(records)):
+            return
+        guesses = _Guesses(self.options, self.target, folds_names=self._folds_names)
+        found = guesses.type_of(values, self.known)
         if is_text(found) and not self.is_key:  # There are more keys than a table can have.
             found = pyarrow.struct(dict.fromkeys(keys_in(values), found))
-        self._guessed = _merged(self._guessed, _kind(found), self._holding, _all)
-        if are_bad and self.known is not None:
-            # One word in a field hides its fractions from the inference of all records.
-            alone = _Guesses(self.options, keeps_scale=keeps_scale, widens=True)
-            for value in values[: _RECORDS_TRIED - self._tried]:
-                self._tried += 1
-                if (kind := _kind(alone.type_of([value]))) not in self._needed:
-                    self._needed.append(kind)
+        self._add_guess(found)
+        if are_bad and self.has_new_doubles:
+            known_at = part_finder(self.known)
+            needed_at = part_finder(guesses.type_of(values, self._guessed))
+            self._guessed = replace_parts(
+                self._guessed,
+                lambda at, _: TEXT if (known_at(at), needed_at(at)) == (NO_VALUE, TEXT) else None,
+            )
 
     def evidence(self) -> Evidence:
-        """Return what the records have shown, as plain values for `add_evidence`."""
-        return self._declared, self._guessed, self._needed
+        """Return what the records have shown, for `add_evidence`."""
+        return self._declared, self._guessed
 
     def add_evidence(self, evidence: Evidence) -> None:
         """Take what a copy of this object has seen in another part of the window."""
-        declared, guessed, needed = evidence
-        self._declared = _merged(self._declared, declared, self._holding, _all)
-        self._guessed = _merged(self._guessed, guessed, self._holding, _all)
-        self._needed += [kind for kind in needed if kind not in self._needed]
+        declared, guessed = evidence
+        self._declared = self._merge(self._declared, declared)
+        self._add_guess(guessed)
+
+    @property
+    def _folds_names(self) -> bool:
+        """A table that another log has filled may have a column for each spelling."""
+        is_taken_over = types.is_null(self.known) and bool(self.target.types)
+        return self.target.is_typed and not is_taken_over
+
+    def _add_guess(self, found: pyarrow.DataType) -> None:
+        if self._folds_names:
+            found = _spelled_as(add_fields(self.known, self._guessed), found)
+        self._guessed = self._merge(self._guessed, found)
+
+    def _merge(self, one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
+        return merge_guesses(one, other, knows_zone=bool(self.options.time_zone))
 
     def _values(self, records: pyarrow.Array) -> Sequence[Any]:
         """Return what the records without a schema have. The others' schemas are taken."""
@@ -258,88 +214,131 @@ class MessageTypes:
                     document = document if keys[:1] == ("payload",) else document["payload"]
                 if schema is not None and schema != last:
                     self.see_schemas([last := schema])
-                if schema is None or self._declared is None:
+                if schema is None or not self.has_schemas:
                     value = unwrapped(document, keys, parse)
                     values += [value] * (self.is_key or type(value) is dict)
         return values
 
-    def _holding(self, one: Any, other: Any, _: Path) -> Any:
-        """Merge what this window has shown. Text holds everything."""
-        if {str(one), str(other)} <= {"date", "timestamp_ntz", "timestamp"}:
-            wider = merge_types(arrow_type(one), arrow_type(other))
-            return "string" if wider == TIMESTAMP and not self.options.time_zone else _kind(wider)
-        return wider_kind(one, other) or "string"
+    def learned(self) -> pyarrow.DataType:
+        """Return the type that reads what was seen, or the null type if nothing has had a value."""
+        if self._last is None or self._last[0] != self.evidence():
+            kind = self.known
+            for found in self.evidence():
+                kind = widen(add_fields(kind, found) if self.gains_fields else kind, found)
+            kind = _NewFields(self).settle_record(add_fields(self.given, kind))
+            self._last = self.evidence(), kind
+        return self._last[1]
 
-    def kind(self) -> Any:
-        """Return the type that reads what was seen, or None if nothing has had a value."""
-        kind, fixed = self.known, _paths(self.given)
-        for found, is_guess in (self._declared, False), (self._guessed, True):
-            if kind is None:
-                kind = found and self._settled(found, (), is_guess=is_guess)
-            else:
-                adds = self.adds or self.known is None
-                new = partial(self._fields, is_guess=is_guess) if adds else _none
-                kind = _merged(kind, found, partial(_widened, fixed), new)
-        fixed |= _paths(kind) - _paths(self.known)
-        for found in self._needed:
-            kind = _merged(kind, found, partial(_widened, fixed), _none)
-        return kind
+    def usual_values(self) -> dict[Path, str]:
+        """Return `Survey.usual` for the fields whose types this window is still deciding.
 
-    def _fields(self, found: dict[str, Any], path: Path, *, is_guess: bool) -> dict[str, Any]:
-        """Return the new fields of a struct that are to be read."""
-        only = None if path else self.shape.sources
-        kinds = {
-            name: self._settled(kind, (*path, name), is_guess=is_guess)
-            for name, kind in found.items()
-            if name and (only is None or name.lower() in only)
+        The decoder reads "12" and 12.0 as integers. Without this, such a value would count only
+        if it happened to be among the records of the first guess.
+        """
+        if self.has_schemas or self.learned() == self.known:
+            return {}
+        known_at = part_finder(self.known)
+        guessed_at = part_finder(self._guessed)
+        return {
+            tuple(filter(None, place)): pattern
+            for place, kind in parts_of(self.learned())
+            if kind != known_at(place) and not shape_of(kind)
+            if (pattern := self._usual_pattern(kind, guessed_at(place)))
         }
-        return {name: kind for name, kind in kinds.items() if kind is not None}
 
-    def _settled(self, found: Any, path: Path, *, is_guess: bool) -> Any:
-        """Return the type for a new field, or None if it can wait for its first value."""
-        is_column = len(path) == 1 or (self.shape.nested and bool(path) and "" not in path)
-        is_struct = isinstance(found, dict) and found["type"] == "struct"
-        wanted = self._in_target(path) if is_column and is_guess else None
-        if found is None:
-            if wanted is not None:
-                return self._fitted("string", wanted, has_values=False)
-            return None if self.adds and path[-1:] != ("",) else "string"
-        kind = found
-        if isinstance(found, dict) and not is_struct:
-            part = "elementType" if found["type"] == "array" else "valueType"
-            kind = found | {part: self._settled(found[part], (*path, ""), is_guess=is_guess)}
-        elif is_struct:
-            fields = self._fields(fields_in(found), path, is_guess=is_guess)
-            if not path or (fields and is_column and self.shape.nested):
-                return struct_of(fields) if fields else None
-            kind = struct_of(fields) if 0 < len(fields) <= FIELDS_MAX else "string"
-        if wanted is not None:
-            return self._fitted(kind, wanted)
-        nests = is_column and is_guess and self.target.nests_as_json
-        return "json" if nests and (is_struct or has_objects(arrow_type(kind))) else kind
+    def _usual_pattern(self, kind: pyarrow.DataType, guessed: pyarrow.DataType) -> str | None:
+        if kind != TEXT:
+            is_guess = kind == guessed and not types.is_timestamp(kind)
+            return plain_pattern(to_kind(kind), self.options) if is_guess else None
+        if guessed == BLANK:
+            return '" *"'
+        if all(leaf in (NO_VALUE, EMPTY_OBJECT) for leaf in leaves(guessed)):
+            return "null"
+        return None
 
-    def _in_target(self, path: Path) -> pyarrow.DataType | None:
-        name, kinds = self.shape.renamed(*path), self.target.types
-        folded = (kind for other, kind in kinds.items() if other.lower() == name.lower())
-        return kinds.get(name, next(folded, None))
 
-    def _fitted(self, kind: Any, wanted: pyarrow.DataType, *, has_values: bool = True) -> Any:
-        """Text stays text, and a number keeps its digits, because the sink converts those."""
-        found = arrow_type(kind)
-        is_open = not has_values or is_number(found)
-        if is_open and types.is_floating(wanted):
-            return "double"
-        if is_open and (types.is_date(wanted) or types.is_timestamp(wanted)):
-            # For a number, the bad record then asks for epoch_unit.
-            counts = has_values or self.options.epoch_unit
-            return (
-                ("timestamp" if getattr(wanted, "tz", None) else "timestamp_ntz")
-                if counts
-                else kind
-            )
-        if not has_values and is_number(wanted):
-            return "long" if types.is_integer(wanted) else _kind(DECIMAL)
-        if not has_values and (types.is_boolean(wanted) or types.is_nested(wanted)):
+class _NewFields:
+    """Decides which of a window's new fields are read, and fits the columns to the target."""
+
+    def __init__(self, window: MessageTypes) -> None:
+        self._window = window
+        self._shape = window.shape
+        self._target = window.target
+        self._known = dict(parts_of(window.known))
+        declared, _ = window.evidence()
+        self._declared_at = part_finder(declared)
+
+    def settle_record(self, kind: pyarrow.DataType) -> pyarrow.DataType:
+        """Return the type to read, or the null type if the records have had no value."""
+        if types.is_null(kind):
+            return kind
+        record = self._settle(pyarrow.field("", kind), ())
+        if record is None or all(types.is_null(leaf) for leaf in leaves(record.type)):
+            return NO_VALUE
+        return record.type
+
+    def _settle(self, found: pyarrow.Field, place: Place) -> pyarrow.Field | None:
+        """Return None for a field that is left out."""
+        known = self._known.get(place)
+        if found.type == known:
+            return found
+        column = self._column_at(place)
+        if types.is_null(found.type):
+            return self._without_value(found, place, column)
+        kind = self._settle_inside(found.type, place)
+        if types.is_struct(kind) and (
+            not place or (kind.num_fields and column and self._shape.nested)
+        ):
+            return found.with_type(kind) if kind.num_fields else None
+        settled = found.with_type(kind)
+        is_new = known is None or lacks_type(known)
+        if column and is_new and types.is_null(self._declared_at(place)):
+            settled = self._fit(settled, column)
+        is_unusable = settled.type == EMPTY_OBJECT or settled.type.num_fields > FIELDS_MAX
+        return settled.with_type(TEXT) if is_unusable and is_new else settled
+
+    def _settle_inside(self, kind: pyarrow.DataType, place: Place) -> pyarrow.DataType:
+        if types.is_list(kind):
+            return pyarrow.list_(self._settle(kind.value_field, (*place, None)))
+        if not types.is_struct(kind):
+            return kind
+        only = None if place else self._shape.sources
+        fields = (
+            self._settle(one, (*place, one.name))
+            for one in kind
+            if (*place, one.name) in self._known
+            or (one.name and (only is None or one.name.lower() in only))
+        )
+        return pyarrow.struct(one for one in fields if one is not None)
+
+    def _column_at(self, place: Place) -> str | None:
+        """Return the name of the column that a field becomes, unless it is inside one."""
+        if not place or None in place or (place[1:] and not self._shape.nested):
+            return None
+        return self._shape.renamed(*filter(None, place))
+
+    def _fit(self, guess: pyarrow.Field, column: str) -> pyarrow.Field:
+        """Without epoch_unit, a number for a column of times is a bad record that asks for it."""
+        wanted = self._target.type_of(column)
+        nests_as_json = self._target.nests_as_json
+        return fit_to_target(guess, wanted, nests_as_json=nests_as_json, counts_time=True).field
+
+    def _without_value(
+        self, found: pyarrow.Field, place: Place, column: str | None
+    ) -> pyarrow.Field | None:
+        is_optional = column is not None and column.lower() in self._window.optional
+        if self._target.is_typed and not is_optional:
+            return found
+        if column is not None and (wanted := self._target.type_of(column)) is not None:
+            return self._fit(found.with_type(self._reading_type(wanted)), column)
+        return None if self._window.adds and place[-1] is not None else found.with_type(TEXT)
+
+    def _reading_type(self, wanted: pyarrow.DataType) -> pyarrow.DataType:
+        """Return the guess that the values for a target's column would probably give."""
+        is_time = types.is_date(wanted) or types.is_timestamp(wanted)
+        if is_number(wanted) or (is_time and self._window.options.epoch_unit):
+            return pyarrow.int64() if types.is_integer(wanted) else DECIMAL
+        if types.is_boolean(wanted) or types.is_nested(wanted):
             with suppress(ValueError):
-                return _kind(wanted)
-        return _kind(with_texts(found, wanted))
+                return to_type(to_kind(wanted), not_null=False)
+        return TEXT

@@ -5,7 +5,8 @@ This also runs in Spark's tasks.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+import re
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any, TypeAlias
 
 import pyarrow
@@ -16,6 +17,7 @@ from connectors.decoding.json_values import DELETED, Note
 Path: TypeAlias = "tuple[str, ...]"
 # Each of these notes goes on with a path.
 SEEN, OTHER = "seen", "other"
+OTHER_NULL = "other null"
 # A batch decoder's pattern lists the other keys, and becomes slow if it is long.
 _LISTED_CHARACTERS_MAX = 600
 # Keys can be data, and then have no end.
@@ -42,7 +44,10 @@ class Survey:
 
     Attributes:
         only: If not None, the outermost other keys that matter, in lower case.
-        count: The number of other keys that were noted.
+        count: The number of other keys that were noted. It also grows when `usual` changes.
+        usual: By its path, how a value is written that tells a learner nothing new.
+        notes_nulls: Whether another key that is null gets the note OTHER_NULL.
+        has_met_unusual: Whether a record had a value that is not `usual`. The caller resets it.
     """
 
     def __init__(self, kind: Any, notes: set[Note], only: Collection[str] | None) -> None:
@@ -56,6 +61,23 @@ class Survey:
         self._unseen = {path: set(names) for path, names in self._names.items()}
         self._others: dict[Path, set[str]] = {path: set() for path in self._names}
         self.count = self._characters = 0
+        self.usual: dict[Path, re.Pattern[str]] = {}
+        self.notes_nulls = False
+        self.has_met_unusual = False
+
+    def expect(self, usual: Mapping[Path, str], *, notes_nulls: bool) -> None:
+        """Set the attributes of these names."""
+        patterns = {path: re.compile(pattern) for path, pattern in usual.items()}
+        if (patterns, notes_nulls) != (self.usual, self.notes_nulls):
+            self.usual = patterns
+            self.notes_nulls = notes_nulls
+            self.count += 1
+
+    def check_usual(self, record: Any) -> None:
+        """Set `has_met_unusual` if a parsed record has such a value."""
+        for path, pattern in self.usual.items():
+            if not _is_usual(record, path, pattern):
+                self.has_met_unusual = True
 
     def record(self, value: Any, path: Path = ()) -> None:
         """Look at a parsed record that fits the type."""
@@ -93,8 +115,20 @@ class Survey:
         for key in value.keys() - self._names[path] - self._others[path]:
             matters = path or self.only is None or key.lower() in self.only
             has_room = self.count < _NOTED_MAX or key == DELETED
+            if matters and value[key] is None and self.notes_nulls:
+                self._notes.add((OTHER_NULL, *path, key))
             if matters and has_room and value[key] is not None:
                 self._others[path].add(key)
                 self._notes.add((OTHER, *path, key))
                 self.count += 1
                 self._characters += len(key)
+
+
+def _is_usual(value: Any, path: Path, pattern: re.Pattern[str]) -> bool:
+    if value is None:
+        return True
+    if type(value) is list:
+        return all(_is_usual(one, path, pattern) for one in value)
+    if path:
+        return type(value) is dict and _is_usual(value.get(path[0]), path[1:], pattern)
+    return bool(pattern.fullmatch(f'"{value}"' if type(value) is str else str(value).lower()))

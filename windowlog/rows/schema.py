@@ -193,6 +193,8 @@ _ARROW = {
 }
 _DECIMAL = re.compile(r"decimal\((\d+), ?(\d+)\)", re.ASCII)
 DECIMAL_DIGITS_MAX = 38
+# Spark's name for the type of a field that has had no value. No user's schema may have it.
+VOID = "void"
 # Schemas are processed recursively.
 DEPTH_MAX = 50
 _TYPES = (
@@ -284,6 +286,8 @@ def _checked_name(kind: str, path: str) -> str:
 
 def arrow_type(kind: Any, *, not_null: bool = False) -> pyarrow.DataType:
     """Return the equivalent pyarrow type. Its parts are all nullable, unless `not_null`."""
+    if kind == VOID:
+        return pyarrow.null()
     if isinstance(kind, str):
         match = _DECIMAL.fullmatch(kind)
         return _ARROW[kind] if match is None else pyarrow.decimal128(int(match[1]), int(match[2]))

@@ -30,21 +30,19 @@ from connectors.decoding.text.numbers import (
     list_rows,
     looks_numeric,
     rounded_rows,
-    with_scale,
     without_currency,
 )
 from connectors.decoding.text.parser import Parser, any_matches, matches, rows_of, trimmed, without
 from connectors.decoding.text.times import (
     OTHER_THAN_DATE,
     TIMESTAMP,
-    TIMESTAMP_NTZ,
     TimeParser,
     date_orders,
 )
 
 __all__ = [
     "DECIMAL", "NOT_AS_INFERRED", "OPTION_PARSERS", "AmbiguousValue", "Converter", "Notation",
-    "can_convert", "merge_types",
+    "can_convert",
 ]  # fmt: skip
 
 # Columns of text from one part of a file, each with its type, or None while that is inferred.
@@ -62,11 +60,6 @@ _PLAIN_INTEGER = r"0|-?[1-9]\d{0,17}"
 _GROUPED = r"\d\d?(?:[., ]\d{3}){2}|\d{3}[, ]\d{3}"
 # A double that is printed in full has fewer characters.
 _VALUE_BYTES_MAX = 1100
-# Of two types in one line, the later one is taken.
-_WIDENINGS = (
-    (pa.int64(), *map(with_scale, range(DECIMAL.scale + 1)), pa.float64()),
-    (pa.date32(), TIMESTAMP_NTZ, TIMESTAMP),
-)
 NOT_AS_INFERRED = "would be changed by the type that was inferred"
 
 
@@ -281,18 +274,6 @@ class BooleanParser(Parser):
 def can_convert(target: pa.DataType) -> bool:
     """Return whether a text can be converted to this type."""
     return _is_text(target) or _is_number(target) or _is_time(target) or target == pa.bool_()
-
-
-def merge_types(first: pa.DataType, second: pa.DataType) -> pa.DataType:
-    """Return the type for a column that was inferred as one type here and as another there."""
-    if first == second or pa.types.is_null(second):
-        return first
-    if pa.types.is_null(first):
-        return second
-    for types in _WIDENINGS:
-        if first in types and second in types:
-            return max(first, second, key=types.index)
-    return pa.string()
 
 
 def _is_text(target: pa.DataType) -> bool:

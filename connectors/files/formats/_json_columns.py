@@ -282,7 +282,13 @@ class Columns:
         if count > FIELDS_MAX and count * len(objects) > _CELLS_MAX:
             reason = f"its records have {count:,} different keys, which seem to be data"
             raise WrongColumns(reason, "read it with format='lines', and parse it in the transform")
-        return Inference(self.strings, keeps_scale=self._format.keeps_scale).fields(objects, known)
+        inference = Inference(
+            self.strings,
+            keeps_scale=self._format.keeps_scale,
+            is_typed=self._format.is_typed,
+            knows_zone=self._format.knows_zone,
+        )
+        return inference.fields(objects, known, self._format.settled)
 
 
 def _strings_in(

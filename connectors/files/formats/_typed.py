@@ -10,6 +10,8 @@ from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
+from connectors.decoding.inference import name_key
+from connectors.decoding.learner import NO_VALUE, merge_declared, merge_guesses
 from connectors.decoding.reasons import Reason
 from connectors.decoding.text.notation import Guesses, OptionParser
 from connectors.files.filesystems.file_readers import Read
@@ -113,6 +115,8 @@ class TypedFormat(Format):
         with_offsets: Whether `records` must return the offsets of the rows.
         zone_is_default: Whether the option `timeZone` is a default that the user did not give.
         keeps_scale: Whether `infer` gives a decimal only as many places as its values show.
+        is_typed: Whether `infer` works for the target of a copy that `is_typed`.
+        settled: The types of earlier windows. `infer` may pass over values that cannot widen them.
         guesses: Which columns were inferred, and the notations that earlier files showed.
     """
 
@@ -132,6 +136,8 @@ class TypedFormat(Format):
     with_offsets = False
     zone_is_default = False
     keeps_scale = False
+    is_typed = False
+    settled: pyarrow.DataType = NO_VALUE
     guesses = Guesses()
 
     @abstractmethod
@@ -149,6 +155,17 @@ class TypedFormat(Format):
         `end` is the end of a record, or of the file if it is read whole. A column without any
         value has the null type.
         """
+
+    def merge_types(self, one: pyarrow.DataType, other: pyarrow.DataType) -> pyarrow.DataType:
+        """Return the type for what `infer` has found in two parts of a window."""
+        if self.is_text:
+            return merge_guesses(one, other, name_key, knows_zone=self.knows_zone)
+        return merge_declared(one, other, name_key)
+
+    @property
+    def knows_zone(self) -> bool:
+        """Whether local times among instants are inferred as instants, and not as text."""
+        return True
 
     @property
     def outer_evolve(self) -> str:

@@ -24,7 +24,6 @@ from connectors.decoding.text.converter import (
     Converter,
     Notation,
     can_convert,
-    merge_types,
 )
 from connectors.decoding.text.notation import OptionParser, flag
 from connectors.decoding.text.parser import rows_of
@@ -292,7 +291,7 @@ class _Range:
         infer = partial(self._converter.infer, keeps_scale=self._csv.keeps_scale)
         for cells in self._record_cells(typed=()):
             found = map(infer, cells.columns, self._names)
-            types = list(map(merge_types, types, found))
+            types = list(map(self._csv.merge_types, types, found))
         columns = zip(self._names, self._layout.names, types, strict=True)
         return pyarrow.schema(
             [(name, kind) for name, given, kind in columns if given or kind != pyarrow.null()]

@@ -14,12 +14,12 @@ from typing import Any, ClassVar
 import pyarrow.compute
 from pyarrow import types
 
-from connectors.decoding.inference import merged_type, name_key
+from connectors.decoding.inference import name_key
 from connectors.decoding.json_batches import read_objects
 from connectors.decoding.json_values import JsonParser, Unfit, other_type
 from connectors.decoding.options import epoch_unit
 from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue, merge_types
+from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue
 from connectors.decoding.text.notation import OptionParser, flag
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._columns import is_json
@@ -84,10 +84,15 @@ class Json(TypedFormat):
         found = pyarrow.struct([])
         for objects in self._objects(read, 0, end, with_nulls=True):
             known = {field.name for field in [*self.schema, *found]}
-            found = merged_type(found, columns.infer_fields(objects.values, known), merge_types)
+            found = self.merge_types(found, columns.infer_fields(objects.values, known))
         if self.flatten:
             found = _without_null_objects(found, self.schema)
         return pyarrow.schema(found)
+
+    @property
+    def knows_zone(self) -> bool:
+        """A new copy guesses no zone, as for a topic."""
+        return not self.is_typed or "timeZone" in self.options
 
     def has_documents(self, read: Read) -> bool:
         """Tell whether the file has arrays or other documents instead of JSON Lines."""

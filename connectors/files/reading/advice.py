@@ -30,7 +30,6 @@ from connectors.files.read_errors import ContentError
 from connectors.files.reading.inference import Sampler
 from connectors.files.reading.line_numbers import LineFinder
 from connectors.files.reading.samples import SAMPLE_BYTES
-from connectors.files.reading.target_types import TargetTypes
 from windowlog.errors import KitError
 from windowlog.rows.conversion import is_text
 from windowlog.words import Fix
@@ -141,7 +140,7 @@ class _Trials:
         if self.given is not None or is_nested:
             return False
         target = self.sampler.target()
-        wanted = TargetTypes(self.sampler.format, target).of(name)
+        wanted = target.type_of(name)
         if wanted is None or is_text(wanted):
             return True
         return (target.follows or target.adds) and pyarrow.types.is_integer(wanted)

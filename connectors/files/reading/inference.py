@@ -7,15 +7,27 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import cached_property, partial
+from functools import cached_property, partial, reduce
 from itertools import islice
 from typing import NamedTuple
 
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.inference import clean_name, merged_fields, name_key, wider_declared
-from connectors.decoding.text.converter import merge_types
+from connectors.decoding.inference import clean_name, name_key
+from connectors.decoding.learner import (
+    EMPTY_OBJECT,
+    TEXT,
+    Fitted,
+    Place,
+    SampledTexts,
+    add_fields,
+    fit_to_target,
+    replace_parts,
+    untyped_as_text,
+    untyped_places,
+)
+from connectors.decoding.text.converter import DECIMAL, AmbiguousValue, Converter, Notation
 from connectors.files.chosen_columns import chosen, some_names
 from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
 from connectors.files.filesystems.compression import Undecodable
@@ -47,10 +59,10 @@ from connectors.files.reading.sampled_texts import (
 )
 from connectors.files.reading.samples import Sample
 from connectors.files.reading.scans import Question, Scanner
-from connectors.files.reading.target_types import TargetTypes
 from windowlog.caller import words
 from windowlog.errors import KitError, KitWarning, UnrelatedColumns, warn
 from windowlog.ownership.guesses import refuse_unrelated_columns
+from windowlog.rows.conversion import is_number
 from windowlog.wiring import TargetColumns
 
 # The sample is read before the first window, which should not take more than seconds.
@@ -70,17 +82,17 @@ class Inferred(NamedTuple):
     """A schema, a description of the sample that it came from, and warnings about its rows.
 
     Attributes:
-        untyped: The columns that had no value, and are strings for now.
+        untyped: The places that had no value, and are strings in `schema`.
         cut: The files of which only the head was sampled, each as ID@SIZE.
         shown: As in `Guesses`.
-        taken: As in `TargetTypes`.
+        taken: The columns whose types the target has decided. They are no guesses, and never widen.
         lacking: The columns of the schema that a file lacks, by its path.
     """
 
     schema: pyarrow.Schema
     sample: str
     warnings: tuple[str, ...] = ()
-    untyped: tuple[str, ...] = ()
+    untyped: tuple[Place, ...] = ()
     cut: tuple[str, ...] = ()
     shown: Mapping[str, str] = {}
     taken: tuple[str, ...] = ()
@@ -187,31 +199,63 @@ class Sampler:
         fields = self._united(columns for _, columns in ranges)
         wanted = chosen(self.format, [*schema, *fields], self.name, path)
         new = [field for field in wanted if name_key(field.name) not in known]
-        new, taken = self._typed(new, sampler._texts_for_target(new, ranges, scanner))
+        new, taken = self.choose_types(new, sampler._texts_for_target(new, ranges, scanner))
         nested = (field for field in self.with_types(fields) if name_key(field.name) in known)
-        extended = chosen(self.format, with_columns(schema, _settled([*nested, *new])), "", path)
+        extended = chosen(self.format, with_columns(schema, [*nested, *new]), "", path)
         lacking = {
             printable(piece.path): absent
             for piece, columns in ([] if self.format.sparse else ranges)
             if (absent := _absent(extended, columns))
         }
-        schema = pyarrow.schema(extended)
-        return Inferred(schema, "", untyped=_untyped(new), taken=taken, lacking=lacking)
+        schema, untyped = as_logged(extended)
+        return Inferred(schema, "", untyped=untyped, taken=taken, lacking=lacking)
 
-    def _typed(
-        self, fields: Sequence[pyarrow.Field], texts: Sequence[Texts]
+    def choose_types(
+        self, fields: Sequence[pyarrow.Field], texts: Sequence[Texts] = ()
     ) -> tuple[list[pyarrow.Field], tuple[str, ...]]:
         """Replace guesses with the user's types or the target's, and name the latter columns."""
-        target = TargetTypes(self.format, self.target() if fields else TargetColumns())
-        typed = [
-            target.fitted(field, sampled_values(field.name, texts))
+        fields = self.with_types(fields)
+        if not (fields and self.format.is_text):
+            return fields, ()  # The files declare their types, and the sink converts them.
+        target = self.target()
+        fitted = [
+            self._fit(field, target, texts)
             if self.declared_type(field.name) is None
-            else field
-            for field in self.with_types(f.with_name(clean_name(f.name)) for f in fields)
+            else Fitted(field)
+            for field in fields
         ]
-        for doubt in target.doubts:
-            self.warn(AmbiguousNumber(f"Input {self.name}: {doubt}"))
-        return typed, tuple(target.taken)
+        taken = tuple(field.name for field, is_taken in fitted if is_taken)
+        return [field for field, _ in fitted], taken
+
+    def _fit(self, guess: pyarrow.Field, target: TargetColumns, texts: Sequence[Texts]) -> Fitted:
+        wanted = target.type_of(guess.name)
+        sample = SampledTexts(
+            sampled_values(guess.name, texts) or pyarrow.array([], TEXT),
+            Converter(Notation.from_options(self.format.options)),
+        )
+        fitted = fit_to_target(
+            guess,
+            wanted,
+            nests_as_json=target.nests_as_json,
+            counts_time="epochUnit" in self.format.options,
+            sample=sample,
+        )
+        is_left_to_sink = fitted.field.type == TEXT and wanted is not None and is_number(wanted)
+        if is_left_to_sink and not self.format.sparse:
+            self._warn_if_ambiguous(guess.name, sample)
+        return fitted
+
+    def _warn_if_ambiguous(self, column: str, sample: SampledTexts) -> None:
+        try:
+            sample.converter.convert(sample.texts, DECIMAL)
+        except AmbiguousValue as doubt:
+            point, comma = map(words().passing, doubt.fixes)
+            text = (
+                f"Input {self.name}: {doubt.value!r} in the column {column!r} {doubt.reason}. The"
+                " target gets its text, and a database takes the point for the decimal mark. If it"
+                f" groups digits, pass {comma} and load the rows again. Otherwise pass {point}."
+            )
+            self.warn(AmbiguousNumber(text))
 
     def infer_one(self, file: OpenFile) -> Inferred | None:
         """Sample this file alone. Return None if it has no value."""
@@ -343,8 +387,7 @@ class Sampler:
         """Read values of the new columns that the target already has. No other type needs them."""
         if not (new and self.format.is_text):
             return []
-        target = TargetTypes(self.format, self._target)
-        keys = _keys(field for field in new if target.of(clean_name(field.name)) is not None)
+        keys = _keys(field for field in new if self._target.type_of(field.name) is not None)
         bytes_left = dict.fromkeys(keys, _COLUMN_SAMPLE_BYTES)
         questions = []
         for piece, columns in ranges:
@@ -376,35 +419,58 @@ class Sampler:
             checked(field, texts) if self.declared_type(field.name) is None else (field, "")
             for field in fields
         ]
-        fields, taken = self._typed([field for field, _ in results], list(texts.values()))
-        if untyped := _untyped(fields):
-            sample += f" (no value in {some_names(untyped)}, so string is assumed)"
+        fields, taken = self.choose_types([field for field, _ in results], list(texts.values()))
+        if empty := [field.name for field in fields if types.is_null(field.type)]:
+            result = "later values decide" if self.format.is_typed else "string is assumed"
+            sample += f" (no value in {some_names(empty)}, so {result})"
         notes = zip(fields, results, strict=True)
         sample += "".join(f" ({note})" for f, (_, note) in notes if note and f.name not in taken)
         if taken:
             sample += f" (the target decides the type of {some_names(taken)})"
-        schema = pyarrow.schema(_settled(fields))
+        schema, untyped = as_logged(fields)
         partly = tuple(filter(None, (heads[path].cut for path in schemas)))
         notations = shown_in(schema, list(texts.values()))
         return Inferred(schema, sample, row_warnings(texts), untyped, partly, notations, taken)
 
     def _united(self, schemas: Iterable[pyarrow.Schema]) -> list[pyarrow.Field]:
-        merge = merge_types if self.format.is_text else wider_declared
-        return merged_fields((field for schema in schemas for field in schema), merge)
+        found = (record_type(self.format, schema) for schema in schemas)
+        return list(reduce(self.format.merge_types, found, EMPTY_OBJECT))
+
+
+def record_type(file_format: TypedFormat, inferred: pyarrow.Schema) -> pyarrow.StructType:
+    """Return the columns from a format's `infer` as one type, with clean names and no NOT NULL."""
+
+    def clean(place: Place, kind: pyarrow.DataType) -> pyarrow.DataType | None:
+        if not types.is_struct(kind):
+            return None
+        if place and not (kind.num_fields or file_format.is_text):
+            return pyarrow.map_(TEXT, TEXT)  # A struct needs at least one field.
+        fields: dict[str, pyarrow.Field] = {}
+        for field in kind:
+            inner = replace_parts(field.type, clean, (*place, field.name))
+            cleaned = pyarrow.field(clean_name(field.name), inner, metadata=field.metadata)
+            # The read explains a name that a file has twice.
+            fields.setdefault(name_key(field.name), cleaned)
+        return pyarrow.struct(fields.values())
+
+    return replace_parts(pyarrow.struct(inferred), clean)
+
+
+def as_logged(fields: Fields) -> tuple[pyarrow.Schema, tuple[Place, ...]]:
+    """Return the schema with text where there has been no value, and those places."""
+    learned = pyarrow.struct(fields)
+    schema = pyarrow.schema(field.with_type(untyped_as_text(field.type)) for field in learned)
+    return schema, tuple(untyped_places(learned))
 
 
 def with_columns(schema: pyarrow.Schema, more: Fields) -> pyarrow.Schema:
     """Append the columns and nested fields that the schema lacks."""
-    return pyarrow.schema(merged_fields([*schema, *more], lambda known, _: known))
+    return pyarrow.schema(add_fields(pyarrow.struct(schema), pyarrow.struct(more), name_key))
 
 
 def _absent(fields: Fields, of_file: pyarrow.Schema) -> list[str]:
     present = _keys(of_file)
     return [field.name for field in fields if name_key(field.name) not in present]
-
-
-def _untyped(fields: Fields) -> tuple[str, ...]:
-    return tuple(clean_name(field.name) for field in fields if types.is_null(field.type))
 
 
 def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, str]]:
@@ -416,24 +482,3 @@ def _spread(files: list[tuple[FileId, str]], count: int) -> list[tuple[FileId, s
 
 def _keys(fields: Fields) -> frozenset[str]:
     return frozenset(name_key(field.name) for field in fields)
-
-
-def _settled(fields: Fields) -> list[pyarrow.Field]:
-    """Clean the names, and choose types where the sample had no value."""
-    return [
-        pyarrow.field(clean_name(field.name), settled_type(field.type), metadata=field.metadata)
-        for field in fields
-    ]
-
-
-def settled_type(kind: pyarrow.DataType) -> pyarrow.DataType:
-    """Choose string, at any depth, where a type had no value to go by."""
-    if types.is_struct(kind):
-        # A struct needs at least one field.
-        anything = pyarrow.map_(pyarrow.string(), pyarrow.string())
-        return pyarrow.struct(_settled(kind)) if kind.num_fields else anything
-    if types.is_list(kind):
-        return pyarrow.list_(settled_type(kind.value_type))
-    if types.is_map(kind):
-        return pyarrow.map_(kind.key_type, settled_type(kind.item_type))
-    return pyarrow.string() if types.is_null(kind) else kind

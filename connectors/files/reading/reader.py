@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pyarrow
 
+from connectors.decoding.learner import Place
 from connectors.decoding.text.notation import Guesses
 from connectors.files.errors import FolderNotShared
 from connectors.files.filesystems.base import OpenFile
@@ -38,6 +39,7 @@ from connectors.files.reading.problems import REJECTS, Reporter, record_named
 from connectors.files.reading.scans import Scanner
 from connectors.files.reading.shares import divide_window
 from connectors.files.reading.task_ranges import REWRITTEN, TaskRange, locate_ranges, range_in
+from connectors.files.reading.untyped import filled_places, untyped_frame, untyped_table
 from connectors.files.settings import Settings, check_metadata
 from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable
 from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
@@ -79,6 +81,7 @@ class Request:
         widens_on_request: The schema is a guess, but from a version that did not widen it.
         follows: Files may lack columns. If none does, the rows are the same without it.
         max_rejects: The most records that the window may set aside.
+        untyped: The places that have no value, and get the null type.
     """
 
     name: str
@@ -90,6 +93,7 @@ class Request:
     widens_on_request: bool = False
     follows: bool = field(default=False, compare=False)
     max_rejects: int = field(default=0, compare=False)
+    untyped: Collection[Place] = field(default=(), compare=False)
 
 
 class _Tables(NamedTuple):
@@ -139,12 +143,12 @@ class Reader:
                 if (tables := self._in_driver(spark, request, checker, None)) is not None:
                     self._ahead = request, tables
 
-    def all_fit(self, untyped: Collection[str]) -> bool:
+    def all_fit(self, untyped: Collection[Place]) -> bool:
         """Return whether a window was read ahead without rejects, and without `untyped` values."""
         if self._ahead is None:
             return False
         rows, rejects = self._ahead[1][:2]
-        return not len(rejects) and all(rows[name].null_count == len(rows) for name in untyped)
+        return not (len(rejects) or filled_places(rows, untyped))
 
     def read(self, spark: SparkSession | None, request: Request, checker: Checker) -> Frame:
         """Return the rows of all ranges in order. Raise SourceChanged if a file has changed."""
@@ -157,14 +161,19 @@ class Reader:
             logger.debug(message, request.name, len(request.pieces), "the driver")
             rows, self.rejects, self._driver_left_out = tables
             self._driver_records = len(rows) + len(self.rejects)
-            return frame if spark is None else self._handover.keep(frame, rows)
+            untyped = set(request.untyped) - filled_places(rows, request.untyped)
+            if spark is None:
+                return untyped_table(rows, untyped)
+            frame = untyped_frame(frame, rows.schema, untyped)
+            return self._handover.keep(frame, untyped_table(rows, untyped))
         assert spark is not None
         if (copy := self._copied_frame(spark, request, checker)) is not None:
             logger.debug(message, request.name, len(request.pieces), "a temporary copy")
-            return copy
+            return untyped_frame(copy, request.schema, request.untyped)
         logger.debug(message, request.name, len(request.pieces), "executors")
         self._driver_records = None
-        return self._lazy_frame(spark, request, checker)
+        frame = self._lazy_frame(spark, request, checker)
+        return untyped_frame(frame, request.schema, request.untyped)
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""

@@ -11,7 +11,10 @@ in one step with the plan, is the same for every driver, and outlives purging.
     date_columns  For JSON, the target's columns of dates.
     shown         As in `Guesses`.
     widens        Present if this version inferred the schema. It has `untyped` and `sampled`, as in
-                  `Widening`, unless they are empty.
+                  `Widening`, unless they are empty. An untyped column is its name, and an untyped
+                  field inside a column is a list.
+    typed         Present if a copy began with a target that `is_typed`. What has had no value then
+                  reaches it with the null type.
     declared      Present if a command gave the schema, which then counts as the user's.
     taken         The columns whose types the target of a copy has decided.
     follows       Present if the window may have other columns, because its target takes them.
@@ -30,9 +33,9 @@ import pyarrow
 
 from connectors.decoding.date_columns import date_columns_entry, logged_date_columns
 from connectors.decoding.inference import name_key
+from connectors.decoding.learner import NO_VALUE, Place, part_finder, with_untyped
 from connectors.decoding.options import did_you_mean
 from connectors.decoding.released import MARK, NOTICE, is_released
-from connectors.decoding.text.converter import merge_types
 from connectors.decoding.text.notation import Guesses
 from connectors.files.chosen_columns import some_names
 from connectors.files.errors import NothingMatches
@@ -40,13 +43,13 @@ from connectors.files.filesystems.base import FileId, Seen
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.advice import Adviser
-from connectors.files.reading.inference import Inferred, Sampler, with_columns
+from connectors.files.reading.inference import Inferred, Sampler, as_logged, with_columns
 from connectors.files.reading.notations import shown_by_window
-from connectors.files.reading.target_types import TargetTypes
 from connectors.files.reading.widening import Widening
 from connectors.files.reading.zones import logged_zone, with_zone
 from windowlog.caller import words
 from windowlog.errors import BadArgument, KitError, tell, warn
+from windowlog.rows.conversion import completed
 from windowlog.rows.schema import arrow_schema, to_ddl
 from windowlog.values import Json, Plan, Seek
 from windowlog.wiring import TargetColumns
@@ -57,7 +60,7 @@ logger = logging.getLogger("connectors.files.input")
 # Raise this when the same bytes, schema and options may give other rows than before.
 RULES = 3
 # What each position passes on to the next, besides the schema.
-_NOTES = ("shown", "widens", "declared", "taken", "follows")
+_NOTES = ("shown", "widens", "declared", "taken", "follows", "typed")
 
 # Every window needs its schema, which rarely changes.
 _parsed = lru_cache(maxsize=16)(arrow_schema)
@@ -120,7 +123,9 @@ class Schemas:
 
     def _sampler(self, *, may_widen: bool = True, is_planning: bool = True) -> Sampler:
         keeps_scale = may_widen and self.given is None and self._target.follows
-        file_format = self.sampler.format.replace(keeps_scale=keeps_scale)
+        file_format = self.sampler.format.replace(
+            keeps_scale=keeps_scale, is_typed="typed" in self._notes
+        )
         return replace(self.sampler, format=file_format, is_planning=is_planning)
 
     def check_related(self, position: Any, pieces: Sequence[FileRange]) -> None:
@@ -161,6 +166,7 @@ class Schemas:
             if may_follow and (self._target.follows or self._target.adds):
                 self._notes["follows"] = True
         if schema is None or self._adds or self.follows(self._notes):
+            self._note_target(after, pieces)
             ddl = self._resolve(self._known(after, pieces), pieces)
             if ddl is None:
                 self._tell(
@@ -180,6 +186,14 @@ class Schemas:
         if pieces and is_released(after) and "rules" in after:
             self._tell(NOTICE)
         return MARK | date_columns_entry(after, self._target)
+
+    def _note_target(self, after: Any, pieces: Sequence[FileRange]) -> None:
+        """An older log goes on without the mark, because its target has text for empty columns."""
+        is_inferred_anew = logged_schema(after) is None or "schema_since" in after
+        if is_inferred_anew and self._target.is_typed:
+            self._notes["typed"] = True
+        elif pieces and "typed" in self._notes and not self._target.is_typed:
+            del self._notes["typed"]
 
     def _known(self, after: Any, pieces: Sequence[FileRange]) -> str | None:
         """Return the schema from which a new window starts."""
@@ -204,31 +218,32 @@ class Schemas:
         sampler = replace(sampler, format=sampler.format.replace(guesses=Guesses((), shown)))
         if (inferred := sampler.infer(self.listed(), pieces)) is None:
             return ddl
-        was_untyped = self._notes.get("widens", {}).get("untyped", ())
-        before = {f.name: f for f in _parsed(ddl) if f.name not in was_untyped}
+        before = with_untyped(pyarrow.struct(_parsed(ddl)), _untyped_in(self._notes))
+        old_columns = {old.name: old for old in before if old.name not in inferred.taken}
         fields = []
-        for column in inferred.schema:
-            old = None if column.name in inferred.taken else before.get(column.name)
-            if old is not None and column.name in inferred.untyped:
+        for column in with_untyped(pyarrow.struct(inferred.schema), inferred.untyped):
+            old = old_columns.get(column.name, column)
+            if column.type == NO_VALUE:
                 fields.append(old)
-            elif old is not None and sampler.format.is_text and not column.type.num_fields:
-                fields.append(column.with_type(merge_types(old.type, column.type)))
+            elif sampler.format.is_text and not column.type.num_fields:
+                fields.append(column.with_type(sampler.format.merge_types(old.type, column.type)))
+            elif sampler.format.is_typed:
+                fields.append(column.with_type(completed(column.type, old.type)))
             else:
                 fields.append(column)
-        untyped = tuple(name for name in inferred.untyped if name not in before)
+        schema, untyped = as_logged(fields)
         self._notes.pop("taken", None)
         self._notes |= _notes_of(inferred._replace(untyped=untyped, shown=shown | inferred.shown))
-        if (found := self._checked(pyarrow.schema(fields))) != ddl:
+        if (found := self._checked(schema)) != ddl:
             self._tell_inferred(inferred, found)
         return found
 
     def _with_target(self, schema: pyarrow.Schema, names: Collection[str]) -> pyarrow.Schema:
         """Let the target decide on these columns, unless the user has."""
-        target = TargetTypes(self.sampler.format, self.sampler.target())
-        free = {name for name in names if self.sampler.declared_type(name) is None}
-        fitted = pyarrow.schema(target.fitted(f) if f.name in free else f for f in schema)
-        self._note_taken(target.taken)
-        return fitted
+        fields, taken = self.sampler.choose_types([schema.field(name) for name in names])
+        self._note_taken(taken)
+        fitted = {column.name: column for column in fields}
+        return pyarrow.schema(fitted.get(column.name, column) for column in schema)
 
     def _note_taken(self, names: Collection[str]) -> None:
         if names:
@@ -260,15 +275,30 @@ class Schemas:
             date_columns=logged_date_columns(position),
         )
 
-    def untyped(self, position: Any) -> list[str] | None:
-        """Return the columns that have had no value, or None if this schema does not widen."""
+    def untyped(self, position: Any) -> list[Place] | None:
+        """Return the places that have had no value, or None if this schema does not widen."""
         notes = _notes_at(position)
         if logged_schema(position) is None or notes.get("declared"):
             return None
         if "widens" not in notes and not self._widens:
             return None
         names = self.guesses(position, _parsed(position["schema"])).columns
-        return sorted(set(notes.get("widens", {}).get("untyped", ())).intersection(names))
+        return [place for place in _untyped_in(notes) if place[0] in names]
+
+    def untyped_for_target(self, position: Any) -> list[Place]:
+        """Return the places that a copy hands over with the null type."""
+        untyped = self.untyped(position) if "typed" in _notes_at(position) else None
+        return untyped or []
+
+    def format_for(self, position: Any, schema: pyarrow.Schema, zone: str | None) -> TypedFormat:
+        """Return the format that looks through the ranges of the window that ends here."""
+        stated = self.sampler.format.options
+        return self._sampler().format.replace(
+            schema=schema,
+            options={**({"timeZone": zone} if zone else {}), **stated},
+            zone_is_default=bool(zone) and "timeZone" not in stated,
+            guesses=self.guesses(position, schema),
+        )
 
     def widened(self, position: Any, pieces: Sequence[FileRange], zone: str | None) -> Any:
         """Return the position of a new plan, with the columns and types that its ranges need."""
@@ -279,14 +309,14 @@ class Schemas:
         if (untyped := self.untyped(position)) is None:
             return position
         known, notes = _parsed(position["schema"]), position.get("widens", {})
-        options = {**({"timeZone": zone} if zone else {}), **self.sampler.format.options}
-        guesses = self.guesses(position, known)
-        reader = self._sampler().format.replace(schema=known, options=options, guesses=guesses)
-        widening = Widening(reader, set(untyped), notes.get("sampled", ()))
-        schema = widening.run(self.sampler.scanner(pieces), pieces)
-        if first_values := set(untyped) - widening.untyped:
-            schema = self._with_target(schema, first_values)
-        self._notes["widens"] = _widening_notes(sorted(widening.untyped), widening.sampled)
+        reader = self.format_for(position, known, zone)
+        widening = Widening(reader, untyped, notes.get("sampled", ()))
+        widening.run(self.sampler.scanner(pieces), pieces)
+        learned_at = part_finder(widening.learned)
+        first_values = {str(place[0]) for place in untyped if learned_at(place) != NO_VALUE}
+        schema, left = as_logged(self._with_target(pyarrow.schema(widening.learned), first_values))
+        still_untyped = [place for place in left if place not in widening.filled]
+        self._notes["widens"] = _widening_notes(still_untyped, notes.get("sampled", ()))
         changed = [new for old, new in zip(known, schema, strict=True) if old != new]
         names = {column.name for column in changed}
         self._planned = end = self._with_shown({**position, **self._notes}, schema, pieces, names)
@@ -358,7 +388,7 @@ class Schemas:
         if added := [new for new in extended.schema if (new.name, new.type) not in before]:
             if may_widen:
                 old = self._notes.get("widens", {})
-                untyped = [*old.get("untyped", ()), *extended.untyped]
+                untyped = [*_untyped_in(self._notes), *extended.untyped]
                 self._notes["widens"] = _widening_notes(untyped, old.get("sampled", ()))
             self._note_taken(extended.taken)
             self._tell(f"added to the schema: {to_ddl(added)}")
@@ -454,6 +484,14 @@ def _notes_of(inferred: Inferred) -> dict[str, Any]:
     return {"widens": _widening_notes(inferred.untyped, inferred.cut), **shown, **taken}
 
 
-def _widening_notes(untyped: Collection[str], sampled: Collection[str]) -> dict[str, Any]:
-    notes = {"untyped": sorted(untyped), "sampled": sorted(sampled)}
+def _untyped_in(notes: Mapping[str, Any]) -> list[Place]:
+    """Only a typed target follows the first values inside a column. For others they are text."""
+    logged = notes.get("widens", {}).get("untyped", ())
+    places = [(entry,) if isinstance(entry, str) else tuple(entry) for entry in logged]
+    return [place for place in places if len(place) == 1 or "typed" in notes]
+
+
+def _widening_notes(untyped: Collection[Place], sampled: Collection[str]) -> dict[str, Any]:
+    entries = [list(place) if place[1:] else place[0] for place in untyped]
+    notes = {"untyped": sorted(entries, key=str), "sampled": sorted(sampled)}
     return {key: names for key, names in notes.items() if names}

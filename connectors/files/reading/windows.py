@@ -13,6 +13,9 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+import pyarrow
+
+from connectors.decoding.learner import Place, untyped_places, with_untyped
 from connectors.files.arguments import CheckedArguments
 from connectors.files.errors import FileChanged, FolderValueChanged
 from connectors.files.formats import Format
@@ -32,9 +35,10 @@ from connectors.files.reading.inference import Sampler
 from connectors.files.reading.left_out import LeftOutReport
 from connectors.files.reading.problems import record_named
 from connectors.files.reading.reader import Reader, Request
-from connectors.files.reading.scans import Scanner
+from connectors.files.reading.scans import Question, Scanner
 from connectors.files.reading.schemas import RULES, Schemas, logged_schema
 from connectors.files.reading.verification import verify_ranges
+from connectors.files.reading.widening import find_filled
 from connectors.files.reading.zones import DefaultZone, logged_zone
 from connectors.files.settings import check_metadata
 from connectors.tasks import as_dataframe
@@ -91,10 +95,29 @@ class WindowReader:
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
         """Return the plan's rows. Raise SourceChanged if a file differs from the plan."""
         request = self.build_request(plan, self.ranges_to_read(plan, skips), is_new=False)
-        request = replace(request, skips=self._skipped_names(skips))
+        request = replace(
+            request, skips=self._skipped_names(skips), untyped=self._find_untyped(plan, request)
+        )
         self._warn_of_changed_folder_values(request)
         with self.raising_file_changed(plan), self.adding_advice():
             return self.range_reader.read(self.spark, request, self.new_checker(request.pieces))
+
+    def _find_untyped(self, plan: Plan, request: Request) -> set[Place]:
+        """Return the places that a copy's target gets with the null type."""
+        if self.schemas is None or self._context is None or not self._context.is_copy:
+            return set()
+        if not (logged := self.schemas.untyped_for_target(plan.end)):
+            return set()
+        places = set(untyped_places(with_untyped(pyarrow.struct(request.schema), logged)))
+        is_replay = self.newest_plan is None or self.newest_plan.parts != plan.parts
+        if is_replay and self.spark is not None:
+            # With other options, tasks may read values that planning has not seen.
+            reader = self.schemas.format_for(plan.end, request.schema, request.default_zone)
+            look = partial(find_filled, reader, list(places))
+            questions = list(map(Question, request.pieces))
+            for filled in self.new_scanner(request.pieces).ask(look, questions):
+                places -= filled or set()
+        return places
 
     def rejects_frame(self) -> Frame:
         """Return the records that the last read has set aside."""

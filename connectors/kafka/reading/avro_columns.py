@@ -11,7 +11,8 @@ import pyarrow
 from connectors.decoding.arrow_types import map_leaves, spark_type
 from connectors.decoding.avro_types import BRANCH, column_type
 from connectors.decoding.json_values import path_of
-from connectors.decoding.message_types import wider_kind
+from connectors.decoding.kinds import to_kind, to_type
+from connectors.decoding.learner import widen
 from connectors.kafka.reading.avro_logical import defer_logical_types, unit_of
 from connectors.kafka.reading.avro_values import Columns
 from connectors.kafka.registry.avro_schemas import AvroSchema, matched
@@ -61,7 +62,11 @@ def widened(
     def merge(ours: Any, theirs: Any, path: str) -> Any:
         """Return our type with the fields that only theirs has."""
         if isinstance(ours, str) or isinstance(theirs, str) or ours["type"] != theirs["type"]:
-            return (wider_kind(ours, theirs) if retypes else None) or ours
+            return (
+                to_kind(widen(to_type(ours), to_type(theirs)))
+                if retypes and isinstance(ours, str)
+                else ours
+            )
         if ours["type"] != "struct":
             key = "elementType" if ours["type"] == "array" else "valueType"
             return ours | {key: merge(ours[key], theirs[key], f"{path}[]")}

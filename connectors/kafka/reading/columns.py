@@ -5,6 +5,7 @@ and a replay has the same columns. Besides the schema ids of `avro_input`, such 
 
     schema      The value's fields as DDL, if they come from JSON records.
     key_schema  The same for the key.
+    untyped     The places in `schema` that have had no value. A copy gives them the null type.
     new_copy    Present if this version began the log, for a pipeline without a transform.
     json_rules  For JSON, the mark that `connectors.decoding.released` describes.
     date_columns  For JSON, the target's columns of dates.
@@ -27,13 +28,9 @@ from connectors.decoding.date_columns import DATE_COLUMNS, date_columns_entry, l
 from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.inference import FIELDS_MAX
 from connectors.decoding.json_values import DELETED, JsonOptions, Note
-from connectors.decoding.message_types import (
-    MessageTypes,
-    extended,
-    kind_from_ddl,
-    kind_to_ddl,
-    with_json_marks,
-)
+from connectors.decoding.kinds import kind_from_ddl, kind_to_ddl, to_kind, to_type, with_json_marks
+from connectors.decoding.learner import add_fields, untyped_places, with_untyped
+from connectors.decoding.message_types import MessageTypes
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
 from connectors.decoding.released import MARK, NOTICE, is_released
 from connectors.decoding.shaping import Shape
@@ -69,6 +66,7 @@ logger = logging.getLogger(__name__)
 
 _LOGGED = {"value": "schema", "key": "key_schema"}
 _NEW_COPY = "new_copy"
+_UNTYPED = "untyped"
 UNREADABLE = (BadRecord, HeaderUnreadable, RecordsDamaged, SourceChanged)
 
 State = dict[str, Any]
@@ -78,7 +76,7 @@ Records = Callable[[], Chunks]
 def state_at(position: Json) -> State:
     """Return what a position says of the columns, if it has them for all topics together."""
     found: Any = position or {}
-    keys = *_LOGGED.values(), _NEW_COPY, *MARK, DATE_COLUMNS, *AVRO_STATE
+    keys = *_LOGGED.values(), _UNTYPED, _NEW_COPY, *MARK, DATE_COLUMNS, *AVRO_STATE
     return {key: found[key] for key in keys if key in found}
 
 
@@ -87,6 +85,14 @@ def _date_paths(decoding: Decoding, role: str, state: State) -> frozenset[Path]:
     names = logged_date_columns(state)
     parts = paths_in(decoding.kind(role)) if names and role == "value" else ()
     return frozenset(path for path, _ in parts if decoding.shape.renamed(*path).lower() in names)
+
+
+def _with_learned(state: State, kinds: dict[str, Any]) -> State:
+    found = state | {_LOGGED[role]: kind_to_ddl(kind) for role, kind in kinds.items()}
+    found.pop(_UNTYPED, None)
+    if "value" in kinds and (places := untyped_places(to_type(kinds["value"]))):
+        found[_UNTYPED] = list(map(list, places))
+    return found
 
 
 class _Kept(NamedTuple):
@@ -122,6 +128,7 @@ class TopicColumns:
         reads_deleted: bool = False,
     ) -> None:
         self._connection, self._decoding, self._topic = connection, decoding, topic
+        self._optional = optional
         self._ask_target, self._is_copy, self._reads_deleted = target, is_copy, reads_deleted
         settings = replace(connection.settings, decoding=decoding)
         settings = replace(settings, topics=(topic,), pattern=None) if topic else settings
@@ -193,6 +200,8 @@ class TopicColumns:
             self._follow(state)
             widens = before is None and self._is_copy and self.avro.derives and self._target.follows
             state |= self.avro.pinned(state, widens=widens)
+        if _UNTYPED in state and not self._target.is_typed:
+            del state[_UNTYPED]
         if self._learned:
             learned = self._learn(state, pieces, snapshot, records, in_tasks, is_planning=True)
             if learned is None:
@@ -227,7 +236,10 @@ class TopicColumns:
         given, ddl = self._decoding.kind(role), state.get(_LOGGED[role])
         if role not in self._learned or ddl is None:
             return given
-        return extended(given, kind_from_ddl(ddl))
+        logged = to_type(kind_from_ddl(ddl))
+        if role == "value" and self._is_copy:
+            logged = with_untyped(logged, list(map(tuple, state.get(_UNTYPED, ()))))
+        return to_kind(add_fields(to_type(given), logged))
 
     def _learn(
         self,
@@ -245,8 +257,7 @@ class TopicColumns:
         try:
             is_learned = in_tasks and self._learn_in_tasks(state, learner, records, in_tasks)
             if pieces and not is_learned:
-                with closing(self._decoded(learner.take, records())) as steps:
-                    any(learner.gives_up for _ in steps)
+                self._learn_in_driver(learner, records)
         except UNREADABLE:
             # The read reports such records. By then the window is logged, so they can be skipped.
             if learner.decoder is None:
@@ -263,12 +274,19 @@ class TopicColumns:
         self.has_schemas = "value" in types and types["value"].has_schemas
         if is_planning and "value" in types and not self.has_schemas:
             self._refuse_if_unrelated(state, learner)
-        found = state | {_LOGGED[role]: kind_to_ddl(kind) for role, kind in learner.kinds.items()}
+        found = _with_learned(state, learner.kinds)
         for role, kind in learner.kinds.items():
             self._reports.changed(role, self._kind(role, state), kind)
         if learner.kept is not None and pieces:
             self._kept = _Kept(found, tuple(pieces), learner.decoder, learner.kept)
         return found
+
+    def _learn_in_driver(self, learner: Learner, records: Records) -> None:
+        for _ in range(2):
+            with closing(self._decoded(learner.take, records())) as steps:
+                any(learner.gives_up for _ in steps)
+            if not learner.must_look_again:
+                return
 
     def _learn_in_tasks(
         self, state: State, learner: Learner, records: Records, in_tasks: InTasks
@@ -322,13 +340,14 @@ class TopicColumns:
         for role in self._learned:
             is_key = role == "key"
             found[role] = MessageTypes(
-                self._kind(role, state),
-                decoding.kind(role),
+                to_type(self._kind(role, state)),
+                to_type(decoding.kind(role)),
                 self._options(role, state),
                 adds=decoding.adds_columns or self._target_adds,
                 is_key=is_key,
                 shape=Shape() if is_key else decoding.shape,
                 target=TargetColumns() if is_key else self._target,
+                optional={name.lower() for name in (*self._optional, DELETED)},
             )
         return found
 

@@ -9,7 +9,7 @@ from difflib import get_close_matches
 from typing import Any
 
 from connectors.decoding.json_values import DELETED, UNMATCHED, Note
-from connectors.decoding.message_types import kind_to_ddl
+from connectors.decoding.kinds import kind_to_ddl
 from connectors.decoding.messages import JSON, inner_path, unmatched_keys
 from connectors.decoding.survey import OTHER, SEEN, Path, paths_in
 from connectors.kafka.cluster.settings import Decoding

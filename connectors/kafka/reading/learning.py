@@ -16,10 +16,12 @@ import pyarrow
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.inference import FIELDS_MAX
 from connectors.decoding.json_values import JsonOptions, Note
+from connectors.decoding.kinds import to_kind
+from connectors.decoding.learner import NO_VALUE
 from connectors.decoding.message_types import Evidence, MessageTypes
 from connectors.decoding.reason_arrays import has_role
 from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.survey import OTHER, SEEN, fields_in
+from connectors.decoding.survey import OTHER, OTHER_NULL, SEEN, fields_in
 from connectors.kafka.cluster.fetch import Undecodable, Unreadable
 from connectors.kafka.reading.decode import BatchDecoder, Parsed
 from windowlog.errors import BadArgument
@@ -27,7 +29,7 @@ from windowlog.errors import BadArgument
 if TYPE_CHECKING:
     from windowlog.rows.spill import Spill
 
-# The first guess is made from this many records. The others are looked at only if they do not fit.
+# The first guess is made from this many records. The others are looked at only if they differ.
 _SAMPLE_RECORDS = 1000
 # After so many values that are no JSON objects, the rest of the topic is not searched.
 _USELESS_MAX = 10_000
@@ -57,7 +59,7 @@ class Learner:
         kept: Spill | None,
     ) -> None:
         self._types, self._decoder_for = types, decoder_for
-        self.kinds = {role: one.known for role, one in types.items()}
+        self.kinds = {role: to_kind(one.known) for role, one in types.items()}
         self.decoder = decoder_for(self.kinds) if all(self.kinds.values()) else None
         self.kept = kept
         self.reason: str | None = None
@@ -70,14 +72,19 @@ class Learner:
         """Whether the topic plainly has another format."""
         return self.decoder is None and bool(self.reason) and self._useless >= _USELESS_MAX
 
+    @property
+    def must_look_again(self) -> bool:
+        """Whether the first batches were decoded before a field became a double."""
+        return self.kept is None and any(types.has_new_doubles for types in self._types.values())
+
     def begin(self, batch: pyarrow.RecordBatch) -> bool:
         """Guess the unknown types from a batch. Return whether there is a decoder now."""
         for role, types in self._types.items():
             records = batch[role].drop_null()
             for start in range(0, len(records), _SAMPLE_RECORDS):
-                if types.kind() is None:
+                if types.learned() == NO_VALUE:
                     types.see(records.slice(start, _SAMPLE_RECORDS))
-            if role == "value" and len(records) and types.kind() is None:
+            if role == "value" and len(records) and types.learned() == NO_VALUE:
                 self._useless += len(records)
                 self.reason = self.reason or _why_no_columns(records[0].as_py(), types.options)
         if batch["value"].null_count < len(batch) or "value" not in self._types:
@@ -91,6 +98,10 @@ class Learner:
             return
         while True:
             assert self.decoder is not None, "the types are known"
+            for role, types in self._types.items():
+                survey = self._parser(role).survey
+                assert survey is not None, "a role that is learned is watched"
+                survey.expect(types.usual_values(), notes_nulls=types.gains_empty_fields)
             parsed = self.decoder.parse(batch)
             for role, types in self._types.items():
                 self._see(types, role, parsed)
@@ -104,8 +115,8 @@ class Learner:
     def take_in_tasks(self, in_tasks: InTasks, decoder: BatchDecoder) -> bool:
         """Have tasks look at the whole window. Return False if one has met a fault in the records.
 
-        If the types change, the tasks look again. A field that has only been null is read as text,
-        for example, so one task may pass its words while another finds that it has numbers.
+        If the types change, the tasks look again. One task may find that a field needs a double,
+        for example, which would round the long integers of another.
         """
         while True:
             summaries = in_tasks(partial(_learn_in_task, self._types, decoder))
@@ -118,24 +129,31 @@ class Learner:
             if not self.rebuild():
                 return True
 
-    def _see(self, types: MessageTypes, role: str, parsed: Parsed) -> None:
+    def _parser(self, role: str) -> MessageDecoder:
         assert self.decoder is not None, "the types are known"
         parser = self.decoder.parsers[role]
         assert isinstance(parser, MessageDecoder), "the role is JSON"
+        return parser
+
+    def _see(self, types: MessageTypes, role: str, parsed: Parsed) -> None:
+        parser = self._parser(role)
         types.see_schemas(parser.schemas)
         if role == "value":
             self.seen.update(note[1] for note in parser.notes if note[0] == SEEN)
-        others = {(role, *note) for note in parser.notes if note[0] == OTHER} - self._heeded
-        if others and (types.adds or types.known is None) and types.kind() == self.kinds[role]:
+        others = {(role, *note) for note in parser.notes if note[0] in (OTHER, OTHER_NULL)}
+        has_new_keys = types.gains_fields and not others <= self._heeded
+        if has_new_keys and to_kind(types.learned()) == self.kinds[role]:
             self._heeded |= others
             types.see(parsed.records[role])
+        types.see(pyarrow.array(parser.unusual, pyarrow.binary()))
+        parser.unusual.clear()
         if parsed.reasons.null_count < len(parsed.reasons):
             is_bad = has_role(parsed.reasons, role)
             types.see(parsed.records[role].filter(is_bad), are_bad=True)
 
     def rebuild(self) -> bool:
         """Make a new decoder if the types have changed, and return whether they have."""
-        kinds = {role: types.kind() for role, types in self._types.items()}
+        kinds = {role: to_kind(types.learned()) for role, types in self._types.items()}
         if "key" in kinds:
             kinds["key"] = kinds["key"] or "string"
         if not all(kinds.values()) or (kinds == self.kinds and self.decoder is not None):

@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from connectors.decoding.learner import merge_guesses
 from connectors.decoding.text.converter import (
     OPTION_PARSERS,
     AmbiguousValue,
     Converter,
     Notation,
-    merge_types,
 )
 from connectors.decoding.text.notation import Guesses
 
@@ -255,7 +255,7 @@ def test_printed_floats_fit_the_type_that_is_inferred_from_them(numbers, form):
     ],
 )
 def test_types_merge_in_either_order(first, second, merged):
-    assert merge_types(first, second) == merge_types(second, first) == merged
+    assert merge_guesses(first, second) == merge_guesses(second, first) == merged
 
 
 @pytest.mark.parametrize(

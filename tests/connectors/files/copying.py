@@ -17,6 +17,10 @@ class Target(ListSink):
     def target_columns(self, table):
         return self.described
 
+    def prepare(self, schema):
+        self.prepared = schema
+        super().prepare(schema)
+
 
 class Copy:
     """Each run is a new driver, and gets the files that it is given."""
@@ -24,6 +28,7 @@ class Copy:
     def __init__(self, folder):
         self.folder, self.log, self.sink = folder / "in", folder / "log", Target()
         self.files = 0
+        self.spark = None
         self.folder.mkdir()
 
     def into(self, ddl="", **abilities):
@@ -50,7 +55,7 @@ class Copy:
             sinks={"out": self.sink},
             log=self.log,
             retry=RetryPolicy(run_attempts=1),
-        ).run(None, progress=False)
+        ).run(self.spark, progress=False)
         return self.sink.rows[before:]
 
     def run_with(self, fix, **arguments):

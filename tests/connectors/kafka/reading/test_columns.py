@@ -107,11 +107,16 @@ def test_a_copy_follows_fields_and_types_from_anywhere_in_a_window(copy, capsys)
     usual = [{"id": n, "price": 5, "note": None} for n in range(150)]
     copy.send(*usual, {"id": 150, "price": 1.5}, *usual, {"id": 151, "item": {"size": 1}}, *usual)
     copy.run()
-    assert copy.types() == {"id": "BIGINT", "price": "DECIMAL(30,1)", "item": "STRUCT(size BIGINT)"}
+    assert copy.types() == {
+        "id": "BIGINT",
+        "price": "DECIMAL(30,1)",
+        "note": "ENUM('no type yet')",
+        "item": "STRUCT(size BIGINT)",
+    }
     late = {"id": 152, "item": {"size": 2, "on": True}, "note": "2001-02-03"}
     copy.send(*usual, {"id": 2**70, "price": 0.125}, *usual, late, *usual)
     copy.run()
-    assert copy.sql("FROM t WHERE id >= 150 ORDER BY id") == [
+    assert copy.sql("SELECT id, price, item, note FROM t WHERE id >= 150 ORDER BY id") == [
         (150, Decimal("1.5"), None, None),
         (151, None, {"size": 1, "on": None}, None),
         (152, None, {"size": 2, "on": True}, date(2001, 2, 3)),
