@@ -175,9 +175,10 @@ class Inference:
         texts = pyarrow.array(values, TEXT)
         found = self._strings.infer_quoted(texts, column)
         if found == TIMESTAMP and not self._knows_zone:
-            # Without a time zone, the converter refuses the local times among the instants.
-            _, local_times = self._strings.convert(texts, TIMESTAMP, column or "")
-            return TEXT if local_times else found
+            try:
+                self._strings.convert(texts, TIMESTAMP, column or "")
+            except AmbiguousValue:
+                return TEXT  # There is a local time among the instants.
         return found
 
     def _number(self, values: Sequence[str], level: int, *, may_be_ids: bool) -> pyarrow.DataType:

@@ -529,8 +529,8 @@ class BatchDecoder:
 
     def _choose_form(self, forms: Sequence[Form], path: Path, sample: bytes) -> Form:
         """A value that the survey does not expect is left to Python, where the survey sees it."""
-        if self._survey and (usual := self._survey.usual.get(path[len(self._unwrap) :])):
-            return forms[0]._replace(pattern=usual.pattern, takes_empty=False)
+        if self._survey and (usual := self._survey.usual_by_path.get(path[len(self._unwrap) :])):
+            return forms[0]._replace(pattern=usual, takes_empty=False)
         return _most_frequent(forms, path[-1], sample)
 
     def _decoded(self, records: pyarrow.Array, layout: _Layout) -> pyarrow.Array:

@@ -5,7 +5,6 @@ A kind is a type in the form of `windowlog.rows.schema`. None stands for one tha
 
 from __future__ import annotations
 
-from functools import lru_cache
 from typing import Any
 
 import pyarrow
@@ -64,7 +63,6 @@ def _field_kind(field: pyarrow.Field) -> Any:
     return "json" if field.metadata == JSON else to_kind(field.type) or VOID
 
 
-@lru_cache
 def _scalar_kind(found: pyarrow.DataType) -> Any:
     return parse_ddl(to_ddl([pyarrow.field("_", found)]))["fields"][0]["type"]
 

@@ -42,7 +42,7 @@ from connectors.decoding.learner import (
     widen,
 )
 from connectors.decoding.shaping import Shape
-from connectors.decoding.survey import Path
+from connectors.decoding.survey import ANY_OBJECT
 from connectors.decoding.text.converter import DECIMAL, Converter, Notation
 from windowlog.rows.conversion import inner_types, is_number, is_text, lacks_type, leaves, shape_of
 from windowlog.wiring import TargetColumns
@@ -229,7 +229,7 @@ class MessageTypes:
             self._last = self.evidence(), kind
         return self._last[1]
 
-    def usual_values(self) -> dict[Path, str]:
+    def usual_values(self) -> dict[Place, str]:
         """Return `Survey.usual` for the fields whose types this window is still deciding.
 
         The decoder reads "12" and 12.0 as integers. Without this, such a value would count only
@@ -239,22 +239,26 @@ class MessageTypes:
             return {}
         known_at = part_finder(self.known)
         guessed_at = part_finder(self._guessed)
-        return {
-            tuple(filter(None, place)): pattern
-            for place, kind in parts_of(self.learned())
-            if kind != known_at(place) and not shape_of(kind)
-            if (pattern := self._usual_pattern(kind, guessed_at(place)))
-        }
+        usual = {}
+        for place, kind in parts_of(self.learned()):
+            guessed = guessed_at(place)
+            if kind == known_at(place) or shape_of(kind):
+                continue
+            if kind == TEXT:
+                usual |= _usual_for_text(guessed, place)
+            elif kind == guessed and not types.is_timestamp(kind):
+                usual[place] = plain_pattern(to_kind(kind), self.options)
+        return usual
 
-    def _usual_pattern(self, kind: pyarrow.DataType, guessed: pyarrow.DataType) -> str | None:
-        if kind != TEXT:
-            is_guess = kind == guessed and not types.is_timestamp(kind)
-            return plain_pattern(to_kind(kind), self.options) if is_guess else None
-        if guessed == BLANK:
-            return '" *"'
-        if all(leaf in (NO_VALUE, EMPTY_OBJECT) for leaf in leaves(guessed)):
-            return "null"
-        return None
+
+def _usual_for_text(guessed: pyarrow.DataType, place: Place) -> dict[Place, str]:
+    """Text takes any value, but a field may be read as text only for now, or as JSON."""
+    if guessed == BLANK:
+        return {place: '" *"'}
+    if all(leaf in (NO_VALUE, EMPTY_OBJECT) for leaf in leaves(guessed)):
+        return {place: "null"}
+    objects = [inner for inner, part in parts_of(guessed, place) if types.is_struct(part)]
+    return dict.fromkeys(objects[:1], ANY_OBJECT)
 
 
 class _NewFields:

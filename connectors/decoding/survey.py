@@ -12,12 +12,15 @@ from typing import Any, TypeAlias
 import pyarrow
 
 from connectors.decoding.json_values import DELETED, Note
+from connectors.decoding.learner import Place
 
 # The keys that lead to a value. The elements of an array have the path of the array.
 Path: TypeAlias = "tuple[str, ...]"
 # Each of these notes goes on with a path.
 SEEN, OTHER = "seen", "other"
 OTHER_NULL = "other null"
+# In `Survey.usual`, this stands for any object. As a pattern of bytes, it matches nothing.
+ANY_OBJECT = r"[^\x00-\xff]"
 # A batch decoder's pattern lists the other keys, and becomes slow if it is long.
 _LISTED_CHARACTERS_MAX = 600
 # Keys can be data, and then have no end.
@@ -45,7 +48,8 @@ class Survey:
     Attributes:
         only: If not None, the outermost other keys that matter, in lower case.
         count: The number of other keys that were noted. It also grows when `usual` changes.
-        usual: By its path, how a value is written that tells a learner nothing new.
+        usual: By its place, how a value is written that tells a learner nothing new.
+        usual_by_path: The same patterns, for the decoder of batches.
         notes_nulls: Whether another key that is null gets the note OTHER_NULL.
         has_met_unusual: Whether a record had a value that is not `usual`. The caller resets it.
     """
@@ -61,22 +65,24 @@ class Survey:
         self._unseen = {path: set(names) for path, names in self._names.items()}
         self._others: dict[Path, set[str]] = {path: set() for path in self._names}
         self.count = self._characters = 0
-        self.usual: dict[Path, re.Pattern[str]] = {}
+        self.usual: dict[Place, re.Pattern[str]] = {}
+        self.usual_by_path: dict[Path, str] = {}
         self.notes_nulls = False
         self.has_met_unusual = False
 
-    def expect(self, usual: Mapping[Path, str], *, notes_nulls: bool) -> None:
+    def expect(self, usual: Mapping[Place, str], *, notes_nulls: bool) -> None:
         """Set the attributes of these names."""
-        patterns = {path: re.compile(pattern) for path, pattern in usual.items()}
+        patterns = {place: re.compile(pattern) for place, pattern in usual.items()}
         if (patterns, notes_nulls) != (self.usual, self.notes_nulls):
             self.usual = patterns
+            self.usual_by_path = {tuple(filter(None, at)): pattern for at, pattern in usual.items()}
             self.notes_nulls = notes_nulls
             self.count += 1
 
     def check_usual(self, record: Any) -> None:
         """Set `has_met_unusual` if a parsed record has such a value."""
-        for path, pattern in self.usual.items():
-            if not _is_usual(record, path, pattern):
+        for place, pattern in self.usual.items():
+            if not _is_usual(record, place, pattern):
                 self.has_met_unusual = True
 
     def record(self, value: Any, path: Path = ()) -> None:
@@ -124,11 +130,13 @@ class Survey:
                 self._characters += len(key)
 
 
-def _is_usual(value: Any, path: Path, pattern: re.Pattern[str]) -> bool:
+def _is_usual(value: Any, place: Place, pattern: re.Pattern[str]) -> bool:
     if value is None:
         return True
-    if type(value) is list:
-        return all(_is_usual(one, path, pattern) for one in value)
-    if path:
-        return type(value) is dict and _is_usual(value.get(path[0]), path[1:], pattern)
+    if place and place[0] is None:
+        return type(value) is list and all(_is_usual(one, place[1:], pattern) for one in value)
+    if place:
+        return type(value) is dict and _is_usual(value.get(place[0]), place[1:], pattern)
+    if type(value) is dict:
+        return pattern.pattern == ANY_OBJECT
     return bool(pattern.fullmatch(f'"{value}"' if type(value) is str else str(value).lower()))

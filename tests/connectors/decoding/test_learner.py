@@ -106,6 +106,7 @@ def one_task_each(batches, learn):
     return [learn([batch]) for batch in batches]
 
 
+@pytest.mark.slow
 @given(days=feeds(), target=st.sampled_from(TARGETS), size=st.sampled_from([1, 2, 9]))
 @example(days_of([TIMES[2], INSTANTS[0]]), TARGETS[0], 1)
 @example(days_of([TIMES[0], INSTANTS[0]]), TARGETS[0], 9)
@@ -116,6 +117,7 @@ def test_a_folder_and_a_topic_give_the_same_rows_or_the_same_stop(days, target, 
     assert from_folder(days, target, size) == from_topic(days, target, size)
 
 
+@pytest.mark.slow
 @given(
     days=feeds(),
     target=st.sampled_from([*TARGETS, TargetColumns(), TargetColumns(adds=True)]),
@@ -125,12 +127,14 @@ def test_a_folder_and_a_topic_give_the_same_rows_or_the_same_stop(days, target, 
 @example(days_of(["12", '"12"']), TargetColumns(), False, True)
 @example(days_of(["1"], ["1.5", "1.50"]), TARGETS[0], False, True)
 @example(days_of(["9007199254740993", "1e-30"]), TARGETS[0], False, False)
+@example(days_of(['[{"x":1}]', '"007"']), TARGETS[1], True, True)
+@example(days_of(["null", "[]"]), TargetColumns(), False, True)
 def test_the_borders_of_batches_and_tasks_decide_nothing(days, target, in_tasks, is_native):
+    # Arrow's parser needs a batch of at least two records.
+    days = [[record for record in records for _ in range(2)] for records in days]
     whole = from_topic(days, target)
-    with (
-        patch("connectors.decoding.messages.NATIVE_RECORDS_MIN", 1 if is_native else 64),
-    ):
-        assert from_topic(days, target, size=1, in_tasks=in_tasks) == whole
+    with patch("connectors.decoding.messages.NATIVE_RECORDS_MIN", 2 if is_native else 64):
+        assert from_topic(days, target, size=2, in_tasks=in_tasks) == whole
 
 
 @pytest.mark.parametrize("source", [from_folder, from_topic])
