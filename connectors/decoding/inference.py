@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import unicodedata
 from collections.abc import Collection, Iterable, Sequence
 from functools import reduce
@@ -118,8 +119,14 @@ class Inference:
     def _columns(self, objects: _Objects, known: Collection[str]) -> dict[str, list[str]]:
         """Return the keys of each column. Names ignore case, so E beside e becomes E__2."""
         found: dict[str, list[str]] = {}
+        known_keys = set(map(name_key, known))
+        unnumbered = {re.sub(r"__\d+\Z", "", name): name for name in known}
+        own_columns = {key: name for key, name in unnumbered.items() if name_key(key) in known_keys}
+        own_columns |= {name: name for name in known}
         for keys in spellings(objects).values():
-            if len(keys) > 1 and any(len(one.keys() & keys) > 1 for one in objects):
+            if all(key in own_columns for key in keys):
+                found |= {own_columns[key]: [key] for key in keys}
+            elif len(keys) > 1 and any(len(one.keys() & keys) > 1 for one in objects):
                 first, *others = sorted(keys, key=lambda key: (key in known, key), reverse=True)
                 found |= {first: [first]} | {f"{k}__{n}": [k] for n, k in enumerate(others, 2)}
             else:

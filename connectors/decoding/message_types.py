@@ -239,7 +239,7 @@ class MessageTypes:
             return {}
         known_at = part_finder(self.known)
         guessed_at = part_finder(self._guessed)
-        usual = {}
+        usual: dict[Place, str] = {}
         for place, kind in parts_of(self.learned()):
             guessed = guessed_at(place)
             if kind == known_at(place) or shape_of(kind):

@@ -192,7 +192,7 @@ class Widening:
         found_at = part_finder(record, name_key)
 
         def choose(place: Place, known: pyarrow.DataType) -> pyarrow.DataType | None:
-            if place and place[0] not in self._format.guesses:
+            if place and str(place[0]) not in self._format.guesses:
                 return known
             seen = found_at(place)
             if place in self._untyped:
