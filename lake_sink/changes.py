@@ -28,7 +28,7 @@ from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_KEY
 from windowlog.rows.history import VALID_FROM, VALID_TO
 from windowlog.rows.modes import WriteMode
 from windowlog.rows.pieces import ROW_BYTES, by_key, distinct, map_slices, piece_bytes
-from windowlog.rows.row_numbers import filtered, positions, taken
+from windowlog.rows.row_numbers import filtered, positions
 from windowlog.rows.spill import Spill
 
 
@@ -127,9 +127,12 @@ class _Mirror(Derived):
             found = stored(field.name).of(keys)
             pairs = matches(self._key, found, as_stored(table, keys))
             places = compute.index_in(positions(len(keys)), pairs["new"])
-            if places.null_count:
+            if places.null_count and not changes.are_records(rows):
                 raise changes.no_stored_value(keys, places.to_pylist().index(None), field)
-            found = taken(found, pairs["stored"].take(places))
+            numbers = pairs["stored"].take(places).to_pylist()
+            found = changes.values_at(found.select([field.name]), numbers)
+            if found[0].null_count == len(found):  # The frame's column may have no type yet.
+                return pyarrow.chunked_array([pyarrow.nulls(len(found), field.type)])
             return conformed(found, pyarrow.schema([field]))[0]
 
         net = changes.net_effect(rows, self._key, values, *self._order_by)

@@ -15,16 +15,19 @@ import pyarrow.types as arrow
 
 from jdbc_sink.errors import MirrorHasTrigger, TargetUnsuitable
 from jdbc_sink.mirrors.sharing import SharedTables, count_current_rows, refuse_old_snapshot
+from jdbc_sink.mirrors.stored_json import parse_stored_json
 from jdbc_sink.modes import Mode, Upsert
 from jdbc_sink.values import per_second
 from jdbc_sink.writing.stored_rows import StoredRows
+from windowlog.access.sql.databases.names import fold
+from windowlog.caller import words
 from windowlog.errors import HistoryInDoubt, warn
 from windowlog.ownership.sharing import Risk
 from windowlog.rows import changes, history, keyless
 from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
 from windowlog.rows.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
 from windowlog.rows.pieces import by_key, in_key_order, map_slices
-from windowlog.rows.row_numbers import filtered, integers, numbered, positions, taken
+from windowlog.rows.row_numbers import filtered, numbered, positions, taken
 from windowlog.rows.spill import Spill
 
 if TYPE_CHECKING:
@@ -158,9 +161,10 @@ class Changes:
 
     def _completed(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
         """If a row has become a dead letter, so do its updates that lack a large value."""
+        stored = partial(self._unchanged, writer, transact, changes.are_records(rows))
         while True:
             try:
-                return self._derive(rows, writer, partial(self._unchanged, writer, transact))
+                return self._derive(rows, writer, stored)
             except changes.NoStoredValue:
                 if not writer.target.policy.dead_letters:
                     raise
@@ -237,20 +241,29 @@ class Changes:
         own.write(connection, writer, _converted(others, rows), window)
 
     def _unchanged(
-        self, writer: Writer, transact: Transact, keys: pyarrow.Table, field: pyarrow.Field
+        self,
+        writer: Writer,
+        transact: Transact,
+        are_records: bool,
+        keys: pyarrow.Table,
+        field: pyarrow.Field,
     ) -> pyarrow.ChunkedArray:
         schema = _converted(writer, pyarrow.schema([field]).empty_table()).schema
-        read, keys = partial(self._current, writer, schema), _converted(writer, keys)
+        read = partial(self._current_or_null if are_records else self._current, writer, schema)
+        keys = _converted(writer, keys)
         stored = transact(partial(read, keys))
         self._reads.append(read)
         self._seen.add(keys.add_column(0, DIGEST, history.digests(stored)))
+        if stored[0].null_count == len(stored):  # The frame's column may have no type yet.
+            return pyarrow.chunked_array([pyarrow.nulls(len(stored), field.type)])
         # The values pass through the conversion again, which must not change them.
         with suppress(pyarrow.ArrowException):
             values = map_slices(lambda some: some.cast(pyarrow.schema([field])), stored)
             if values.schema == schema or _converted(writer, values) == stored:
                 return values[0]
         lacks = f"an update lacks the unchanged value of {field.name}"
-        raise BadChanges(f"{lacks}, which the table stores in another type", changes.SEND_ALL)
+        remedy = _advise_declaring() if are_records else changes.SEND_ALL
+        raise BadChanges(f"{lacks}, which the table stores in another type", remedy)
 
     def _current(
         self, writer: Writer, schema: pyarrow.Schema, keys: pyarrow.Table, connection: Connection
@@ -260,11 +273,34 @@ class Changes:
             places, rows = table.find(keys, schema, self.open_end, _UNCHANGED_AT_ONCE)
         except BadChanges as error:
             raise BadChanges(str(error), changes.SEND_ALL) from None
-        found = {place: at for at, place in enumerate(integers(places))}
-        numbers = [found.get(place) for place in range(len(keys))]
+        numbers = compute.index_in(positions(len(keys)), places).to_pylist()
         if None in numbers:
             raise changes.no_stored_value(keys, numbers.index(None), schema.field(0))
         return taken(rows, numbers)
+
+    def _current_or_null(
+        self, writer: Writer, schema: pyarrow.Schema, keys: pyarrow.Table, connection: Connection
+    ) -> pyarrow.Table:
+        """A topic's record may be the first of its key, and a check has not created the column."""
+        target = writer.target
+        database = target.database
+        field = schema.field(0)
+        columns = (
+            database.catalog.columns(connection, target.name) if target.exists(connection) else {}
+        )
+        if fold(field.name) not in columns:
+            return changes.values_at(schema.empty_table(), [None] * len(keys))
+        stored_type = database.types.arrow_type(columns[fold(field.name)].type)
+        is_json = arrow.is_nested(field.type) and not arrow.is_nested(stored_type)
+        if is_json or arrow.is_null(field.type):
+            schema = pyarrow.schema({field.name: pyarrow.string()})
+        try:
+            places, rows = StoredRows(connection, target).find(keys, schema, self.open_end)
+            if is_json:
+                rows = map_slices(partial(parse_stored_json, field=field), rows)
+        except BadChanges as error:
+            raise BadChanges(str(error), _advise_declaring()) from None
+        return changes.values_at(rows, compute.index_in(positions(len(keys)), places).to_pylist())
 
     @contextmanager
     def refusing(self) -> Iterator[None]:
@@ -346,6 +382,10 @@ class History(Changes):
             rows = pyarrow.concat_tables([rows, stored], promote_options="default")
         rest = history.edited(rows.select(list(writer.kinds)), others)
         return _in_mode(writer, order_by=None).write(connection, rest, window)
+
+
+def _advise_declaring() -> str:
+    return f"Declare the field in {words().schema} with a type that holds the stored values."
 
 
 def _in_mode(writer: Writer, **options: Any) -> Writer:

@@ -45,7 +45,8 @@ SEND_ALL = (
 )
 
 # Given keys and a column, it returns that column's stored values in the same order. It is called
-# for each range of keys, and may return a mapped column.
+# for each range of keys, and may return a mapped column. For a key without a row, it gives NULL if
+# the changes `are_records`, and otherwise raises `no_stored_value`.
 Stored = Callable[[pyarrow.Table, pyarrow.Field], pyarrow.Array | pyarrow.ChunkedArray]
 
 
@@ -169,6 +170,7 @@ def net_effect(
     """
     order = _order(changes, key)
     if order_by is not None:
+        refuse_partial_records(changes, order_by)
         order = order.append_column(_VERSION, changes[order_by])
     truncations = filtered(order, lambda some: compute.equal(some[OPERATION], "truncate"))
     is_last, marks = zeros(len(changes))
@@ -209,6 +211,20 @@ def split_incomplete(
     return _marked(changes, compute.invert(marks).cast("int8")), _marked(
         changes, marks.cast("int8")
     )
+
+
+def refuse_partial_records(changes: pyarrow.Table, order_by: str) -> None:
+    """Raise BadChanges if records lack values, since they might get those of a losing version."""
+    if changes[UNCHANGED].null_count < len(changes) and are_records(changes):
+        finding = f"records that keep the values of missing fields cannot be ordered by {order_by}"
+        raise BadChanges(finding, f"Remove {words().order_by}, so that the topic orders them.")
+
+
+def values_at(values: pyarrow.Table, numbers: Any) -> pyarrow.Table:
+    """Take these rows of a table with one column, and NULL where the number is None."""
+    null = pyarrow.nulls(1, values.field(0).type)
+    padded = pyarrow.table([pyarrow.chunked_array([*values[0].chunks, null])], values.column_names)
+    return taken(padded, pyarrow.chunked_array([numbers], "int64").fill_null(len(values)))
 
 
 def no_stored_value(keys: pyarrow.Table, at: int, field: pyarrow.Field) -> BadChanges:
@@ -299,7 +315,7 @@ def _filled(
         for origin in (origins[at] for at in _numbers(rows) if origins[at] < 0):
             asked[~origin] = 1
         keys = _marked(numbered(changes.select(list(key)), _AT), marks)
-        answers = Spill()
+        answers = Spill([pyarrow.table({field.name: pyarrow.nulls(1, field.type)})])
         for (some,) in by_key(key, keys, row_bytes=KEY_BYTES) if len(keys) else ():
             for place, at in enumerate(_numbers(some), len(changes) + answers.row_count):
                 asked[at] = place
@@ -318,15 +334,21 @@ def _numbers(rows: pyarrow.Table) -> Iterator[int]:
 
 
 def _origins(order: pyarrow.Table, key: Sequence[str], name: str, count: int) -> memoryview:
-    """Find the value of each row: in row n, or for ~n in the table, at n's key."""
-    origins, _ = zeros(count)
+    """Find each row's value: in row n, for ~n in the table at n's key, or NULL for `count`."""
+    origins, _ = zeros(count + 1)
+    origins[count] = count
     # First each row that needs it points to the one before it with the same key.
     for (piece,) in by_key(key, order, row_bytes=KEY_BYTES):
         latest: dict[tuple[Any, ...], int] = {}
+        deleted: set[tuple[Any, ...]] = set()
         for operation, lacking, at, *values in _in_order(piece, OPERATION, UNCHANGED, _AT, *key):
-            before = latest.pop(row_key := tuple(values), ~at)
+            row_key = tuple(values)
+            begins_anew = operation == "upsert" and row_key in deleted
+            before = latest.pop(row_key, count if begins_anew else ~at)
             origins[at] = before if operation == "delete" or name in (lacking or ()) else at
-            if operation != "delete":
+            if operation == "delete":
+                deleted.add(row_key)
+            else:
                 latest[row_key] = at
     moved = None, 0
     for operation, position, at in _in_order(order, OPERATION, POSITION, _AT):

@@ -137,7 +137,7 @@ def versions(
     columns. If it has further columns or wider types, so has the result. `where` begins warnings.
     """
     mode, schema = checked(mode, rows.schema), versions_schema(rows.schema, mode)
-    found = events(rows, mode, partial(_current_values, stored, schema))
+    found = events(rows, mode, partial(_current_values, stored, schema, changes.are_records(rows)))
     if not len(rows):
         return schema.empty_table()
     for name in (*mode.key, VALID_FROM):
@@ -165,6 +165,8 @@ def events(rows: pyarrow.Table, mode: WriteMode, current: changes.Stored) -> Eve
     """Give each row its time, and the values that it lacks. Raises BadChanges."""
     mode, schema = checked(mode, rows.schema), versions_schema(rows.schema, mode)
     if _has_changes(rows.schema):
+        if mode.order_by not in (changes.COMMITTED_AT, POSITION):
+            changes.refuse_partial_records(rows, str(mode.order_by))
         rows = changes.completed(rows, mode.key, current)
     others, truncations = Spill(), Spill()
     for some in slices(rows):
@@ -298,7 +300,11 @@ def _joined(rows: pyarrow.Table, stored: pyarrow.Table) -> pyarrow.Table:
 
 
 def _current_values(
-    stored: Stored, schema: pyarrow.Schema, keys: pyarrow.Table, field: pyarrow.Field
+    stored: Stored,
+    schema: pyarrow.Schema,
+    are_records: bool,
+    keys: pyarrow.Table,
+    field: pyarrow.Field,
 ) -> pyarrow.ChunkedArray:
     key, kind = keys.column_names, schema.field(VALID_FROM).type
     # Any time will do, since current versions are never left out.
@@ -308,9 +314,9 @@ def _current_values(
     wanted = set(_keys(keys, key))
     places = {each: at for at, each in enumerate(_keys(found, key)) if each in wanted}
     numbers = [places.get(each) for each in _keys(keys, key)]
-    if None in numbers:
+    if None in numbers and not are_records:
         raise changes.no_stored_value(keys, numbers.index(None), field)
-    values = taken(found.select([field.name]), numbers)
+    values = changes.values_at(found.select([field.name]), numbers)
     return map_slices(lambda some: some.cast(pyarrow.schema({field.name: field.type})), values)[0]
 
 
