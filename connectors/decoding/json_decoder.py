@@ -48,6 +48,7 @@ class JsonDecoder:
         options = options or JsonOptions()
         self.notes: set[Note] = set()
         self._has_unmatched = False
+        self._is_framed = options.is_framed
         self._given = schema, pairs, options
         self._kind, self._unwrap = schema, options.unwrap
         self._names, self._respellings = lower_names(schema), respellings(schema)
@@ -64,7 +65,7 @@ class JsonDecoder:
         if data is None:
             return None, None
         try:
-            return self._decode(as_utf8(bytes(data))), None
+            return self._decode(as_utf8(bytes(data), is_framed=self._is_framed)), None
         except Unfit as why:
             return None, why.reason
 

@@ -64,6 +64,7 @@ class JsonOptions:
     Attributes:
         keeps_digits: Whether the types were inferred. A value is then bad if its type would drop
             digits, as a double does with a long number, and an integer with "007".
+        is_framed: Whether any JSON may follow a registry's header. Otherwise it could be Avro.
         declared_fields: The fields of a declared schema, if the record's others were inferred.
         is_released: Whether the rules in `released` apply.
         date_paths: The keys that lead to each value for one of the `date_columns`.
@@ -74,6 +75,7 @@ class JsonOptions:
     time_zone: str | None = None
     truncate_nanos: bool = False
     keeps_digits: bool = False
+    is_framed: bool = False
     declared_fields: frozenset[str] | None = None
     is_released: bool = False
     date_paths: frozenset[tuple[str, ...]] = frozenset()
@@ -543,11 +545,11 @@ def _is_utf8(text: str) -> bool:
     return True
 
 
-def as_utf8(data: bytes) -> bytes:
+def as_utf8(data: bytes, *, is_framed: bool = False) -> bytes:
     """Remove a schema registry's header or a byte order mark. JSON cannot start like either."""
     if data.startswith(b"\0") and len(data) > REGISTRY_HEADER_BYTES:
         data = data[REGISTRY_HEADER_BYTES:]
-        if not data.lstrip().startswith(b"{"):
+        if not (is_framed or data.lstrip().startswith(b"{")):
             raise Unfit(
                 Reason(
                     "starts like a schema registry's header, but no JSON object follows",

@@ -208,7 +208,7 @@ class MessageTypes:
         parse, keys, values, last = JsonParser(), self.options.unwrap, [], None
         for data in records.drop_null().to_pylist():
             with suppress(Unfit):
-                document, schema = parse(as_utf8(data)), None
+                document, schema = parse(as_utf8(data, is_framed=self.options.is_framed)), None
                 if is_envelope(document):
                     schema = document["schema"]
                     document = document if keys[:1] == ("payload",) else document["payload"]

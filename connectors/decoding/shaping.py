@@ -87,6 +87,18 @@ class Shape:
             return {"type": "struct", "fields": [column for _, _, column in self._chosen(kind)]}
         return kind and _distinct(kind)
 
+    def paths(self, kind: Any) -> dict[str, tuple[str, ...]]:
+        """Return the keys that lead to each column, as the records spell them."""
+        paths = {}
+        for _, numbers, column in self._chosen(kind):
+            inner = kind
+            keys = []
+            for number in numbers:
+                keys.append(inner["fields"][number]["name"])
+                inner = inner["fields"][number]["type"]
+            paths[column["name"]] = tuple(keys)
+        return paths
+
     def unused(self, kind: Any) -> Iterator[tuple[str, str]]:
         """Yield the argument and the name for each name that no field has."""
         found = list(self._all(kind))
