@@ -9,6 +9,8 @@ and a replay has the same columns. Besides the schema ids of `avro_input`, such 
     new_copy    Present if this version began the log, for a pipeline without a transform.
     json_rules  For JSON, the mark that `connectors.decoding.released` describes.
     date_columns  For JSON, the target's columns of dates.
+
+`value_format.py` adds an entry if a registry says that the values are not Avro.
 """
 
 from __future__ import annotations
@@ -50,6 +52,12 @@ from connectors.kafka.reading.decode import BatchDecoder, Parsed
 from connectors.kafka.reading.field_reports import FieldReports
 from connectors.kafka.reading.learning import InTasks, Learner
 from connectors.kafka.reading.readers import Reading
+from connectors.kafka.reading.value_format import (
+    UNDECIDED,
+    VALUE_FORMAT,
+    find_value_format,
+    with_json_values,
+)
 from windowlog.access.threads import ThreadPool
 from windowlog.errors import KitError, SourceChanged, tell
 from windowlog.ownership.guesses import refuse_unrelated_columns
@@ -76,7 +84,7 @@ Records = Callable[[], Chunks]
 def state_at(position: Json) -> State:
     """Return what a position says of the columns, if it has them for all topics together."""
     found: Any = position or {}
-    keys = *_LOGGED.values(), _UNTYPED, _NEW_COPY, *MARK, DATE_COLUMNS, *AVRO_STATE
+    keys = (*_LOGGED.values(), _UNTYPED, _NEW_COPY, *MARK, DATE_COLUMNS, *AVRO_STATE, VALUE_FORMAT)
     return {key: found[key] for key in keys if key in found}
 
 
@@ -127,9 +135,18 @@ class TopicColumns:
         optional: Collection[str] = (),
         reads_deleted: bool = False,
     ) -> None:
-        self._connection, self._decoding, self._topic = connection, decoding, topic
+        self._connection = connection
+        self._topic = topic
         self._optional = optional
+        # What the registry has said of the values, if the arguments call them Avro.
+        self._value_format: str | None = None
         self._ask_target, self._is_copy, self._reads_deleted = target, is_copy, reads_deleted
+        self._set_up(decoding)
+
+    def _set_up(self, decoding: Decoding) -> None:
+        self._decoding = decoding
+        connection = self._connection
+        topic = self._topic
         settings = replace(connection.settings, decoding=decoding)
         settings = replace(settings, topics=(topic,), pattern=None) if topic else settings
         self._place = ", ".join(settings.topics) or str(
@@ -138,7 +155,7 @@ class TopicColumns:
         self.avro = AvroInput(settings, connection.name) if decoding.registry else None
         self.avro_columns: dict[str, Columns] = {}
         self._warnings = ValueWarnings(decoding)
-        self._reports = FieldReports(connection.name, topic, decoding, optional)
+        self._reports = FieldReports(connection.name, topic, decoding, self._optional)
         # The roles whose types come from JSON records.
         self._learned = [
             role
@@ -161,6 +178,36 @@ class TopicColumns:
     def learns(self) -> bool:
         """Whether planning must look at every record."""
         return bool(self._learned)
+
+    @property
+    def reads_json(self) -> bool:
+        """Whether the values are JSON, according to the arguments or the registry."""
+        return self._decoding.value == JSON
+
+    def choose_format(
+        self, before: Json, pieces: Sequence[OffsetRange], snapshot: Snapshot
+    ) -> None:
+        """Ask the registry whether the values are JSON instead of Avro, unless that is settled."""
+        is_logged = before is not None and self.knows(before)
+        if is_logged and state_at(before).get(VALUE_FORMAT) != UNDECIDED:
+            return
+        if self._decoding.value == AVRO and self._value_format != AVRO:
+            topics = [self._topic] if self._topic else sorted(snapshot.topics)
+            try:
+                self._value_format = find_value_format(self._connection, topics, pieces)
+            except UNREADABLE:
+                self._value_format = UNDECIDED  # The read reports such records.
+            self._follow_format({VALUE_FORMAT: self._value_format})
+
+    def _note_format(self, state: State) -> None:
+        if self._value_format == AVRO:
+            state.pop(VALUE_FORMAT, None)
+        elif self._value_format is not None:
+            state[VALUE_FORMAT] = self._value_format
+
+    def _follow_format(self, state: State) -> None:
+        if state.get(VALUE_FORMAT) == JSON and self._decoding.value == AVRO:
+            self._set_up(with_json_values(self._decoding))
 
     @cached_property
     def _target(self) -> TargetColumns:
@@ -187,9 +234,11 @@ class TopicColumns:
         Raises BadArgument, ColumnsUnknown or TableUnknown rather than return unusable columns.
         """
         self._kept = None
+        self.choose_format(before, pieces, snapshot)
         state = state_at(before)
         if self._replayed is not None and self._replayed[0] == state:
             state = dict(self._replayed[1])
+        self._note_format(state)
         state |= self._json_mark(before)
         if before is None and self._is_copy and self._decoding.roles(JSON, AVRO):
             state[_NEW_COPY] = True
@@ -216,7 +265,7 @@ class TopicColumns:
         """Return the mark for a new plan of JSON, and say so if it is the log's first."""
         if not self._decoding.roles(JSON):
             return {}
-        if is_released(before) and self.knows(before):
+        if is_released(before) and self.knows(before) and VALUE_FORMAT not in state_at(before):
             tell(f"Input {self._connection.name}, topic {self._place}: {NOTICE}", logger)
         # A window is often logged without `epoch_unit`, and replayed once an error has advised it.
         return MARK | date_columns_entry(before, self._target)
@@ -224,6 +273,7 @@ class TopicColumns:
     def knows(self, state: Json) -> bool:
         """Tell whether this state, or a position with it, gives the columns."""
         found = state_at(state)
+        self._follow_format(found)
         if self.avro is not None and not self.avro.is_pinned(found):
             return False
         return all(self._kind(role, found) is not None for role in self._learned)
@@ -381,6 +431,7 @@ class TopicColumns:
     def for_replay(self, state: Json, pieces: Sequence[OffsetRange], records: Records) -> State:
         """Return a logged state with the columns that it lacks because the arguments changed."""
         logged = state_at(state)
+        self._follow_format(logged)
         if all(_LOGGED[role] in logged for role in self._learned):
             return logged
         if self._replayed is None or self._replayed[0] != logged:

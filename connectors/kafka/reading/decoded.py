@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.messages import JSON, SHOWN
+from connectors.decoding.messages import SHOWN
 from connectors.decoding.spark_types import spark_columns
 from connectors.kafka.cluster.ranges import Chunks, place_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
@@ -183,7 +183,7 @@ class Decoded:
     def _in_tasks(
         self, reading: Reading, spark: SparkSession, end: Json, window_id: str
     ) -> tuple[Frame, Frame]:
-        if self._decoding.value == JSON:
+        if self._columns.reads_json:
             self._check_samples(reading, end, window_id)
         decoder = self._begin(end, for_tasks=True)
         decoding, caches = decoder.decoding, decoder.decoding.sets_aside

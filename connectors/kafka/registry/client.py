@@ -147,6 +147,13 @@ class Registry:
         answer = self._call(f"{_path(subject)}/versions/latest", "id")
         return None if answer is None else int(answer["id"])
 
+    def latest_format(self, subject: str) -> str | None:
+        """Return the type of the subject's latest version, such as "JSON", if the user sees one."""
+        with _ignoring(DENIED):
+            if answer := self._call(f"{_path(subject)}/versions/latest", "id"):
+                return str(answer.get("schemaType") or "AVRO")
+        return None
+
     def version_ids(self, subject: str, *, having: str = "") -> Iterator[int]:
         """Yield the ids of the subject's versions whose text has `having`, newest first."""
         latest = self._call(f"{_path(subject)}/versions/latest", "id")
