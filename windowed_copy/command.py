@@ -72,7 +72,9 @@ ExcludeColumns = Annotated[
 ]
 Flatten = Annotated[bool, _declare_switch("--flatten", "Make columns of nested JSON fields.")]
 Rename = Annotated[Repeated, _declare_option("OLD=NEW", "Rename a topic's field. Repeatable.")]
-Key = Annotated[Repeated, _declare_option("A,B", "Keep one row for each key.")]
+Key = Annotated[
+    Repeated, _declare_option("A,B", "Keep one row for each key, or for each @record_key.")
+]
 OrderBy = Annotated[str, _declare_option("COLUMN", "Its greatest value wins for a key.")]
 Deletes = Annotated[
     str, _declare_option("apply|ignore", "Whether a topic's tombstones delete rows.")
@@ -172,7 +174,8 @@ def copy(
       -s on_committed=move:done   Move files away once they are loaded.
       -s start=2026-06-01         Begin at this value of --cursor.
       -s lag_s=10                 Wait this long for rows that commit late.
-      -s schema_registry=URL      Read a topic of Avro.
+      -s schema_registry=URL      Read a topic of Avro or framed JSON.
+      -s missing_fields=keep      Keep stored values that a record lacks.
 
     \b
     Common options of the target:

@@ -26,7 +26,7 @@ from windowlog.ownership.rulings import Ruling, judge_all_rows, request_for
 
 # Each of these keeps data out of the target, or keeps stored data as it is.
 _PROTECTING_ARGUMENTS = ("exclude", "exclude_columns", "columns", "query", "insert_only")
-_PROTECTING_PAIRS = {"other_rows=keep", "deletes=ignore"}
+_PROTECTING_PAIRS = {"other_rows=keep", "deletes=ignore", "missing_fields=keep"}
 _NAMES_TRIED = 20
 
 

@@ -24,6 +24,8 @@ WRITE_FLAGS = (
 def build_write_options(request: CopyRequest, frames: Frames) -> dict[str, Any]:
     """Return the sink's mode and `evolve` as the flags give them, and the options from -t."""
     options = request.line.mode_options
+    if frames.have_own_keys:
+        options.pop("key", None)
     if request.line.evolve:
         options["evolve"] = "widen"
     options |= request.target.options

@@ -89,11 +89,13 @@ class Frames:
         are_per_table: There is one frame for each table of the source.
         are_keyed_changes: The input turns its records into upserts and deletes by --key.
         are_raw_records: The rows have the undecoded key, value, headers and timestamp of records.
+        have_own_keys: --key names no columns, so the sink takes each frame's own key.
     """
 
     are_per_table: bool = False
     are_keyed_changes: bool = False
     are_raw_records: bool = False
+    have_own_keys: bool = False
 
 
 @known_arguments
