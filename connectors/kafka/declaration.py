@@ -24,6 +24,8 @@ from windowlog.rows.changes import RESERVED
 
 _URL = re.compile(r"kafka://(?P<brokers>[^/@]+)(?:/(?P<topics>[\w.*?-]+(?:,[\w.*?-]+)*))?/?")
 _FORMATS_WITH_FIELDS = ("json", "avro")
+# As in `keyed/settings.py`, which is too slow to import for a command line.
+_RECORD_KEY = "@record_key"
 _UPSERT_ONLY_OPTIONS = {"delete", "insert_only"}
 # A key is written once in each window, so a backlog in larger windows costs the target less.
 _KEYED_WINDOW_BYTES = 2**30
@@ -71,6 +73,7 @@ class KafkaSource(NamesTopics):
         if request.line.deletes:
             _check_mode_applies_deletes(request)
         options = _build_input_options(request)
+        _check_keyed_options(request.line, options)
         if pattern := build_topic_pattern(source, request.line.exclude):
             return Call("connectors.KafkaInput", (source.place,), {"pattern": pattern} | options)
         topics: str | list[str] | dict[str, str]
@@ -87,6 +90,7 @@ class KafkaSource(NamesTopics):
         return Frames(
             are_keyed_changes="primary_key" in input_call.options,
             are_raw_records=input_call.options["value"] in ("bytes", "utf8"),
+            have_own_keys=input_call.options.get("primary_key") == [_RECORD_KEY],
         )
 
     def fall_back(self, line: CommandLine, error: BadArgument) -> CommandLine | None:
@@ -236,6 +240,25 @@ def _check_mode_applies_deletes(request: CopyRequest) -> None:
             f"--deletes keeps the latest record of each key, and takes no such -t {conflicts[0]}.",
             ("keep the latest record of each key", request.line.without(*conflicts)),
             ("stop at a tombstone instead", request.line.without("deletes")),
+        )
+
+
+def _check_keyed_options(line: CommandLine, input_options: dict[str, Any]) -> None:
+    """Refuse flags that rule out the records' own keys, or keeping the values of missing fields."""
+    if _RECORD_KEY in line.key and line.changes:
+        raise UsageError(
+            "With --changes, each table has the key of its records already.",
+            ("copy without --key", line.with_flags(key=())),
+        )
+    if _RECORD_KEY in line.key and "primary_key" not in input_options:
+        raise UsageError(
+            f"--key {_RECORD_KEY} needs JSON or Avro, and a mode that applies changes. Name the"
+            " key's columns instead."
+        )
+    if line.order_by and input_options.get("missing_fields") == "keep":
+        raise UsageError(
+            "Records that keep the values of missing fields cannot be ordered by --order-by.",
+            ("apply them in the topic's order", line.without("order_by")),
         )
 
 

@@ -246,6 +246,10 @@ class GroupUnknown(KitWarning):
     """The group from which an input is to start has no offsets for a topic."""
 
 
+class EarlierRowsMissing(KitWarning):
+    """A copy starts from a group's offsets, but its table lacks the rows from before them."""
+
+
 class NothingMatches(KitWarning):
     """No topic matches an input's pattern, and it has read none yet."""
 

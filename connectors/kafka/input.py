@@ -54,6 +54,7 @@ from connectors.kafka.errors import (
     TableUnknown,
     TopicMissing,
 )
+from connectors.kafka.handover import warn_of_new_table
 from connectors.kafka.input_warnings import InputWarnings
 from connectors.kafka.keyed.settings import Keyed, adapt_to_changes, checked_keyed, value_formats
 from connectors.kafka.keyed.windows import TopicWindows, frames_at, rewind_unready_ranges
@@ -205,8 +206,9 @@ class KafkaInput(
         epoch_unit: "s", "ms", "us" or "ns", for timestamps sent as numbers. Default: refuse them.
         time_zone: The zone of timestamps sent without one, such as "UTC". Default: refuse them.
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
-        schema_registry: For "avro", and "debezium" in Avro, the registry's URL, or a dict with
-            "url" and optionally "username", "password" and "ssl_cafile". See docs/kafka_avro.md.
+        schema_registry: For "avro", "json", and "debezium" in Avro, the registry's URL, or a dict
+            with "url" and optionally "username", "password" and "ssl_cafile". With value="avro",
+            a topic whose subject has a JSON schema is read as JSON. See docs/kafka_avro.md.
         key_schema: Like `schema`, or one type such as "bigint". Default: from the records, or
             from subject TOPIC-key.
         options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.
@@ -220,11 +222,14 @@ class KafkaInput(
         metadata: With `flatten`, the other columns to keep: a list of "key", "topic", "partition",
             "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
         primary_key: The column that identifies a row, or a list of them. What a value lacks of it
-            comes from the record's key. It implies `flatten`. Default: records are not changes.
+            comes from the record's key. "@record_key" stands for all fields of that key, which may
+            differ `by_topic`. It implies `flatten`. Default: records are not changes.
         deletes: "apply" or "ignore", for tombstones and records with true in `__deleted`. Default:
             such a record stops the window, unless bad records are set aside.
         by_topic: Give each topic a frame with its name and its own columns. With `pattern`, a
             transform gets them as one dict. Default: False.
+        missing_fields: With `primary_key`, "keep" leaves the stored value of a field that a record
+            lacks, and "null" erases it. Default: erase it, and name the field once in a run.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -273,10 +278,14 @@ class KafkaInput(
         primary_key: str | Sequence[str] | None = None,
         deletes: str | None = None,
         by_topic: bool = False,
+        missing_fields: str | None = None,
     ) -> None:
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO, DEBEZIUM), unwrap, options, key, **times)
-        keyed = checked_keyed(primary_key, deletes, key, key_schema, value, schema_registry)
+        json = replace(json, is_framed=key == JSON and schema_registry is not None)
+        keyed = checked_keyed(
+            primary_key, deletes, key, key_schema, value, schema_registry, missing_fields
+        )
         if keyed is not None:
             key, key_schema, schema_registry = value_formats(
                 keyed, value, metadata, key_schema, schema_registry
@@ -310,6 +319,8 @@ class KafkaInput(
         self._reject_count = 0
         self._ranges: list[OffsetRange] = []
         self._position: Position | None = None
+        # The topics that start from a group's offsets, and whose targets were looked at.
+        self._handed_over: set[str] = set()
         self._warnings = InputWarnings(self._settings, self._name)
         decoding = self._settings.decoding
         self._connection = Connection(self._settings, self._name)
@@ -418,6 +429,7 @@ class KafkaInput(
             return Plan((), after, records=0)
         count = sum(piece.length for piece in pieces)
         plan = Plan(tuple(map(to_part, pieces)), None, bytes=size, records=count)
+        self._columns.choose_format(after, pieces, snapshot)
         in_tasks = self._tasks_for_inference(plan)
         state = self._columns.plan(
             after, pieces, snapshot, lambda: self._reading(plan, ()).batches(), in_tasks
@@ -503,7 +515,8 @@ class KafkaInput(
     def guesses_type(self, plan: Plan, column: str) -> bool:
         """Tell whether the column's type is inferred from JSON records without a schema."""
         decoding = self._settings.decoding
-        if decoding.value != JSON or self._changes or (self._windows or self._columns).has_schemas:
+        columns = self._windows or self._columns
+        if not (decoding.value == JSON or columns.reads_json) or columns.has_schemas:
             return False
         declared = map(decoding.shape.renamed, fields_in(decoding.schema))
         return decoding.schema is None or (decoding.adds_columns and column not in declared)
@@ -526,6 +539,24 @@ class KafkaInput(
             self._warnings.group_unknown(self._client, snapshot.topics.keys() - asked.keys())
         return first_position(self._settings, snapshot, asked)
 
+    def _warn_of_new_tables(self, position: Position, snapshot: Snapshot) -> None:
+        """Warn of each topic that a copy takes over from a group without the earlier rows."""
+        context = self._context
+        group = self._settings.group_id
+        if self._settings.start != "group" or not (group and context and context.is_copy):
+            return
+        starts = self._offsets(position)
+        frames = (
+            {topic: name for name, topic in self._tables.topics.items()} if self._tables else {}
+        )
+        has_own_frames = self.named_frames or self.frames_vary
+        for topic, offsets in sorted(self._client.group_offsets(group, snapshot).items()):
+            if any(offsets.values()) and topic in starts.keys() - self._handed_over:
+                frame = frames.get(topic, topic)
+                target = context.target_of(frame) if has_own_frames else context.target()
+                warn_of_new_table(self._name, group, topic, starts[topic], target)
+                self._handed_over.add(topic)
+
     def _checked_position(self, after: Json, snapshot: Snapshot) -> Position:
         """Return where the next window starts, after checking that the brokers still have it."""
         first = after is None
@@ -544,6 +575,8 @@ class KafkaInput(
             time.sleep(RECHECK_PAUSE_S)
             missing = isinstance(error, TopicMissing)
             snapshot = self._client.look(self._topics(position) if missing else ())
+        if first:
+            self._warn_of_new_tables(position, snapshot)
         return position
 
     def _topics(self, position: Position) -> list[str]:

@@ -9,6 +9,7 @@ from decimal import Decimal
 import pytest
 
 from connectors.kafka.declaration import KafkaSource, build_topic_pattern
+from connectors.kafka.errors import EarlierRowsMissing
 from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, record
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
@@ -185,6 +186,78 @@ def test_avro_with_a_name_of_the_changes_is_upserted_unasked(copy, broker):
             assert rows("t", LITE, "*") == [(1, operation)]
 
 
+def test_each_topic_of_a_pattern_has_the_key_and_the_format_of_its_records(copy, shop, broker):
+    lines, orders = (broker.create(name=shop.prefix + name) for name in ("lines", "orders"))
+    with LoopbackRegistry() as registry, Confluent(registry.url) as client:
+        line = f"'{shop.url('*')}' {LITE} --key @record_key --deletes apply"
+        for changes in [(1, "pen"), (2, "ink"), (3, "cap")], [(1, "pad"), (2, None)]:
+            for number, item in changes:
+                key = registry.frame_json(lines, {"sale": 7, "line": number}, "key")
+                broker.send(lines, item and registry.frame_json(lines, {"item": item}), key=key)
+                key = client.encode(orders, record("Key", id="int"), {"id": number}, "key")
+                value = item and client.encode(orders, record(item="string"), {"item": item})
+                broker.send(orders, value, key=key)
+            copy(f"{line} -s schema_registry={registry.url}")
+    assert rows(shop.table("lines"), LITE, "line, sale, item") == [(1, 7, "pad"), (3, 7, "cap")]
+    assert rows(shop.table("orders")) == [(1, "pad"), (3, "cap")]
+
+
+@pytest.mark.parametrize(
+    ("schema", "keys"), [("", ["a", "b"]), ("--schema 'id int, item string'", [123, 4])]
+)
+def test_framed_json_is_recognised_late_and_replayed_without_its_subject(
+    copy, broker, schema, keys
+):
+    topic = broker.create()
+    with LoopbackRegistry() as registry:
+        line = f"kafka://{broker.bootstrap}/{topic} {LITE} --table t --key id {schema}"
+        line += f" -s schema_registry={registry.url}"
+        copy(line)
+        for key in keys:
+            framed_key = registry.frame_json(topic, key, "key")
+            broker.send(topic, registry.frame_json(topic, {"item": "pen"}), key=framed_key)
+        copy(line)
+        broker.send(topic, None, key=framed_key)
+        assert "[KF22]" in copy(line, 1)
+        registry.subjects.clear()
+        copy(f"{line} --deletes apply")
+    assert rows("t") == [(keys[0], "pen")]
+
+
+@pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
+@pytest.mark.parametrize("name", ["items", "*"])
+def test_a_handover_to_a_new_table_can_still_be_corrected(copy, shop, postgresql_url, name):
+    url = postgresql_url
+    schema = shop.prefix[:-1]
+    theirs = f'"{schema}".items'
+    ours = "items" if name == "items" else shop.table("items")
+    ask(url, f'CREATE SCHEMA "{schema}"', f"CREATE TABLE {theirs} AS SELECT 1 id, 'pen' item")
+    shop.send("items", PEN)
+    copy(f"{shop.url('items')} {LITE} -s group_id={schema}")
+    shop.send("items", INK)
+    line = f"'{shop.url(name)}' {url} -s group_id={schema}"
+    with pytest.warns(EarlierRowsMissing, match=rf"{schema}\.items, .* {schema}_items") as warned:
+        copy(f"{line} -s start=group")
+    [warning] = warned
+    copy(f"{line} -s start=group")
+    assert rows(ours, url) == FIRST[1:]
+    remedies = re.search(r"with (--table .*), and change .* pass (.*)\.", str(warning.message))
+    copy(f"{shop.url('items')} {url} -s group_id={schema} {remedies[1]}")
+    copy(f"{line} {remedies[2]} --apply")
+    assert rows(theirs, url) == rows(ours, url) == FIRST
+
+
+def test_a_handover_to_the_filled_table_warns_only_of_its_rows(copy, shop):
+    ask(LITE, "CREATE TABLE t (id bigint, item text)", "INSERT INTO t VALUES (1, 'pen')")
+    shop.send("a", PEN)
+    line = f"{shop.url('a')} {LITE} -s group_id={shop.prefix}"
+    copy(line)
+    shop.send("a", INK)
+    with pytest.warns(TargetNotEmpty):
+        copy(f"{line} --table t -s start=group")
+    assert rows("t") == FIRST
+
+
 def test_an_upsert_applies_deletes(copy, shop):
     shop.send("a", PEN, INK, 2, PAD)
     copy(f"{shop.url('a')} {LITE} --table t --key id --deletes apply -t mode=upsert")
@@ -242,6 +315,13 @@ def test_a_pattern_without_topics_warns_without_python(copy, shop):
         (f"{NOWHERE}/a {LITE} --key id --deletes yes", "--deletes", None),
         (f"{NOWHERE}/a {LITE} --key id --deletes apply -t mode=accumulate", "-t mode", "apply"),
         (f"{NOWHERE}/a {LITE} --key id --deletes apply -t delete=gone", "-t delete", "apply"),
+        (f"{NOWHERE}/a {LITE} --changes --key @record_key", "already", "--changes"),
+        (f"{NOWHERE}/a {LITE} --format text --key @record_key", "needs JSON", None),
+        (
+            f"{NOWHERE}/a {LITE} --key id --order-by v -s missing_fields=keep",
+            "ordered",
+            "id -s missing_fields=keep",
+        ),
         (f"{NOWHERE}/a {LITE} --rename a", "OLD=NEW", None),
         (f"{NOWHERE}/a {LITE} --rename a=b,a=c", "two names", None),
         (f"{NOWHERE}/a,,b {LITE}", "with commas", None),

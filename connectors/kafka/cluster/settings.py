@@ -185,6 +185,10 @@ def _renaming(given: str) -> str:
 
 
 DEBEZIUM = "debezium"
+# What becomes of a field that a record lacks. REPORT makes it null too, but names it.
+KEEP = "keep"
+NULL = "null"
+REPORT = "report"
 # The types of `fetch.SCHEMA`, in the form of `schema_of`.
 _COLUMNS = {field["name"]: field["type"] for field in schema_of(SCHEMA)["fields"]}
 # A rejected record is kept unchanged, together with the reason.
@@ -207,6 +211,7 @@ class Decoding(ValueDecoding):
     registry: Address | None = None
     adds_columns: bool = False
     shape: Shape = field(default_factory=Shape)
+    missing_fields: str = NULL
 
     def roles(self, *formats: str) -> list[str]:
         """Return those of "key" and "value" that have one of these formats."""
@@ -231,7 +236,8 @@ class Decoding(ValueDecoding):
         # Logged plans have the checksum of these five alone.
         flat = () if self.flat is None else (list(self.flat.items()),)
         shape = (astuple(self.shape),) if self.shape else ()
-        return zlib.crc32(dumps((*arguments, *flat, *shape), sort_keys=True).encode())
+        keeps = (KEEP,) if self.missing_fields == KEEP else ()
+        return zlib.crc32(dumps((*arguments, *flat, *shape, *keeps), sort_keys=True).encode())
 
     @property
     def active(self) -> bool:
@@ -286,6 +292,9 @@ def checked_decoding(
     if key_schema is not None and key not in (JSON, AVRO):
         allowed = "Pass key_schema= only with key='json' or key='avro'"
         raise BadArgument(argument="key_schema", value=key_schema, allowed=allowed)
+    if registry is not None and JSON in (key, value) and AVRO not in (key, value):
+        check_registry(registry)
+        registry = None  # JSON can be read without its schema.
     kind = plain.schema if value == JSON else any_kind("schema", schema)
     found = Decoding(
         value, kind, plain.sets_aside, plain.max_rejects, json, key,
@@ -325,7 +334,9 @@ def any_kind(argument: str, value: Any) -> Any:
 def checked_registry(value: Any, reads_avro: bool) -> Address | None:
     """Validate `schema_registry`, or raise BadArgument."""
     if reads_avro != (value is not None):
-        allowed = "Pass schema_registry= together with value='avro' or key='avro', or neither"
+        allowed = (
+            "Pass schema_registry= for 'avro' in value= or key=. Otherwise only 'json' takes it"
+        )
         shown = None if value is None else "…"
         raise BadArgument(argument="schema_registry", value=shown, allowed=allowed)
     if value is None:

@@ -77,7 +77,7 @@ class TableChanges:
 
     Attributes:
         changes: The events that become rows.
-        offered: How many events `take` has been given.
+        offered: The events that `take` has been given.
         refused: The first of them that this window cannot have, and why.
         doubts: Why the sink may come to differ from the source.
         newest_us: The greatest `seen_us` of all changes so far.
@@ -87,7 +87,7 @@ class TableChanges:
 
     def __init__(self, state: Any, partitions: int) -> None:
         self.changes: list[Event] = []
-        self.offered = 0
+        self.offered: list[Event] = []
         self.refused: tuple[Event, str] | None = None
         self.doubts: set[str] = set()
         self.is_partitioned = partitions > 1
@@ -133,7 +133,7 @@ class TableChanges:
 
     def take(self, event: Event) -> str | None:
         """Add an event, or return why this window cannot have it."""
-        self.offered += 1
+        self.offered.append(event)
         problem = self._take(event)
         if problem and not self.refused:
             self.refused = event, problem

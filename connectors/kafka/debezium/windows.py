@@ -14,6 +14,8 @@ from dataclasses import replace
 from itertools import chain, groupby
 from typing import TYPE_CHECKING, Any
 
+import pyarrow
+
 from connectors.decoding.messages import ValueUnavailable, remedies_for
 from connectors.decoding.reasons import Reason
 from connectors.kafka.cluster.client import Client, Connection
@@ -38,22 +40,23 @@ from connectors.kafka.errors import (
     RecordsDamaged,
     TableUnknown,
 )
+from connectors.kafka.keyed.expiry import TombstoneExpiry, advance_caught_up_ms
 from connectors.kafka.reading.failures import bad_record
 from connectors.kafka.reading.readers import Reading
 from connectors.kafka.registry.connection import connect, explaining
 from connectors.tasks import Handover, as_dataframe
 from windowlog.errors import KitWarning, SourceChanged, warn
 from windowlog.spark.versions import spark_schema
-from windowlog.values import Json, Plan
+from windowlog.values import Plan
 
 if TYPE_CHECKING:
-    import pyarrow
-
     from windowlog.contracts import Frame, InputContext
 
 
 # The keys of a position that have each topic's state, and that at the start of the window.
 _AFTER, _BEFORE = "tables", "tables_before"
+# The entry of such a state that says when the topic was last read to its end.
+_CAUGHT_UP_MS = "caught_up_ms"
 # A request takes as long as decoding about this many records.
 _FETCH_RECORDS_MIN = 100
 
@@ -78,6 +81,7 @@ class ChangeWindows:
         self._planned: dict[tuple[OffsetRange, ...], TableChanges] = {}
         self._handovers = {name: Handover() for name in tables.topics}
         self._told: set[str] = set()
+        self._expiry = TombstoneExpiry(connection)
 
     # ------------------------------------------------------------------------
     # Planning
@@ -98,6 +102,8 @@ class ChangeWindows:
             ]
             before[topic], share = states[topic], [one for one in shares if one.topic == topic]
             own, states[topic] = self._plan_topic(before[topic], unread, share)
+            earlier_ms = before[topic].get(_CAUGHT_UP_MS)
+            states[topic][_CAUGHT_UP_MS] = advance_caught_up_ms(earlier_ms, own or share, snapshot)
             for one in own:
                 offsets[one.partition] = one.end
             topics[topic] = replace(topics[topic], offsets=tuple(offsets))
@@ -110,7 +116,7 @@ class ChangeWindows:
 
     def _plan_topic(
         self, state: Any, unread: list[OffsetRange], share: list[OffsetRange]
-    ) -> tuple[list[OffsetRange], Json]:
+    ) -> tuple[list[OffsetRange], dict[str, Any]]:
         counts: Counter[int] = Counter()
         for one in share:
             counts[one.partition] += one.length
@@ -121,7 +127,7 @@ class ChangeWindows:
         except (BadRecord, HeaderUnreadable, RecordsDamaged, SourceChanged):
             # The read reports such records. By then the window is logged, so they can be skipped.
             return share, TableChanges(state, len(unread)).state(counts.total())
-        if table.offered > len(taken):
+        if len(table.offered) > len(taken):
             table = TableChanges(state, len(unread))
             for event in taken:
                 table.take(event)
@@ -243,6 +249,8 @@ class ChangeWindows:
             event, problem = table.refused
             place = self._connection.name, topic, event.partition, event.offset
             raise bad_record(*place, problem, self.window_id, is_debezium=True)
+        caught_up_ms = end.get(_BEFORE, {}).get(topic, {}).get(_CAUGHT_UP_MS)
+        self._expiry.warn_of_gaps(pieces, _record_places(topic, table.offered), caught_up_ms)
         return table
 
     def _replayed(self, end: Any, topic: str, pieces: tuple[OffsetRange, ...]) -> TableChanges:
@@ -288,6 +296,20 @@ class ChangeWindows:
         self._planned.clear()
         for one in self._handovers.values():
             one.clear()
+
+
+def _record_places(topic: str, events: Iterable[Event]) -> pyarrow.Table:
+    """Return where the records are. An event without a time only stands for the end of a gap."""
+    records = [event for event in events if event.operation or event.written_us]
+    times_us = [event.written_us for event in records]
+    return pyarrow.table(
+        {
+            "topic": pyarrow.repeat(topic, len(records)),
+            "partition": [event.partition for event in records],
+            "offset": [event.offset for event in records],
+            "timestamp": pyarrow.array(times_us, pyarrow.timestamp("us", "UTC")),
+        }
+    )
 
 
 def _has_columns(event: Event) -> bool:

@@ -16,6 +16,7 @@ from connectors.kafka.cluster.order import time_ranks
 from connectors.kafka.keyed.keys import RecordKeys, Sample
 from connectors.kafka.keyed.layout import Layout
 from connectors.kafka.keyed.settings import APPLY, IGNORE
+from connectors.kafka.reading.missing_fields import are_flagged
 from windowlog.rows.changes import KEY_BYTES, POSITION
 from windowlog.rows.pieces import by_key
 from windowlog.rows.row_numbers import filtered
@@ -51,6 +52,11 @@ class ChangeConverter:
         deletes: "apply", "ignore", or None if a delete is a bad record.
         key_reader: Returns the reader of a topic's keys.
         read_earlier: Yields some older records of the topic of a batch.
+        keeps_missing: Whether the columns that a record lacks are marked as unchanged.
+        whole_key: The fields that each record's key must consist of, if they are the primary key.
+
+    Attributes:
+        lacking_columns: The columns that some upsert is known to lack.
     """
 
     def __init__(
@@ -59,7 +65,13 @@ class ChangeConverter:
         deletes: str | None,
         key_reader: Callable[[str], RecordKeys],
         read_earlier: Callable[[pyarrow.RecordBatch], Iterator[Parsed]],
+        *,
+        keeps_missing: bool,
+        whole_key: Sequence[str],
     ) -> None:
+        self.lacking_columns: set[str] = set()
+        self._keeps_missing = keeps_missing
+        self._whole_key = whole_key
         self._layout = layout
         self._deletes = deletes
         self._key_reader = key_reader
@@ -78,6 +90,8 @@ class ChangeConverter:
         if self._deletes is None:
             reasons = add_reason(reasons, _TOMBSTONE, where=parsed.is_null)
             reasons = add_reason(reasons, _FLAGGED, where=is_delete)
+        if self._whole_key:
+            reasons = self._refuse_other_keys(parsed, reasons, is_delete)
         is_upsert = arrow.and_not(reasons.is_null(), is_delete)
 
         key_reasons = self._fill_primary_key(columns, parsed, where=is_upsert)
@@ -98,12 +112,26 @@ class ChangeConverter:
         is_wanted = reasons.is_null()
         if self._deletes == IGNORE:
             is_wanted = arrow.and_not(is_wanted, is_delete)
+        lacking = _without_names(parsed.lacking, layout.primary_key, where=is_upsert)
+        self.lacking_columns.update(lacking.flatten().unique().to_pylist())
         changes = layout.add_change_columns(
             rows=pyarrow.table([columns[name] for name in schema.names], schema=schema),
             operations=arrow.if_else(is_delete, "delete", "upsert"),
             times=parsed.records["timestamp"],
+            unchanged=lacking if self._keeps_missing else None,
         )
         return ConvertedBatch(changes, reasons, is_wanted)
+
+    def _refuse_other_keys(
+        self, parsed: Parsed, reasons: pyarrow.Array, is_delete: pyarrow.Array
+    ) -> pyarrow.Array:
+        """Add a reason for each key with other fields, since different rows would become one."""
+        key_reader = self._key_reader(parsed.records["topic"][0].as_py())
+        is_other = key_reader.find_other_keys(_select_keys(parsed), self._whole_key)
+        if self._deletes == IGNORE:
+            is_other = arrow.and_not(is_other, is_delete)
+        reason = f"key does not consist of {', '.join(self._whole_key)}, as the first keys did"
+        return add_reason(reasons, reason, where=is_other)
 
     def _find_deletes(self, parsed: Parsed) -> pyarrow.Array:
         """Return a mask of the tombstones, and of the records whose `__deleted` deletes a row."""
@@ -112,8 +140,7 @@ class ChangeConverter:
         only_marks_rows = layout.keeps_deleted_column and self._deletes != APPLY
         if layout.deleted_column is None or only_marks_rows:
             return parsed.is_null
-        flags = arrow.ascii_lower(parsed.rows[layout.deleted_column].cast(pyarrow.string()))
-        return arrow.or_(parsed.is_null, arrow.is_in(flags, pyarrow.array(["true", "1"])))
+        return arrow.or_(parsed.is_null, are_flagged(parsed.rows[layout.deleted_column]))
 
     def _fill_primary_key(
         self, columns: dict[str, pyarrow.Array], parsed: Parsed, *, where: pyarrow.Array
@@ -147,6 +174,19 @@ class ChangeConverter:
         yield _make_sample(parsed, names)
         for earlier_batch in self._read_earlier(parsed.records):
             yield _make_sample(earlier_batch, names)
+
+
+def _without_names(
+    lists: pyarrow.Array, names: Sequence[str], *, where: pyarrow.Array
+) -> pyarrow.Array:
+    """Remove these names from lists. A list becomes null if it is empty or not in the mask."""
+    if lists.null_count == len(lists):
+        return lists
+    lists = arrow.if_else(where, lists, None)
+    if not arrow.is_in(lists.flatten(), pyarrow.array(names)).true_count:
+        return lists
+    rests = ([name for name in listed or () if name not in names] for listed in lists.to_pylist())
+    return pyarrow.array([rest or None for rest in rests], lists.type)
 
 
 def _make_sample(parsed: Parsed, names: Sequence[str]) -> Sample:

@@ -1,7 +1,8 @@
 """Notices that compaction may have removed tombstones before they were read.
 
 A tombstone stays for `delete.retention.ms` after it has removed its key's earlier records. So one
-can be missed only if that time has passed since the previous window, and it then leaves a gap.
+can be missed only if that time has passed since the topic was last read to its end, and it then
+leaves a gap. Debezium's delete is one of those earlier records.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import OffsetRange
+from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.errors import DeletesExpired
 from windowlog.errors import warn
 
@@ -28,6 +29,18 @@ def now_ms() -> int:
     return int(time.time() * 1000)
 
 
+def advance_caught_up_ms(
+    earlier_ms: int | None, pieces: Sequence[OffsetRange], snapshot: Snapshot
+) -> int:
+    """Return the time to log with a window. It stands still while a backlog is being read."""
+    ends = {(piece.topic, piece.partition): piece.end for piece in pieces}
+    has_backlog = any(
+        end < snapshot.topics[topic].partitions[partition].readable
+        for (topic, partition), end in ends.items()
+    )
+    return earlier_ms if has_backlog and earlier_ms is not None else now_ms()
+
+
 class TombstoneExpiry:
     """Warns of tombstones that may have expired, once for each topic."""
 
@@ -37,23 +50,23 @@ class TombstoneExpiry:
         self._warned_topics: set[str] = set()
 
     def warn_of_gaps(
-        self, pieces: Sequence[OffsetRange], places: pyarrow.Table, previous_plan_ms: int
+        self, pieces: Sequence[OffsetRange], places: pyarrow.Table, caught_up_ms: int | None
     ) -> None:
         """Warn if a window of a compacted topic lacks offsets that may have been tombstones.
 
         Args:
             pieces: The planned ranges.
             places: The topic, partition, offset and timestamp of each record that was read.
-            previous_plan_ms: When the previous window was planned.
+            caught_up_ms: The time that the previous window has logged, if there is one.
         """
-        if len(places) == sum(piece.length for piece in pieces):
+        if caught_up_ms is None or len(places) == sum(piece.length for piece in pieces):
             return
         for topic in sorted({piece.topic for piece in pieces} - self._warned_topics):
             config = self._topic_config(topic)
             retention_ms = int(config.get("delete.retention.ms", _DEFAULT_RETENTION_MS))
             cutoff_ms = now_ms() - retention_ms
             is_compacted = "compact" in config.get("cleanup.policy", "compact")
-            if not is_compacted or previous_plan_ms > cutoff_ms:
+            if not is_compacted or caught_up_ms > cutoff_ms:
                 continue
             topic_pieces = [piece for piece in pieces if piece.topic == topic]
             if any(_has_old_gap(piece, places, cutoff_ms) for piece in topic_pieces):

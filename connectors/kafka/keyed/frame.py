@@ -4,7 +4,8 @@ Besides what `reading/columns.py` logs, the frame's state has:
 
     key_fields     The field and the type of each column that only the records' keys have.
     drops_deleted  Present if a `__deleted` in the records is not a column of the changes.
-    planned_at     When the previous window with records was planned, and when this one, in ms.
+    planned_at     When the topic was last read to its end, before and after this window, in ms.
+    record_key     The fields of the records' keys, if they are the primary key.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 from contextlib import closing
+from dataclasses import replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
@@ -21,7 +23,7 @@ from connectors.decoding.json_values import DELETED
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.cluster.settings import Decoding
+from connectors.kafka.cluster.settings import KEEP, NULL, REPORT, Decoding
 from connectors.kafka.errors import KeyMoved
 from connectors.kafka.keyed.changes import (
     ChangeConverter,
@@ -29,7 +31,7 @@ from connectors.kafka.keyed.changes import (
     record_places,
     set_positions,
 )
-from connectors.kafka.keyed.expiry import TombstoneExpiry, now_ms
+from connectors.kafka.keyed.expiry import TombstoneExpiry, advance_caught_up_ms
 from connectors.kafka.keyed.key_columns import KEY_FIELDS, KeyColumns
 from connectors.kafka.keyed.layout import build_layout, has_deleted_field
 from connectors.kafka.keyed.samples import read_earlier_records, stored_ranges
@@ -40,6 +42,7 @@ from connectors.kafka.reading.decoded import InOrder
 from windowlog.caller import words
 from windowlog.errors import tell, warn
 from windowlog.rows.spill import Spill
+from windowlog.words import Fix
 
 if TYPE_CHECKING:
     from windowlog.contracts import InputContext
@@ -48,12 +51,13 @@ logger = logging.getLogger("connectors.kafka.input")
 
 _DROPS_DELETED = "drops_deleted"
 _PLANNED_AT = "planned_at"
+_RECORD_KEY = "record_key"
 
 
 def frame_state_at(position: Any) -> State:
     """Return the state of a frame that all topics share. It is part of the position itself."""
     state = state_at(position)
-    for key in (KEY_FIELDS, _DROPS_DELETED, _PLANNED_AT):
+    for key in (KEY_FIELDS, _DROPS_DELETED, _PLANNED_AT, _RECORD_KEY):
         if position and key in position:
             state[key] = position[key]
     return state
@@ -78,12 +82,16 @@ class TopicFrame:
         self._topic = topic
         self._fetch_target = partial(context.target_of, topic) if topic else context.target
         self.ignored_count = 0
-        self.columns = TopicColumns(
-            connection,
-            connection.settings.decoding,
-            topic=topic,
+        self._is_copy = context.is_copy
+        self.columns = self._create_columns(primary_key)
+
+    def _create_columns(self, primary_key: Sequence[str]) -> TopicColumns:
+        return TopicColumns(
+            self._connection,
+            self._connection.settings.decoding,
+            topic=self._topic,
             target=self._fetch_target,
-            is_copy=context.is_copy,
+            is_copy=self._is_copy,
             optional=primary_key,
             reads_deleted=bool(primary_key),
         )
@@ -127,6 +135,8 @@ class KeyedFrame(TopicFrame):
     ) -> None:
         super().__init__(connection, context, topic, keyed.primary_key)
         self._keyed = keyed
+        # The fields that each record's key must consist of, if they have named the primary key.
+        self._whole_key: Sequence[str] = ()
         self._cached_target = cache(self._fetch_target)
         self._key_columns = KeyColumns(connection, keyed)
         self._expiry = TombstoneExpiry(connection)
@@ -147,7 +157,9 @@ class KeyedFrame(TopicFrame):
         value_state = super().plan(before, pieces, snapshot, records)
         if value_state is None:
             return None
-        state = (before or {}) | value_state
+        replaced_keys = state_at(before).keys()
+        state = {key: entry for key, entry in (before or {}).items() if key not in replaced_keys}
+        state |= value_state
         decoding = self.columns.decoding_at(value_state)
         is_first_plan = before is None or not self.columns.knows(before)
         # `__deleted` is a column only if the records and the target have had it from the start.
@@ -156,8 +168,8 @@ class KeyedFrame(TopicFrame):
         ):
             state[_DROPS_DELETED] = True
         if pieces:
-            previous_plan_ms = state[_PLANNED_AT][-1] if _PLANNED_AT in state else None
-            state[_PLANNED_AT] = [previous_plan_ms, now_ms()]
+            earlier_ms = state[_PLANNED_AT][-1] if _PLANNED_AT in state else None
+            state[_PLANNED_AT] = [earlier_ms, advance_caught_up_ms(earlier_ms, pieces, snapshot)]
         return self._key_columns.add_missing_columns(
             state, decoding, pieces, fallback_pieces=stored_ranges(snapshot, self._topic)
         )
@@ -188,6 +200,8 @@ class KeyedFrame(TopicFrame):
                 self._key_columns.key_reader, options=self.columns.key_options(state)
             ),
             read_earlier=partial(read_earlier_records, self._connection, decoder),
+            keeps_missing=self._keyed.missing_fields == KEEP,
+            whole_key=self._whole_key,
         )
         with closing(self.columns.read(state, pieces, records)) as batches:
             change_spill, place_spill = self._convert_batches(batches, converter, rejects)
@@ -201,7 +215,8 @@ class KeyedFrame(TopicFrame):
         changes = pyarrow.Table.from_batches(change_spill.batches_of(partition_order))
         places = pyarrow.Table.from_batches(place_spill.batches_of(partition_order))
         self._warn_of_moved_key(changes, places, layout.primary_key)
-        self._report_lacking_fields(pieces[0].topic)
+        if self._keyed.missing_fields == REPORT:
+            self._report_lacking_fields(pieces[0].topic, converter.lacking_columns)
         return set_positions(changes, places)
 
     def _add_key_columns_for_replay(self, state: State, decoding: Decoding) -> State:
@@ -242,11 +257,10 @@ class KeyedFrame(TopicFrame):
         self, state: State, pieces: Sequence[OffsetRange], place_spill: Spill
     ) -> None:
         """Warn if compaction may have removed tombstones since the previous window."""
-        previous_plan_ms = state[_PLANNED_AT][0] if _PLANNED_AT in state else None
-        if previous_plan_ms is None or self._keyed.deletes == IGNORE:
+        if _PLANNED_AT not in state or self._keyed.deletes == IGNORE:
             return
         places = place_spill.table() if place_spill.row_count else pyarrow.table({})
-        self._expiry.warn_of_gaps(pieces, places, previous_plan_ms)
+        self._expiry.warn_of_gaps(pieces, places, caught_up_ms=state[_PLANNED_AT][0])
 
     def _warn_of_moved_key(
         self, changes: pyarrow.Table, places: pyarrow.Table, primary_key: Sequence[str]
@@ -266,18 +280,72 @@ class KeyedFrame(TopicFrame):
         warn(KeyMoved(text))
         self._has_warned_of_moved_key = True
 
-    def _report_lacking_fields(self, topic: str) -> None:
+    def _report_lacking_fields(self, topic: str, lacking_columns: set[str]) -> None:
         """Tell the user, once for each field, that records without it replace its stored values.
 
         Kafka Connect's sinks would keep those values, although a compacted topic has lost them.
         """
-        names = self.columns.lacking_fields() - self._reported_lacking_fields
+        names = (lacking_columns | self.columns.lacking_fields()) - self._reported_lacking_fields
         if not names:
             return
+        keeping = words().passing(Fix("", {"missing_fields": KEEP}))
+        erasing = words().passing(Fix("", {"missing_fields": NULL}))
         text = (
-            f"Input {self._connection.name}: the schema of some records of topic {topic} lacks"
+            f"Input {self._connection.name}: a record of topic {topic} lacks"
             f" {', '.join(sorted(names))}. A record is the whole row, so it also replaces any"
-            " value that an earlier record had there."
+            f" value that an earlier record had there. Pass {keeping} to keep such values from"
+            f" now on, or {erasing} if this is intended."
         )
         tell(text, logger, logging.WARNING)
         self._reported_lacking_fields |= names
+
+
+class RecordKeyFrame(KeyedFrame):
+    """A frame of changes whose primary key is the fields of its first record's key."""
+
+    def plan(
+        self,
+        before: State | None,
+        pieces: Sequence[OffsetRange],
+        snapshot: Snapshot,
+        records: Records,
+    ) -> State | None:
+        """Return the state to log with these ranges, or None if the columns are not known yet."""
+        if not (self._adopt_logged_key(before) or self._find_key(pieces, snapshot)):
+            # This says that the topic is waited for.
+            self.columns.plan(before, pieces, snapshot, records)
+            return None
+        state = super().plan(before, pieces, snapshot, records)
+        return None if state is None else state | {_RECORD_KEY: list(self._whole_key)}
+
+    def knows_columns(self, state: State | None) -> bool:
+        """Tell whether this state gives the primary key and the columns."""
+        return self._adopt_logged_key(state) and super().knows_columns(state)
+
+    def read(
+        self, state: State, pieces: Sequence[OffsetRange], records: Records, rejects: InOrder
+    ) -> pyarrow.Table:
+        """Return the changes of these ranges, even if they were logged for another primary key."""
+        is_logged = self._adopt_logged_key(state)
+        if not is_logged and not self._find_key(pieces, Client(self._connection).look()):
+            raise self._key_columns.unknown_key_error(self._topic or "", "it has no records")
+        return super().read(state, pieces, records, rejects)
+
+    def _adopt_logged_key(self, state: State | None) -> bool:
+        return self._adopt_key((state or {}).get(_RECORD_KEY))
+
+    def _find_key(self, pieces: Sequence[OffsetRange], snapshot: Snapshot) -> bool:
+        if self._whole_key:
+            return True
+        whole_topic = stored_ranges(snapshot, self._topic)
+        return self._adopt_key(self._key_columns.name_key_fields(pieces, whole_topic))
+
+    def _adopt_key(self, fields: list[str] | None) -> bool:
+        """Go on as if the user had named these fields. Return whether there are any."""
+        if fields and fields != self._whole_key:
+            primary_key = tuple(map(self._connection.settings.decoding.shape.renamed, fields))
+            self._whole_key = fields
+            self._keyed = replace(self._keyed, primary_key=primary_key)
+            self._key_columns = KeyColumns(self._connection, self._keyed)
+            self.columns = self._create_columns(primary_key)
+        return bool(fields)

@@ -17,6 +17,7 @@ from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.connect_types import struct_of
 from connectors.decoding.json_values import DELETED, JsonOptions
 from connectors.decoding.messages import JSON
+from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.cluster.ranges import place_of
@@ -56,6 +57,38 @@ class KeyColumns:
             self._key_readers[topic, options] = RecordKeys(self._keyed, options, self._registry)
         return self._key_readers[topic, options]
 
+    def name_key_fields(
+        self, pieces: Sequence[OffsetRange], fallback_pieces: Sequence[OffsetRange]
+    ) -> list[str] | None:
+        """Return the fields of the first key, or None without records. Raises KeyUnknown."""
+        topic = self._connection.settings.place
+        key_kind = self._keyed.key_schema
+        if key_kind is None:
+            records = self._fetch_sample(pieces, fallback_pieces)
+            if records is None:
+                return None
+            topic, _, _ = place_of(records, 0)
+            with self.explaining_errors(topic):
+                first_with_key = records.filter(records["key"].is_valid())[:1]
+                key_kind = self.key_reader(topic).infer_kind(first_with_key)
+        names = list(fields_in(key_kind))
+        if not names:
+            reason = (
+                f"its keys {'have no fields' if key_kind else 'are null'}, so they name no column."
+                " Read this topic by itself, with the name of a column as its key"
+            )
+            raise self.unknown_key_error(topic, reason)
+        tell(f"Input {self._connection.name}: the key is {', '.join(names)} ({topic}).", logger)
+        return names
+
+    def _fetch_sample(
+        self, pieces: Sequence[OffsetRange], fallback_pieces: Sequence[OffsetRange]
+    ) -> pyarrow.RecordBatch | None:
+        records = fetch_first_batch(self._connection, pieces, prefer_keys=True)
+        if records is None and fallback_pieces:
+            return fetch_first_batch(self._connection, fallback_pieces, prefer_keys=True)
+        return records
+
     def missing_columns(self, state: State, decoding: Decoding) -> list[str]:
         """Return the primary key's columns that are neither in the values nor in the state."""
         value_columns = {field["name"].lower() for field in decoding.fields}
@@ -81,9 +114,7 @@ class KeyColumns:
         names = self.missing_columns(state, decoding)
         if not names:
             return state
-        records = fetch_first_batch(self._connection, pieces, prefer_keys=True)
-        if records is None and fallback_pieces:
-            records = fetch_first_batch(self._connection, fallback_pieces, prefer_keys=True)
+        records = self._fetch_sample(pieces, fallback_pieces)
         if records is not None:
             topic, _, _ = place_of(records, 0)
         elif self._keyed.key_schema:

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import json
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, TypeAlias
@@ -18,16 +19,17 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.connect import MessageDecoder
-from connectors.decoding.connect_types import kind_of_schema
+from connectors.decoding.connect_types import is_envelope, kind_of_schema
 from connectors.decoding.json_values import JsonOptions, Unfit, scalar_of
 from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
 from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons
+from connectors.decoding.survey import fields_in
 from connectors.kafka.keyed.settings import INT, Keyed
 from connectors.kafka.reading.avro_columns import columns_of
-from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id_of
+from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id_of, schema_marks
 from connectors.kafka.reading.decode import last_headers
 from connectors.kafka.registry.avro_schemas import HEADER_BYTES, id_header
-from connectors.kafka.registry.client import Registry
+from connectors.kafka.registry.client import Registry, Stored
 from windowlog.rows.schema import arrow_type
 
 # The kind of each field. A kind is a type in the form of `windowlog.rows.schema`, such as "long".
@@ -40,6 +42,7 @@ _SAMPLE_RECORDS = 100
 _LOOKALIKES_MAX = 10
 _CONTROL_CHARACTER = r"[\x00-\x08\x0e-\x1f]"
 _PLAIN_INTEGER = r"^(0|-?[1-9][0-9]{0,17})$"
+_JSON_SCALAR = r'(?:"(?:[^"\\]|\\.)*"|[-+.\w]+)'
 
 
 class UnclearKeyForm(Exception):
@@ -102,14 +105,24 @@ class RecordKeys:
         keys = records["key"].to_pylist()
         if declared_form is None and _must_be_binary_integers(keys):
             return "long"
+        is_declared_json = declared_form == JSON or self._has_json_schema(records)
         with suppress(ValueError, LookupError, TypeError, RecursionError):
-            return _infer_json_kind(keys, is_declared_json=declared_form == JSON)
+            return _infer_json_kind(keys, is_declared_json=is_declared_json)
         if not _are_printable(records["key"]):
             raise UnclearKeyForm("the records' keys are neither text, JSON nor Avro", [INT])
         return "string"
 
     def _look_up_avro_schema(self, records: pyarrow.RecordBatch) -> tuple[str, ...] | None:
         """Return the registry's texts of the first key's schema, or None if it is not Avro."""
+        schema = self._look_up_schema(records)
+        return schema.texts if schema and schema.format == "AVRO" else None
+
+    def _has_json_schema(self, records: pyarrow.RecordBatch) -> bool:
+        """Tell whether the registry says that the first key is JSON."""
+        schema = self._look_up_schema(records)
+        return schema is not None and schema.format == "JSON"
+
+    def _look_up_schema(self, records: pyarrow.RecordBatch) -> Stored | None:
         if self._registry is None or self._keyed.form not in (None, AVRO):
             return None
         header = last_headers(records[:1], id_header("key"))[0].as_py()
@@ -119,8 +132,21 @@ class RecordKeys:
         subject = f"{records['topic'][0]}-key"
         # Unless Avro was declared, the bytes may be no id, so an unknown id is not waited for.
         waiting_since_s = None if self._keyed.form else -math.inf
-        schema = self._registry.schema(schema_id, subject, waiting_since_s)
-        return schema.texts if schema and schema.format == "AVRO" else None
+        return self._registry.schema(schema_id, subject, waiting_since_s)
+
+    def find_other_keys(self, records: pyarrow.RecordBatch, names: Sequence[str]) -> pyarrow.Array:
+        """Return a mask of the keys that are not null, and do not have exactly these fields."""
+        keys = records["key"]
+        is_usual = arrow.match_substring_regex(keys, _build_object_pattern(names)).fill_null(True)
+        marks = schema_marks(keys, last_headers(records, id_header("key")))
+        for mark in marks.filter(arrow.invert(is_usual)).drop_null().unique():
+            has_mark = arrow.and_(arrow.equal(marks, mark).fill_null(False), keys.is_valid())
+            texts = self._look_up_avro_schema(records.filter(has_mark))
+            if texts and fields_in(columns_of(texts, unwrap=()).kind).keys() == set(names):
+                is_usual = arrow.or_(is_usual, has_mark)
+        is_suspect = arrow.invert(is_usual)
+        differs = [_json_fields(key) != set(names) for key in keys.filter(is_suspect).to_pylist()]
+        return arrow.replace_with_mask(is_suspect, is_suspect, pyarrow.array(differs, "bool"))
 
     # ------------------------------------------------------------------------
     # Values
@@ -155,6 +181,8 @@ class RecordKeys:
         readable key is enough.
         """
         sampled, value_columns = _choose_sample(records, samples)
+        if self._has_json_schema(sampled):
+            self._options = replace(self._options, is_framed=True)
         scores = {
             form: self._count_correct_keys(form, sampled, kinds, value_columns)
             for form in self._candidate_forms(sampled, kinds, has_values=bool(value_columns))
@@ -192,7 +220,8 @@ class RecordKeys:
         is_plausible = {
             AVRO: self._look_up_avro_schema(records) is not None,
             # A bare number means the same in JSON as in text, which is quicker to read.
-            JSON: arrow.match_substring_regex(records["key"], '["{]').true_count > 0,
+            JSON: self._options.is_framed
+            or arrow.match_substring_regex(records["key"], '["{]').true_count > 0,
             UTF8: True,
             INT: all(pyarrow.types.is_integer(arrow_type(kind)) for kind in kinds.values()),
         }
@@ -362,6 +391,24 @@ def _infer_json_kind(keys: list[bytes], *, is_declared_json: bool) -> Any:
         for name in first
     ]
     return {"type": "struct", "fields": fields}
+
+
+def _build_object_pattern(names: Sequence[str]) -> str:
+    """Match the usual JSON key with just these fields, also framed or in Connect's envelope."""
+    members = ",".join(rf"\s*{re.escape(json.dumps(name))}:\s*{_JSON_SCALAR}" for name in names)
+    key = rf"\{{{members}\}}"
+    return rf'(?s)\A(?:(?:\x00....)?{key}|\{{"schema":.*"payload":\s*{key}\}})\z'
+
+
+def _json_fields(key: bytes) -> set[str]:
+    """Return the names of a key's fields, or none if it is not a JSON object."""
+    try:
+        document = _parse_json_key(key)
+    except (ValueError, RecursionError):
+        return set()
+    if is_envelope(document):
+        document = document["payload"]
+    return set(document) if isinstance(document, dict) else set()
 
 
 def _parse_json_key(key: bytes) -> Any:

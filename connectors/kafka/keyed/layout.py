@@ -65,9 +65,11 @@ class Layout:
         ]
         return pyarrow.schema(from_keys + from_values)
 
-    def add_change_columns(self, rows: pyarrow.Table, operations: Any, times: Any) -> pyarrow.Table:
+    def add_change_columns(
+        self, rows: pyarrow.Table, operations: Any, times: Any, unchanged: Any = None
+    ) -> pyarrow.Table:
         """Turn rows into changes with these operations and times. Their positions are set later."""
-        changes = with_change_columns(rows, self.primary_key, operations, None, times, None)
+        changes = with_change_columns(rows, self.primary_key, operations, None, times, unchanged)
         return as_records(changes)
 
 

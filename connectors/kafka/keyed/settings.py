@@ -10,7 +10,14 @@ from typing import Any
 
 from connectors.decoding.json_values import DELETED
 from connectors.decoding.messages import AVRO, BYTES, JSON, UTF8
-from connectors.kafka.cluster.settings import Decoding, any_kind, checked_registry
+from connectors.kafka.cluster.settings import (
+    KEEP,
+    NULL,
+    REPORT,
+    Decoding,
+    any_kind,
+    checked_registry,
+)
 from connectors.kafka.registry.client import Address
 from windowlog.arguments import check_choice
 from windowlog.errors import BadArgument
@@ -21,6 +28,8 @@ APPLY = "apply"
 IGNORE = "ignore"
 # The value of the argument `key` for binary integers.
 INT = "int"
+# As `primary_key`, this stands for all fields of the records' keys.
+RECORD_KEY = "@record_key"
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,13 +37,14 @@ class Keyed:
     """How records become changes.
 
     Attributes:
-        primary_key: The columns that identify a row.
+        primary_key: The columns that identify a row, or only RECORD_KEY.
         deletes: APPLY, IGNORE, or None if a delete is a bad record.
         form: How the records' keys are written, or None if that is to be found out.
         key_schema: The declared type of the keys, or None.
         registry: The schema registry for keys in Avro.
         required: The columns that `schema` declares NOT NULL.
         keeps_deleted: Whether the arguments make `__deleted` a column, or None if they do not say.
+        missing_fields: As in `Decoding`.
     """
 
     primary_key: tuple[str, ...]
@@ -44,6 +54,12 @@ class Keyed:
     registry: Address | None
     required: tuple[str, ...] = ()
     keeps_deleted: bool | None = None
+    missing_fields: str = REPORT
+
+    @property
+    def takes_record_key(self) -> bool:
+        """Whether the records' keys must name the columns of the primary key."""
+        return self.primary_key == (RECORD_KEY,)
 
     @property
     def describes_keys(self) -> bool:
@@ -58,7 +74,13 @@ class Keyed:
 
 
 def checked_keyed(
-    primary_key: Any, deletes: Any, key: Any, key_schema: Any, value: Any, registry: Any
+    primary_key: Any,
+    deletes: Any,
+    key: Any,
+    key_schema: Any,
+    value: Any,
+    registry: Any,
+    missing_fields: Any,
 ) -> Keyed | None:
     """Check these arguments of KafkaInput, and return None if there is no primary key.
 
@@ -68,12 +90,19 @@ def checked_keyed(
         allowed = "Also pass primary_key=, with the columns that identify a row"
         if deletes is not None:
             raise BadArgument(argument="deletes", value=deletes, allowed=allowed)
+        if missing_fields is not None:
+            raise BadArgument(argument="missing_fields", value=missing_fields, allowed=allowed)
         if key == INT:
             raise BadArgument(argument="key", value=key, allowed=allowed)
         return None
     names = column_names("primary_key", primary_key)
     if not names:
         raise BadArgument(argument="primary_key", value=primary_key, allowed="Name a column")
+    if RECORD_KEY in names and len(names) > 1:
+        allowed = f"Pass either {RECORD_KEY} or the names of columns"
+        raise BadArgument(argument="primary_key", value=primary_key, allowed=allowed)
+    if missing_fields is not None:
+        missing_fields = check_choice("missing_fields", missing_fields, (KEEP, NULL))
     if value not in (JSON, AVRO):
         allowed = "Only records with fields have a primary key. Pass value='json' or value='avro'"
         raise BadArgument(argument="primary_key", value=primary_key, allowed=allowed)
@@ -85,6 +114,7 @@ def checked_keyed(
         form=None if form == BYTES else form,
         key_schema=any_kind("key_schema", key_schema),
         registry=checked_registry(registry, uses_registry),
+        missing_fields=missing_fields or REPORT,
     )
 
 
@@ -122,10 +152,11 @@ def adapt_to_changes(keyed: Keyed, decoding: Decoding) -> tuple[Keyed, Decoding]
     if shape.columns:
         metadata_columns = (decoding.flat or {}).values()
         listed = {name.lower() for name in (*shape.columns, *metadata_columns)}
-        needed = (*keyed.primary_key, shape.renamed(DELETED))
+        key_columns = () if keyed.takes_record_key else keyed.primary_key
+        needed = (*key_columns, shape.renamed(DELETED))
         unlisted = [name for name in needed if name.lower() not in listed]
         shape = replace(shape, columns=(*shape.columns, *unlisted))
-    return keyed, replace(decoding, schema=schema, shape=shape)
+    return keyed, replace(decoding, schema=schema, shape=shape, missing_fields=keyed.missing_fields)
 
 
 def _keeps_deleted_column(decoding: Decoding) -> bool | None:

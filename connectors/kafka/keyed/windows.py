@@ -21,7 +21,7 @@ from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot
 from connectors.kafka.cluster.ranges import Chunks
 from connectors.kafka.cluster.settings import REJECTS
 from connectors.kafka.errors import DeleteFound
-from connectors.kafka.keyed.frame import KeyedFrame, TopicFrame, frame_state_at
+from connectors.kafka.keyed.frame import KeyedFrame, RecordKeyFrame, TopicFrame, frame_state_at
 from connectors.kafka.keyed.settings import APPLY, IGNORE, Keyed
 from connectors.kafka.reading.columns import State
 from connectors.kafka.reading.decode import REJECTS_WITH_FLAW
@@ -94,10 +94,17 @@ class TopicWindows:
         """Whether the values of all frames of the last read have declared their own types."""
         return all(frame.columns.has_schemas for frame in self._active_frames)
 
+    @property
+    def reads_json(self) -> bool:
+        """Whether the values of any frame of the last read are JSON."""
+        return any(frame.columns.reads_json for frame in self._active_frames)
+
     def _get_or_create_frame(self, topic: str | None) -> TopicFrame:
         if topic not in self._frames:
             if self._keyed is None:
                 frame = TopicFrame(self._connection, self._context, topic)
+            elif self._keyed.takes_record_key:
+                frame = RecordKeyFrame(self._connection, self._context, topic, self._keyed)
             else:
                 frame = KeyedFrame(self._connection, self._context, topic, self._keyed)
             self._frames[topic] = frame

@@ -38,6 +38,7 @@ from connectors.decoding.json_values import (
     check_texts,
     lower_names,
     other_type,
+    path_of,
     scalar_of,
 )
 from connectors.decoding.reasons import Flaw, Reason
@@ -173,6 +174,34 @@ class AvroDecoder:
         writer = self._writer(topic, header or data[:HEADER_BYTES])
         return writer.schema, _read(writer, data if header else data[HEADER_BYTES:], "strict")
 
+    def as_sent(self, data: bytes, topic: str, header: bytes | None) -> Any:
+        """Return only the fields that a good record has, by their names in the columns."""
+        try:
+            writer = self._writer(topic, header or data[:HEADER_BYTES])
+            value = _read(writer, data if header else data[HEADER_BYTES:], "surrogateescape")
+        except Unfit:
+            if header is None:
+                raise
+            return self.as_sent(data, topic, None)
+        for key in self._options.unwrap:
+            value = value[key]
+        return writer.converters.rename(value, self._columns.kind, self._columns.path)
+
+    def always_has(self, paths: Sequence[Sequence[str]], topic: str, mark: bytes) -> bool:
+        """Return True only if all records with this one of the `schema_marks` have these fields."""
+        try:
+            records = list(self._writer(topic, mark).schema.records())
+        except Unfit:
+            return False
+        wanted: dict[str, set[str]] = {}
+        for keys in paths:
+            for depth, key in enumerate(keys):
+                wanted.setdefault(self._columns.path + path_of(keys[:depth]), set()).add(key)
+        return wanted.keys() <= dict(records).keys() and all(
+            wanted.get(path, set()) <= {member["name"] for member in record["fields"]}
+            for path, record in records
+        )
+
     def _decode(self, data: bytes, topic: str, header: bytes | None) -> Any:
         has_prefix = schema_id_of(data[:HEADER_BYTES]) is not None
         if header is not None:
@@ -260,6 +289,12 @@ class AvroDecoder:
         return None if value is None else writer.convert(value)
 
 
+def schema_marks(data: pyarrow.Array, headers: pyarrow.Array) -> pyarrow.Array:
+    """Return the header or the prefix that names each record's schema, or null."""
+    prefixes = arrow.binary_slice(data, 0, HEADER_BYTES).cast(headers.type)
+    return arrow.coalesce(headers, arrow.if_else(arrow.starts_with(data, "\0"), prefixes, None))
+
+
 def schema_id_of(mark: bytes) -> SchemaId | None:
     """Read a zero and an id, or a one and a GUID."""
     if len(mark) == _GUID_HEADER_BYTES and mark[0] == 1:
@@ -328,6 +363,17 @@ class _Converters:
             return list(found.items()) if self.pairs else found
 
         return array if is_array else mapping
+
+    def rename(self, given: Any, kind: Any, path: str) -> Any:
+        """Give the fields of a record the names that they have in `kind`, without any defaults."""
+        if not isinstance(given, dict) or isinstance(kind, str) or "fields" not in kind:
+            return given
+        kinds = {member["name"]: member["type"] for member in kind["fields"]}
+        keys = self._matched([name for name in kinds if name != BRANCH], list(given), path)
+        return {BRANCH: None} | {
+            name: self.rename(given[key], kinds[name], f"{path}.{name}")
+            for name, key in keys.items()
+        }
 
     def shortens(self, kind: str, path: str) -> bool:
         """Tell whether the float 0.1 becomes the double 0.1, as it does from a file.

@@ -9,7 +9,7 @@ import pyarrow
 import pyarrow.compute as arrow
 
 from connectors.decoding.flattening import NO_FIELDS, arrow_columns
-from connectors.decoding.messages import AVRO, UTF8, Parse, Values, as_structs, as_texts
+from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
 from connectors.decoding.reason_arrays import (
     add_reason,
     merge_reasons,
@@ -19,7 +19,9 @@ from connectors.decoding.reason_arrays import (
     with_role,
 )
 from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.cluster.settings import REJECTS, Decoding
+from connectors.kafka.cluster.settings import KEEP, REJECTS, REPORT, Decoding
+from connectors.kafka.reading.avro_values import AvroDecoder
+from connectors.kafka.reading.missing_fields import NAME_LISTS, MissingFields
 from connectors.kafka.registry.avro_schemas import id_header
 from windowlog.rows.schema import arrow_type
 
@@ -35,12 +37,14 @@ class Parsed(NamedTuple):
         rows: Their columns, which are null where there is no value or a bad one.
         reasons: Why each record is bad, as in `reason_arrays`.
         is_null: Whether each value is a tombstone, or has null in place of the fields.
+        lacking: The columns that each value lacks, as far as `Decoding.missing_fields` asks.
     """
 
     records: pyarrow.RecordBatch
     rows: pyarrow.RecordBatch
     reasons: pyarrow.Array
     is_null: pyarrow.Array
+    lacking: pyarrow.Array
 
     def packed(self) -> pyarrow.Table:
         """Return all of it as one table, without the values that are no longer needed."""
@@ -52,14 +56,14 @@ class Parsed(NamedTuple):
         ]
         records = pyarrow.RecordBatch.from_arrays(columns, schema=self.records.schema)
         parts = records.to_struct_array(), self.rows.to_struct_array(), self.reasons, self.is_null
-        return pyarrow.table(list(parts), names=list(self._fields))
+        return pyarrow.table([*parts, self.lacking], names=list(self._fields))
 
     @classmethod
     def unpacked(cls, table: pyarrow.Table) -> Parsed:
         """Undo `packed`."""
-        records, rows, reasons, is_null = (column.chunk(0) for column in table.columns)
+        records, rows, *others = (column.chunk(0) for column in table.columns)
         batch = pyarrow.RecordBatch.from_struct_array
-        return cls(batch(records), batch(rows), reasons, is_null)
+        return cls(batch(records), batch(rows), *others)
 
 
 class BatchDecoder:
@@ -75,6 +79,9 @@ class BatchDecoder:
         self.decoding, self.parsers = decoding, parsers
         self.schema = arrow_columns(decoding.fields)
         self._kinds = {role: arrow_type(decoding.kind(role)) for role in parsers}
+        self._missing = (
+            MissingFields(decoding) if decoding.missing_fields in (KEEP, REPORT) else None
+        )
 
     def __call__(
         self, records: pyarrow.RecordBatch
@@ -98,11 +105,29 @@ class BatchDecoder:
         if flat is not None:
             kept = [*decoded["value"].flatten(), *(decoded[name] for name in flat)]
         rows = pyarrow.RecordBatch.from_arrays(kept, schema=self.schema)
-        return Parsed(records, rows, reasons, is_null)
+        lacking = self._find_lacking(records, rows, arrow.and_not(reasons.is_null(), is_null))
+        return Parsed(records, rows, reasons, is_null, lacking)
+
+    def _find_lacking(
+        self, records: pyarrow.RecordBatch, rows: pyarrow.RecordBatch, has_row: pyarrow.Array
+    ) -> pyarrow.Array:
+        keeps = self.decoding.missing_fields == KEEP
+        if self._missing is None or not (keeps or self.decoding.value == JSON):
+            return pyarrow.nulls(len(records), NAME_LISTS)
+        values = records["value"]
+        if has_row.false_count > values.null_count:
+            values = arrow.if_else(has_row, values, None)
+        parser = self.parsers["value"]
+        if isinstance(parser, AvroDecoder):
+            headers = last_headers(records, id_header("value"))
+            return self._missing.find_in_avro(values, headers, records["topic"][0].as_py(), parser)
+        if keeps:
+            return self._missing.find_in_json(values, rows)
+        return self._missing.find_examples(values, rows)
 
     def split(self, parsed: Parsed) -> tuple[pyarrow.RecordBatch, pyarrow.RecordBatch | None]:
         """Return the good rows and the rejects. As a flat row, a null would hide a delete."""
-        records, rows, reasons, is_null = parsed
+        records, rows, reasons, is_null, _ = parsed
         if self.decoding.flat is not None:
             no_fields = Reason(f"value{NO_FIELDS}", Flaw.NULL_VALUE)
             reasons = add_reason(reasons, no_fields, where=is_null)

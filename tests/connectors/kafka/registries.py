@@ -47,6 +47,12 @@ class LoopbackRegistry(ThreadingHTTPServer):
         self.shutdown()
         self.server_close()
 
+    def frame_json(self, topic, value, role="value"):
+        """Register a JSON schema that allows anything, and return the value behind its id."""
+        schema = {"schema": "{}", "schemaType": "JSON"}
+        _, answer = self.answer(f"/subjects/{topic}-{role}/versions", schema)
+        return answer["id"].to_bytes(5) + json.dumps(value).encode()
+
     def answer(self, path, body):
         if match := re.fullmatch(r"/schemas/ids/(\d+)", path):
             found = dict(enumerate(self.schemas, 1)).get(int(match[1]))

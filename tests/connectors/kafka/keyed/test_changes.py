@@ -245,6 +245,10 @@ def test_renamed_and_chosen_columns_keep_the_key_and_the_deletes(shop):
     ("options", "argument"),
     [
         ({"deletes": "apply"}, "deletes"),
+        ({"missing_fields": "keep"}, "missing_fields"),
+        ({"primary_key": "id", "missing_fields": "report"}, "missing_fields"),
+        ({"primary_key": ["id", "@record_key"]}, "primary_key"),
+        ({"schema_registry": "127.0.0.1:1"}, "schema_registry"),
         ({"key": "int"}, "key"),
         ({"primary_key": []}, "primary_key"),
         ({"primary_key": "id", "value": "utf8"}, "primary_key"),
