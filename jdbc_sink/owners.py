@@ -18,7 +18,6 @@ import sqlalchemy as sql
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
 from jdbc_sink.ledger_claims import read_claims, write_claims
 from jdbc_sink.rows import ONLY
-from jdbc_sink.tables import deletes_rows
 from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.writer import Writer
@@ -29,9 +28,16 @@ from windowlog.access.sql.locating import (
     locate_by_asking,
     locate_by_url,
 )
+from windowlog.errors import TableEmptied, warn
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.groups import count_by_group
-from windowlog.ownership.rulings import Replacement, Ruling, refuse_losses, tell_of_loss
+from windowlog.ownership.rulings import (
+    Replacement,
+    Ruling,
+    may_follow_empty_table,
+    refuse_losses,
+    tell_of_loss,
+)
 from windowlog.ownership.targets import Target, is_current
 
 if TYPE_CHECKING:
@@ -71,6 +77,8 @@ class Owners:
         # The tables whose claims stay as they are when a window adds rows.
         self._current: set[str] = set()
         self._judged: dict[str, tuple[Replacement, Ruling]] = {}
+        # The tables that have rows, and whose source tables have none.
+        self._drained: list[TableName] = []
         # What the window's transaction has stored, until it is known to be committed.
         self._sent: Mapping[str, Claim] = {}
         self._sent_note: list[Any] | None = None
@@ -222,6 +230,34 @@ class Owners:
         self._judged |= {frame: (one, one.judge()) for frame, one in replacements.items()}
         refuse_losses(ruling for _, ruling in self._judged.values())
 
+    def judge_empty_frames(self, connection: Connection, staged: Staged, window: Window) -> None:
+        """Decide which tables follow an empty source table. Raise OverwriteRefused for others."""
+        tables = self._tables
+        tables.emptied = set()
+        self._drained = []
+        frames = self._find_empty_source_tables(staged, window)
+        has_rows = any(rows.num_rows for rows in staged.rows.values())
+        for frame, target in self.survey_in(connection, frames).items() if frames else ():
+            if may_follow_empty_table(target, source_has_rows=has_rows):
+                table = tables.target_of(frame)
+                tables.emptied.add(table.name)
+                if table.may_have_rows(connection):
+                    self._drained.append(table.name)
+        tables.refuse_empty(connection, staged, window)
+
+    def _find_empty_source_tables(self, staged: Staged, window: Window) -> list[str]:
+        """A frame also has no rows after a transform or a skip, or if all rows were rejected."""
+        is_full = all(source.is_full for source in self._context.inputs.values())
+        if not (self._context.is_copy and is_full) or window.skips:
+            return []
+        rejecting = {reject.table for reject in staged.rejects}
+        return [
+            frame
+            for frame, rows in staged.rows.items()
+            if not (rows.num_rows or self._tables.mode_of(frame)[1].allow_empty)
+            if self._tables.name(frame) not in rejecting
+        ]
+
     def recount_new_tables(self, connection: Connection) -> None:
         """Just before the DELETE, judge the tables again that were allowed only as empty ones."""
         new = [
@@ -244,7 +280,9 @@ class Owners:
         self._judged = {
             frame: judged
             for frame, judged in self._judged.items()
-            if deletes_rows(self._tables.mode_of(frame)[1], counts.get(frame, 0), window)
+            if self._tables.deletes_rows(
+                self._tables.target_of(frame), counts.get(frame, 0), window
+            )
         }
         written = {frame for frame, count in counts.items() if count} - self._current
         if self._context.redo or not (written or self._judged or swept):
@@ -275,6 +313,9 @@ class Owners:
         for _, ruling in self._judged.values():
             tell_of_loss(ruling)
         self._judged = {}
+        drained, self._drained = self._drained, []
+        for name in drained:
+            warn(TableEmptied(f"Table {name} was emptied, because its source table has no rows."))
 
 
 def may_hide_rows(connection: Connection, table: TargetTable) -> bool:

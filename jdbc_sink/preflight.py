@@ -93,7 +93,7 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
             read(partial(_check_definition, findings, run, key))
             trial = RowTrial(findings, run.connections, writer, window, most, may_have_window)
             trial.run(frame)
-    read(partial(run.tables.refuse_empty, staged=Staged(window.id, frames), window=window))
+    read(partial(run.owners.judge_empty_frames, staged=Staged(window.id, frames), window=window))
 
 
 def _check_definition(findings: Findings, run: Committer, key: str, connection: Connection) -> None:

@@ -127,6 +127,7 @@ class Tables:
     on its own frames, so that idle tables cost nothing.
 
     Attributes:
+        emptied: The tables that the guard lets this window empty, without `allow_empty`.
         ignored: How many rows of the window that was last written the tables have left out.
         migrations: Those of the announced window.
         shared: Who else writes the tables. The sink sets it when it is opened.
@@ -167,6 +168,7 @@ class Tables:
         self._rounded: dict[str, set[str]] = defaultdict(set)
         self._targets, self._derived = {}, dict[str, Changes]()
         self._noted: Mapping[str, str] = {}
+        self.emptied: set[TableName] = set()
         self.migrations = Migrations(None, {})
         self.ready = Ready({}, {}, {})
         self._previews: dict[str, Preview] = {}
@@ -687,7 +689,8 @@ class Tables:
             mode = target.mode
             # In a pipeline or stream, a window without rows is ordinary, and replaces no groups.
             harmless = (mode.by and not self._is_batch) or _had_no_input(window)
-            if not isinstance(mode, Overwrite) or rows.num_rows or mode.allow_empty or harmless:
+            is_allowed = mode.allow_empty or target.name in self.emptied
+            if not isinstance(mode, Overwrite) or rows.num_rows or is_allowed or harmless:
                 continue
             rejects = [each for each in staged.rejects if each.table == str(target.name)]
             if rejects or target.may_have_rows(connection):
@@ -724,7 +727,7 @@ class Tables:
         emptied = {
             key: writer.target.name
             for key, writer in writers.items()
-            if _empties(writer.target.mode, staged[key], window)
+            if self._empties(writer.target, staged[key], window)
         }
         for statement in self._database.ddl.emptying_statements(connection, [*emptied.values()]):
             execute(connection, statement)
@@ -772,13 +775,23 @@ class Tables:
         elif key in self._derived and self._derived[key].empties:
             clearing.delete_all()
 
+    def deletes_rows(self, target: TargetTable, row_count: int, window: Window) -> bool:
+        """Return whether an overwrite with so many rows deletes anything."""
+        mode = target.mode
+        may_empty = mode.replaces_all and (mode.allow_empty or target.name in self.emptied)
+        return bool(row_count) or (may_empty and not _had_no_input(window))
+
+    def _empties(self, target: TargetTable, rows: Rows, window: Window) -> bool:
+        """Return whether the window deletes all of the table's rows."""
+        return target.mode.replaces_all and self.deletes_rows(target, rows.num_rows, window)
+
     def _overwrite(self, clearing: Clearing, rows: Rows, window: Window) -> None:
         target = clearing.target
         self._database.transactions.lock_for_overwrite(clearing.connection, target.name)
         try:
             if target.mode.by:
                 clearing.delete_groups(rows, target.mode.by)
-            elif _empties(target.mode, rows, window):
+            elif self._empties(target, rows, window):
                 Replacing(clearing.connection, target).apply_to_empty_table()
                 clearing.delete_all()
         except sql.exc.IntegrityError as error:
@@ -832,16 +845,6 @@ def by_frame(schema: Schema) -> dict[str, pyarrow.Schema]:
 
 def _declared(schema: pyarrow.Schema) -> list[object]:
     return [declared_key(schema), *map(declared_type, schema)]
-
-
-def _empties(mode: Mode, rows: Rows, window: Window) -> bool:
-    """Return whether the window deletes all of the table's rows."""
-    return mode.replaces_all and deletes_rows(mode, rows.num_rows, window)
-
-
-def deletes_rows(mode: Mode, row_count: int, window: Window) -> bool:
-    """Return whether an overwrite with so many rows deletes anything."""
-    return bool(row_count) or (mode.replaces_all and mode.allow_empty and not _had_no_input(window))
 
 
 def _had_no_input(window: Window) -> bool:

@@ -305,7 +305,7 @@ class Committer:
             raise RuntimeError("the transaction that had its rows was rolled back")
         self.tables.recheck(connection, staged.rows)
         self.tables.refuse_rivals(connection, self.ledger, self.context.run_id)
-        self.tables.refuse_empty(connection, staged, window)
+        self.owners.judge_empty_frames(connection, staged, window)
         self._check_order(connection, window)
         with self.tables.shared.confirming(connection, window):
             if not has_rows:

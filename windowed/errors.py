@@ -108,7 +108,7 @@ from windowed.run_errors import (
     WrongOutputs,
 )
 from windowed.spark.version import SparkTooOld
-from windowlog.errors import KitError, WouldDelete
+from windowlog.errors import KitError, NothingExcluded, NothingRenamed, TableEmptied, WouldDelete
 
 __all__ = [
     "BatchDiffers",
@@ -134,6 +134,8 @@ __all__ = [
     "NotAdopted",
     "NotDeterministic",
     "NotLocated",
+    "NothingExcluded",
+    "NothingRenamed",
     "NothingToReload",
     "OtherQuery",
     "OutOfTurn",
@@ -155,6 +157,7 @@ __all__ = [
     "SparkTooOld",
     "StateLost",
     "StreamingFrame",
+    "TableEmptied",
     "TargetChanged",
     "TargetLost",
     "TargetMissing",

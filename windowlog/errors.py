@@ -410,6 +410,18 @@ class HistoryInDoubt(KitWarning):
     """`history` has replaced a version, or cannot know exactly when one began."""
 
 
+class TableEmptied(KitWarning):
+    """A copy of many tables has emptied one of them, because its source table has no rows."""
+
+
+class NothingExcluded(KitWarning):
+    """A pattern of tables or columns to leave out matches none of those that are read."""
+
+
+class NothingRenamed(KitWarning):
+    """An entry of `rename` matches no column, or stored rows still have the old name."""
+
+
 class TargetNotEmpty(KitWarning):
     """A pipeline's first run writes to a target that already has rows."""
 

@@ -15,6 +15,7 @@ The other classes are warnings.
 from __future__ import annotations
 
 from windowlog.errors import KitError, KitWarning
+from windowlog.errors import NothingExcluded as NothingExcluded
 
 
 class TableUnavailable(KitError):
@@ -97,10 +98,6 @@ class UnchangedValues(KitWarning):
 
 class InfinityAsNumber(KitWarning):
     """A transform gets an infinite date or timestamp as the greatest or least one of its type."""
-
-
-class NothingExcluded(KitWarning):
-    """A pattern of tables or columns to leave out matches none of those that are read."""
 
 
 class FutureRows(KitWarning):

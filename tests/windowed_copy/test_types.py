@@ -119,11 +119,11 @@ def test_files_that_cannot_widen_are_written_again_by_printed_commands(copy, tar
     assert rows(f"'{files}'", SHOP, "id, price") == [(1, 9), (2, 0.25)]
 
 
-def test_null_in_a_key_of_sqlite_is_copied_and_an_emptied_table_needs_consent(copy):
+def test_null_in_a_key_of_sqlite_is_copied_and_an_emptied_named_table_needs_consent(copy):
     create = "CREATE TABLE {} (id text PRIMARY KEY, item text)".format
     ask(APP, create("orders"), create("carts"), "INSERT INTO carts VALUES ('a', 'pen')")
     ask(APP, "INSERT INTO orders VALUES (NULL, 'pen')")
-    copy(line := f"{APP} {SHOP} --table '*' --replace")
+    copy(line := f"{APP} {SHOP} --table carts --table orders --replace")
     keys = "SELECT table_name FROM duckdb_tables() WHERE has_primary_key AND column_count = 2"
     assert ask(SHOP, keys) == [("carts",)]
     ask(APP, "DELETE FROM carts", "UPDATE orders SET item = 'ink'")

@@ -28,7 +28,12 @@ from windowlog.errors import KitError, TableRenewed
 from windowlog.findings import Findings
 from windowlog.ownership import guard
 from windowlog.ownership.guard import Loss, Owner, Request
-from windowlog.ownership.rulings import judge_start_over, refuse_losses, rows_text
+from windowlog.ownership.rulings import (
+    judge_start_over,
+    may_follow_empty_table,
+    refuse_losses,
+    rows_text,
+)
 from windowlog.values import Plan
 
 if TYPE_CHECKING:
@@ -126,7 +131,9 @@ def _find_final_deletions(
 def _stays_empty(parts: Parts, first: FirstWindow, target: Target) -> bool:
     if is_full_load(parts):
         rows = owners.rows_for(target, first.outputs)
-        return rows is not None and not len(rows) and not target.mode.allow_empty
+        if rows is None or len(rows) or target.mode.allow_empty:
+            return False
+        return not may_follow_empty_table(target, source_has_rows=any(first.expected_rows.values()))
     if not (parts.is_copy and parts.sinks[target.sink].routes):
         return False
     # A mirror keeps the rows of a table that was dropped or excluded.

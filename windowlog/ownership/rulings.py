@@ -88,6 +88,18 @@ def judge_lacking_rows(target: Target, count: int | None) -> Ruling:
     return Ruling(target, loss, count, whose)
 
 
+def may_follow_empty_table(target: Target, *, source_has_rows: bool) -> bool:
+    """Ask whether a refresh may empty a target because its source table has no rows.
+
+    A table may well drain while others have rows. A source without any is probably the wrong one.
+    """
+    if not target.is_part_of_refresh:
+        return False
+    request = Request.CONFIRMED if target.is_taken_over and source_has_rows else Request.NONE
+    loss = judge_all_rows(target, request).loss
+    return guard.decide(replace(loss, is_replaced=source_has_rows)).allows
+
+
 def _find_owner(target: Target) -> tuple[Owner, str]:
     if rivals := target.rivals():
         names = " and ".join(sorted({writer.pipeline for writer in rivals}))

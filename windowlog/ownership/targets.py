@@ -65,6 +65,13 @@ class Target:
         return self.is_by_template or self.protection is not None
 
     @property
+    def is_part_of_refresh(self) -> bool:
+        """Whether a protected job replaces it whole among the tables of a pattern or template."""
+        if self.protection is None or not self.mode.replaces_all:
+            return False
+        return self.is_by_template or bool(self.protection.matched)
+
+    @property
     def counts_groups(self) -> bool:
         """Whether an overwrite of groups must tell this sink's rows from those of others."""
         return self.is_guarded or bool(self.rivals())

@@ -113,7 +113,10 @@ class Game:
 
     def clear_away(self, copy):
         part = next(iter(copy.source))
-        if copy.has_pattern and len(copy.source[part]) > 1:
+        if copy.has_pattern and sum(map(bool, copy.source.values())) > 1:
+            copy.source[part] = []
+            ask(f"sqlite:///{copy.name}.sqlite", f"DELETE FROM {part}")
+        elif copy.has_pattern and len(copy.source[part]) > 1:
             row = copy.source[part].pop(0)
             ask(f"sqlite:///{copy.name}.sqlite", f"DELETE FROM {part} WHERE id = {row[0]}")
         elif not copy.has_pattern:
