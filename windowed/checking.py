@@ -16,6 +16,7 @@ import pyarrow
 
 from windowed.components import Parts, close_quietly
 from windowed.engine import lifecycle, starting_over
+from windowed.engine.column_names import check_column_names
 from windowed.engine.dropped import DroppedChanges
 from windowed.engine.staging import previews_of
 from windowed.progress import count_text
@@ -342,6 +343,7 @@ class PipelineCheck:
                 if not window.digest:
                     after = positions.get(name)
                     plan = source.plan(after, bounds) if may_plan else Plan((), after)
+                    check_column_names(parts, name, after)
                     window = replace(window, plans={**window.plans, name: plan})
                     if plan.empty and (waiting := source.waiting(bounds)):
                         self._findings.add("unchecked", f"A run would wait for {waiting[0]}.")

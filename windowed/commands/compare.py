@@ -24,6 +24,7 @@ from windowed.commands._common import (
 )
 from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
+from windowed.spark.chosen_columns import chosen_original
 from windowlog.contracts import FeedsMirror, MirrorsChanges, has_ability, with_ability
 from windowlog.errors import KitError
 from windowlog.rows.changes import ROW_KEY
@@ -127,7 +128,7 @@ def _check(opened: Opened, mirror: _Mirror, examples_max: int) -> bool:
                     mirror,
                     "its copy is not finished, or a migration is under way. Let the job run.",
                 )
-            return _compare(opened, mirror, original, examples_max)
+            return _compare(opened, mirror, chosen_original(source, frame, original), examples_max)
     except KitError as error:
         error.call_pipeline(opened.parts.locator, opened.parts.locator_note)
         return _not_compared(mirror, str(error))

@@ -20,7 +20,7 @@ from windowlog.rows.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowlog.contracts import Output, Sink
+    from windowlog.contracts import Input, Output, Sink
     from windowlog.window import Window
 
 
@@ -45,7 +45,7 @@ def news_for(
 ) -> Iterator[tuple[str, SinkNews]]:
     """Yield the news of a window for each of these sinks."""
     frames = [
-        (name, frame, news)
+        (name, frame, _with_new_names(parts.inputs[name], frame, news))
         for name, source in with_ability(parts.inputs, ReportsNews).items()
         if name in window.plans
         for frame, news in source.news(window.plans[name], window.skips).items()
@@ -68,6 +68,13 @@ def with_passed_on(news: SinkNews, frames: Mapping[str, Output], output: Output)
     # A table with another name may get this frame now, and another in the next window.
     own = [table for table, frame in tables if id(frame) in given and table in news.tables]
     return replace(news, passed_on=own)
+
+
+def _with_new_names(source: Input, frame: str, news: FrameNews) -> FrameNews:
+    if not (choice := source.column_choice) or news.migration is None:
+        return news
+    migration = choice.apply_to_migration(choice.table_of(frame), news.migration)
+    return replace(news, migration=migration)
 
 
 def _as_hint(news: FrameNews) -> FrameNews:

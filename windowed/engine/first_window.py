@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from windowed.copying import Copy
 from windowed.engine import lifecycle
+from windowed.engine.column_names import check_column_names
 from windowed.spark.frames import own_frames, read_all
 from windowlog.caller import calling
 from windowlog.contracts.asking import knows_columns
@@ -91,6 +92,8 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
         for name, plan in ready.items()
         if plan and knows_columns(inputs[name], plan)
     }
+    for name in readable:
+        check_column_names(parts, name, None)
     frames = read_all(readable, window)
     expected: dict[str, int | None] = {name: 0 if plan else None for name, plan in ready.items()}
     are_minimums = set()

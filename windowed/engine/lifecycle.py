@@ -263,7 +263,8 @@ def open_inputs(
         found = target_columns(parts, name, frame)
         for sink in parts.sinks.values() if read_only else ():
             sink.idle()  # A running job needs its database file back.
-        return found
+        choice = parts.inputs[name].column_choice
+        return choice.target_for_source(choice.table_of(frame or ""), found) if choice else found
 
     for name in parts.inputs if only is None else [only]:
         memory = (ReadOnlyMemory if read_only else JudgedMemory)(parts.log.memory(name))

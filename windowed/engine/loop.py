@@ -37,6 +37,7 @@ from windowed.accounts import Account, given, known
 from windowed.components import close, close_quietly, error_name
 from windowed.copying import is_full_load
 from windowed.engine import lifecycle, moves, owners, starting_over
+from windowed.engine.column_names import check_column_names
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.fencing import fencing
 from windowed.engine.keeper import Keeper
@@ -66,6 +67,7 @@ from windowlog.contracts import (
 )
 from windowlog.contracts.asking import knows_columns
 from windowlog.errors import (
+    BadArgument,
     CommitUnknown,
     Fenced,
     KitError,
@@ -147,6 +149,7 @@ class Loop:
     _bounds: Mapping[str, Bounds] | None = None
     # While an input has nothing to infer its columns from, no input is read.
     _without_columns: list[str] = field(default_factory=list)
+    _has_checked_names: bool = False
     _seconds_before: dict[str, float] = field(default_factory=dict)
     _written: dict[str, RowCounts | None] = field(default_factory=dict)
 
@@ -333,6 +336,7 @@ class Loop:
         if self._without_columns:
             self._recorder.forget()
             return None
+        self._check_column_names()
         # The very first window is logged even when it is empty: it pins where every input starts.
         if self.parts.log.begun and all(plan.empty for plan in plans.values()):
             self._recorder.forget()
@@ -341,6 +345,16 @@ class Loop:
             self.release()
             return None
         return self._width.complete_plans(plans)
+
+    def _check_column_names(self) -> None:
+        """Check them once in a run. After a misspelt name, the log must not keep the column."""
+        try:
+            for name in () if self._has_checked_names else self.parts.inputs:
+                check_column_names(self.parts, name, self._positions.get(name))
+        except BadArgument:
+            self._recorder.forget()
+            raise
+        self._has_checked_names = True
 
     def _plan_limited_last(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
         """Plan the inputs that limit a record's deliveries after all else that can fail."""

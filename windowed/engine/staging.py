@@ -21,11 +21,11 @@ from windowed.engine.announcing import news_for, with_passed_on
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.dropped import DroppedChanges
 from windowed.engine.keeper import Keeper
+from windowed.spark.chosen_columns import chosen_batches, take_chosen_rows
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowlog.contracts import (
     FollowsSource,
-    HandsOverRows,
     InfersColumns,
     NeedsWhole,
     PreviewsRows,
@@ -65,8 +65,12 @@ def previews_of(
 def _is_guessed(parts: Parts, window: Window, column: str) -> bool:
     """Go by the name, which a transform usually keeps. A mistake only delays a widening."""
     inputs = with_ability(parts.inputs, InfersColumns)
-    names = window.plans.keys() & inputs.keys()
-    return any(inputs[name].guesses_type(window.plans[name], column) for name in names)
+    for name in window.plans.keys() & inputs.keys():
+        choice = parts.inputs[name].column_choice
+        in_source = choice.source_name("", column) if choice else column
+        if inputs[name].guesses_type(window.plans[name], in_source):
+            return True
+    return False
 
 
 class Staging:
@@ -154,6 +158,7 @@ class Staging:
             batches = source.read_batches(window.plans[input_name], window.skips)
             if batches is None:
                 return False
+            batches = chosen_batches(source, batches)
             preview = Preview(None, partial(_is_guessed, self._parts, window), in_batches=True)
             if has_ability(sink, PreviewsRows) and sink.preview_rows(window, {None: preview}):
                 self._stager.forget(name)
@@ -177,9 +182,8 @@ class Staging:
         """Note the rows of the frames that the transform has passed on, and free the others."""
         passed_on = set(map(id, frames_of(made.outputs)))
         taken = {
-            id(frame): source.take_rows(frame)
+            id(frame): take_chosen_rows(source, frame)
             for name, source in self._parts.inputs.items()
-            if has_ability(source, HandsOverRows)
             for frame in own_frames(name, source, frames).values()
         }
         known = {key: rows for key, rows in taken.items() if rows is not None}

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pyarrow
 
 from windowed.run_errors import StreamingFrame, WrongOutputs
+from windowed.spark.chosen_columns import chosen_frame
 from windowlog.caller import words
 from windowlog.contracts import (
     REJECTS,
@@ -82,13 +83,14 @@ def read_all(inputs: Mapping[str, Input], window: Window) -> dict[str, Any]:
         if source.named_frames or source.frames_vary:
             own = dict(cast("ReadsFrames", source).read_frames(plan, window.skips))
             rejects = {rejects_of(name): own.pop(REJECTS)} if _has_rejects(source) else {}
+            own = {key: chosen_frame(source, key, frame) for key, frame in own.items()}
             frames |= ({name: own} if source.frames_vary else own) | rejects
         elif source.sets_aside:
             rows, rejected = cast("SetsAside", source).read_aside(plan, window.skips)
-            frames[name] = rows
+            frames[name] = chosen_frame(source, "", rows)
             frames[rejects_of(name)] = rejected
         else:
-            frames[name] = source.read(plan, window.skips)
+            frames[name] = chosen_frame(source, "", source.read(plan, window.skips))
     return frames
 
 

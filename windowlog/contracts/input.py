@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import SparkSession
 
+    from windowlog.rows.column_choice import ColumnChoice
+
 # The name under which `read_frames` returns the rejected records. No frame can have it.
 REJECTS = ""
 
@@ -58,6 +60,8 @@ class Input(ReleasedInput, Interface):
         frames_vary: True, in place of `named_frames`, if each window names its own frames. A
             transform gets what `read_frames` returns as one dict, under the input's name.
         frames_have_rejects: True if `sets_aside` also adds rejects to the `named_frames`.
+        column_choice: Its arguments `exclude_columns` and `rename`, which the loop applies to its
+            frames. Its own methods use the source's names.
     """
 
     remembers: bool = False
@@ -70,6 +74,7 @@ class Input(ReleasedInput, Interface):
     named_frames: Sequence[str] = ()
     frames_vary: bool = False
     frames_have_rejects: bool = False
+    column_choice: ColumnChoice | None = None
 
     @required
     def identity(self) -> InputIdentity:
