@@ -16,6 +16,7 @@ import pyarrow
 from connectors.decoding.inference import name_key
 from connectors.decoding.json_values import DELETED
 from windowlog.errors import BadArgument
+from windowlog.rows.column_choice import ColumnChoice, checked_renames
 from windowlog.rows.schema import arrow_type
 from windowlog.words import Fix
 
@@ -40,16 +41,31 @@ def checked_columns(columns: Any) -> tuple[str, ...]:
 
 def checked_rename(rename: Any) -> dict[str, str]:
     """Validate the argument `rename`, or raise BadArgument."""
-    given = {} if rename is None else rename
-    if not isinstance(given, Mapping) or not all(
-        isinstance(name, str) and name.strip() for name in (*given, *given.values())
-    ):
-        allowed = "Pass a dict from each old name to the new one, such as {'qty': 'quantity'}"
-    elif len({name.lower() for name in given.values()}) < len(given):
+    given = checked_renames(rename)
+    if len({name.lower() for name in given.values()}) < len(given):
         allowed = "Give each field a name of its own"
-    else:
-        return dict(given)
-    raise BadArgument(argument="rename", value=rename, allowed=allowed)
+        raise BadArgument(argument="rename", value=rename, allowed=allowed)
+    return given
+
+
+def check_fields_are_columns(choice: ColumnChoice, *, is_flat: bool) -> None:
+    """Refuse `exclude_columns` for messages whose fields would pass inside the column `value`."""
+    if choice.excluded and not is_flat:
+        allowed = "The messages are passed on whole. Decode and flatten their values first"
+        raise BadArgument(argument="exclude_columns", value=choice.excluded, allowed=allowed)
+
+
+def with_excluded_as_json(kind: Any, choice: ColumnChoice, topic: str) -> Any:
+    """Give the excluded fields of a value the type that takes anything. The loop drops them."""
+    if not choice.excluded or kind is None or not _is_struct(kind):
+        return kind
+    fields = [
+        member | {"type": "json", "nullable": True}
+        if member["name"] != DELETED and choice.excludes(topic, member["name"])
+        else member
+        for member in kind["fields"]
+    ]
+    return kind | {"fields": fields}
 
 
 @dataclass(frozen=True, slots=True)

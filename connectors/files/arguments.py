@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
 from connectors.files.filesystems.removers import Remover, remover_for
@@ -20,6 +20,7 @@ from connectors.files.settings import (
     reject_fields,
 )
 from windowlog.errors import BadArgument
+from windowlog.rows.column_choice import ColumnChoice
 
 if TYPE_CHECKING:
     import pyarrow
@@ -74,6 +75,7 @@ def check_arguments(
     scope: Any,
     by: Any,
     on_change: Any,
+    choice: ColumnChoice,
 ) -> CheckedArguments:
     """Check what the user has passed to FileInput. Raise BadArgument for the first fault."""
     folder = filesystem_at(path, storage, storage_options)
@@ -86,6 +88,8 @@ def check_arguments(
         time_zone=time_zone,
         truncate_nanos=truncate_nanos,
     )
+    if isinstance(file_format, TypedFormat):
+        file_format = file_format.replace(choice=choice)
     column_types = declared_types(file_format, types, schema)
     settings = Settings(
         folder=folder,
@@ -101,7 +105,7 @@ def check_arguments(
         allowed = "This format has fixed columns. Pass a format such as 'csv' or 'json'"
         raise BadArgument(argument="by", value=list(settings.by), allowed=allowed)
     return CheckedArguments(
-        settings=settings,
+        settings=replace(settings, by=tuple(choice.source_name("", name) for name in settings.by)),
         types=column_types,
         evolve=evolve,
         remover=remover_for(on_committed, folder),

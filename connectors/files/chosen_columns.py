@@ -1,4 +1,4 @@
-"""The arguments `columns` and `flatten`: checks them, and narrows a schema accordingly."""
+"""Checks the arguments that choose columns, and narrows a schema accordingly."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
+from connectors.decoding.inference import clean_name, name_key
 from connectors.decoding.shaping import checked_columns
 from connectors.files.formats._columns import ALLOWS_MISSING, nearest_name
 from connectors.files.formats._flat import FlatNames, whole_columns
@@ -26,20 +26,22 @@ def shaped(
     """Return the format and the declared schema with these arguments, or raise BadArgument."""
     if not isinstance(flatten, bool):
         raise BadArgument(argument="flatten", value=flatten, allowed="Pass True or False")
-    file_format = file_format.replace(columns=checked_columns(columns), flatten=flatten)
+    listed = tuple(file_format.choice.source_name("", name) for name in checked_columns(columns))
+    file_format = file_format.replace(columns=listed, flatten=flatten)
     if flatten:
         declared = schema or (types if isinstance(types, pyarrow.Schema) else ())
         fields = _flat(declared)
         file_format = file_format.replace(whole=whole_columns(fields))
         schema = schema and pyarrow.schema(fields)
-    if schema is None or not file_format.columns:
+    if schema is None or not (listed or file_format.choice.excluded):
         return file_format, schema
     by_key = {name_key(field.name): field for field in schema}
     for name in file_format.columns:
         if name_key(name) not in by_key:
             allowed = f"The schema {_lacks(name, schema.names)}"
             raise BadArgument(argument="columns", value=columns, allowed=allowed)
-    fields = [by_key[name_key(name)] for name in file_format.columns]
+    kept = file_format.choice.names_for("", listed or schema.names, key=())
+    fields = [by_key[name_key(name)] for name in kept]
     return file_format.replace(all_names=tuple(schema.names)), pyarrow.schema(fields)
 
 
@@ -54,9 +56,12 @@ def _flat(fields: Iterable[pyarrow.Field]) -> list[pyarrow.Field]:
 def chosen(
     file_format: TypedFormat, fields: Iterable[pyarrow.Field], input_name: str, path: str
 ) -> list[pyarrow.Field]:
-    """Return the fields that `columns` names, in its order and spelling, or else all."""
+    """Return the fields that `columns` names, in its order and spelling, or all not excluded."""
+    fields = list(fields)
+    file_format.choice.select("", (clean_name(field.name) for field in fields))
     if not file_format.columns:
-        return list(fields)
+        kept = file_format.choice.names_for("", [clean_name(f.name) for f in fields], key=())
+        return [field for field in fields if clean_name(field.name) in kept]
     found = {name_key(field.name): field for field in fields}
     missing = [name for name in file_format.columns if name_key(name) not in found]
     if missing and file_format.outer_evolve not in ALLOWS_MISSING:

@@ -37,7 +37,16 @@ class FileSource(DetectsFormat):
     """Builds a FileInput. It also gets each path that has no scheme and is not a database."""
 
     schemes = FILE_SCHEMES
-    flags = ("--format", "--schema", "--columns", "--flatten", "--replace", "--replace-by")
+    flags = (
+        "--format",
+        "--schema",
+        "--columns",
+        "--exclude-columns",
+        "--flatten",
+        "--rename",
+        "--replace",
+        "--replace-by",
+    )
 
     def split_place(self, place: str) -> list[str]:
         """Return the names in the path."""

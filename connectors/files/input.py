@@ -46,6 +46,7 @@ from windowlog.contracts import (
     WatchesSource,
 )
 from windowlog.findings import Findings
+from windowlog.rows.column_choice import ColumnChoice
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -138,6 +139,9 @@ class FileInput(
             then read too if they have rows with the same values. Default: partition folders.
         on_change: With scope="new", what happens to a file that was edited after it was read.
             "fail" (default) stops. "reread" reads it again from its start, for `upsert`.
+        exclude_columns: Patterns of columns that are not read. A rejected record still has them.
+        rename: New names for columns, as in {"qty": "quantity"}.
+            `columns` and `by` take the new names, and `schema` and `types` those of the files.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -194,7 +198,10 @@ class FileInput(
         scope: str = "new",
         by: Sequence[str] | None = None,
         on_change: str = "fail",
+        exclude_columns: str | Sequence[str] = (),
+        rename: Mapping[str, str] | None = None,
     ) -> None:
+        self.column_choice = ColumnChoice(exclude_columns, rename)
         self._arguments = check_arguments(
             path=path,
             format_name=format,
@@ -224,6 +231,7 @@ class FileInput(
             scope=scope,
             by=by,
             on_change=on_change,
+            choice=self.column_choice,
         )
         self._settings = self._arguments.settings
         self._remover = self._arguments.remover

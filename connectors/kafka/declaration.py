@@ -41,6 +41,7 @@ class KafkaSource(NamesTopics):
         "--format",
         "--schema",
         "--columns",
+        "--exclude-columns",
         "--flatten",
         "--rename",
         "--deletes",

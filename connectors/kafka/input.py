@@ -17,6 +17,7 @@ from connectors.decoding.messages import (
     MAX_REJECTS,
     checked_json_options,
 )
+from connectors.decoding.shaping import check_fields_are_columns
 from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import (
@@ -98,6 +99,7 @@ from windowlog.contracts import (
     WatchesSource,
 )
 from windowlog.errors import BadArgument, tell
+from windowlog.rows.column_choice import ColumnChoice, fits_column
 from windowlog.spark.tasks import is_cluster
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity, TargetColumns
@@ -129,12 +131,32 @@ def _checked_formats(
     if value != DEBEZIUM:
         rest = on_bad_record, max_rejects, json, registry, key_schema, evolve
         return checked_decoding(key, value, schema, *rest).flattened(*shape), None
-    flatten, metadata, rename, columns = shape
+    flatten, metadata, _, columns = shape
     return Decoding(DEBEZIUM), checked_tables(
         topics, schema, key_schema, json, registry, pattern=pattern, key=key,
         on_bad_record=on_bad_record, evolve=evolve, flatten=flatten, metadata=metadata,
-        rename=rename, columns=columns,
+        columns=columns,
     )  # fmt: skip
+
+
+def _checked_choice(
+    settings: Settings, tables: Tables | None, exclude_columns: Any, rename: Any
+) -> ColumnChoice:
+    """Plain records are renamed as they are decoded, where keys and nested fields are known."""
+    if tables is not None:
+        topics = tables.topics
+        return ColumnChoice(exclude_columns, rename, lambda frame: topics.get(frame, frame))
+    shape = settings.decoding.shape
+    sole_topic = settings.topics[0] if len(settings.topics) == 1 else ""
+    names_topics = settings.by_topic and not shape.nested
+    by_topic = {old: new for old, new in shape.rename.items() if names_topics and "." in old}
+    choice = ColumnChoice(exclude_columns, by_topic, lambda frame: frame or sole_topic)
+    check_fields_are_columns(choice, is_flat=settings.decoding.flat is not None)
+    for name in (*shape.rename, *shape.rename.values()):
+        if any(fits_column(name, pattern) for pattern in choice.excluded):
+            allowed = f"The column {name} is also excluded. Use each name for only one purpose"
+            raise BadArgument(argument="rename", value=rename, allowed=allowed)
+    return choice
 
 
 @known_arguments
@@ -219,6 +241,8 @@ class KafkaInput(
             is then a bad record. "all" also makes `item_price` of a nested field. Default: False.
         rename: New names for the value's fields, as in {"qty": "quantity"}.
         columns: The value's fields to keep, by their new names. Default: all.
+        exclude_columns: With `flatten` or Debezium, patterns of columns to leave out, as COLUMN or
+            TOPIC.COLUMN. A rejected record still has them.
         metadata: With `flatten`, the other columns to keep: a list of "key", "topic", "partition",
             "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
         primary_key: The column that identifies a row, or a list of them. What a value lacks of it
@@ -275,6 +299,7 @@ class KafkaInput(
         metadata: Sequence[str] | Mapping[str, str] | None = None,
         rename: Mapping[str, str] | None = None,
         columns: Sequence[str] | None = None,
+        exclude_columns: str | Sequence[str] = (),
         primary_key: str | Sequence[str] | None = None,
         deletes: str | None = None,
         by_topic: bool = False,
@@ -301,6 +326,8 @@ class KafkaInput(
         settings = checked_settings(
             bootstrap_servers, *given, is_keyed=keyed is not None, by_topic=by_topic
         )
+        choice = _checked_choice(settings, tables, exclude_columns, rename)
+        settings = replace(settings, decoding=replace(decoding, choice=choice))
         self._set_up(settings, tables, keyed)
 
     def _set_up(self, settings: Settings, tables: Tables | None, keyed: Keyed | None) -> None:
@@ -309,6 +336,7 @@ class KafkaInput(
         if tables is not None:
             self.named_frames = tuple(tables.topics)
         self.frames_vary = settings.by_topic and settings.pattern is not None
+        self.column_choice = settings.decoding.choice
         check_options(self._settings)
         self.sets_aside = self.frames_have_rejects = self._settings.decoding.sets_aside
         self._context: InputContext | None = None

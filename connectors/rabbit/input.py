@@ -6,7 +6,7 @@ import logging
 import math
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
 from connectors.decoding.messages import (
@@ -19,7 +19,9 @@ from connectors.decoding.messages import (
     checked_value_decoding,
 )
 from connectors.decoding.released import MARK, NOTICE, is_released
+from connectors.decoding.shaping import check_fields_are_columns, with_excluded_as_json
 from connectors.decoding.spark_types import spark_columns
+from connectors.decoding.survey import fields_in
 from connectors.rabbit.consumer import PREFETCH_MAX, Consumer, checked_hosts
 from connectors.rabbit.decode import PART, REJECTS, Decoder, flattened, message_number
 from connectors.rabbit.errors import IdMissing, RabbitRefused, RabbitUnavailable
@@ -51,6 +53,7 @@ from windowlog.contracts import (
 from windowlog.errors import BadArgument, pipeline_command, tell
 from windowlog.findings import Findings
 from windowlog.retry import Backoff
+from windowlog.rows.column_choice import ColumnChoice
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -143,6 +146,9 @@ class RabbitInput(
             then a bad record. Default: False.
         metadata: With `flatten`, the other columns to keep, such as "id", "routing_key",
             "timestamp" and "headers": a list, or a dict that renames them.
+        exclude_columns: With `flatten`, patterns of columns to leave out. The log and the rejects
+            still have whole messages.
+        rename: New names for columns, as in {"qty": "quantity"}.
 
     Raises:
         BadArgument: An argument is invalid. The broker is not contacted.
@@ -178,6 +184,8 @@ class RabbitInput(
         max_rows_per_window: int | None = None,
         flatten: bool = False,
         metadata: Sequence[str] | Mapping[str, str] | None = None,
+        exclude_columns: str | Sequence[str] = (),
+        rename: Mapping[str, str] | None = None,
     ) -> None:
         self._hosts = checked_hosts(url, queue)
         # The queue on the host that answered last.
@@ -191,7 +199,13 @@ class RabbitInput(
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON,), unwrap, options, **times)
         decoding = checked_value_decoding(value, schema, on_bad_record, max_rejects, json)
-        self._decoding = flattened(decoding, flatten, metadata)
+        self.column_choice = ColumnChoice(exclude_columns, rename)
+        check_fields_are_columns(self.column_choice, is_flat=flatten)
+        kind = with_excluded_as_json(decoding.schema, self.column_choice, "")
+        self._decoding = flattened(replace(decoding, schema=kind), flatten, metadata)
+        self.column_choice.select(
+            "", [*fields_in(kind), *(self._decoding.flat or {}).values()] if flatten else []
+        )
         self.sets_aside = self._decoding.sets_aside
         self._id_of = IdRule(id, json.unwrap)
         self._set_up()

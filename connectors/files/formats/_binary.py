@@ -179,7 +179,9 @@ class BinaryFormat(TypedFormat):
             if not fields and not table.row_count:
                 return
             names = [field.name for field in fields]
-            positions = match_columns(names, self.schema, self.outer_evolve, self.optional)
+            positions = match_columns(
+                names, self.schema, self.outer_evolve, self.optional, is_excluded=self.excludes
+            )
             wanted = {names[at]: fields[at].type for at in positions if at is not None}
             rows = 0
             for batch in table.batches(list(wanted)):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from difflib import get_close_matches
 
 import pyarrow
@@ -61,10 +61,11 @@ def match_columns(
     evolve: str,
     optional: Collection[str] = (),
     within: str = "",
+    is_excluded: Callable[[str], bool] = lambda _: False,
 ) -> list[int | None]:
     """Return each field's position among a file's `names`, or None if the file may lack it.
 
-    The fields named in `optional` may always be missing.
+    The fields named in `optional` may always be missing, and excluded columns may be extra.
     `within` is put before the names in messages, such as "address." for a nested column.
 
     Raises:
@@ -91,6 +92,7 @@ def match_columns(
             f"it has {_listed(extra)}, but the schema has {_listed([f.name for f in missing])}",
             "use the file's names in the schema, or read such files with an input of their own",
         )
+    extra = [name for name in extra if not is_excluded(name)]
     check_difference(
         extra, [field for field in missing if field.name not in optional], evolve, within
     )

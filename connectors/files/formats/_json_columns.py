@@ -97,6 +97,8 @@ class Columns:
         arrays = self._fields(records, schema)
         wanted = set(map(name_key, schema.names))
         known = {key for key in keys_in(records.values) if name_key(key) in wanted}
+        if self._format.choice.excluded:
+            known.update(filter(self._format.excludes, keys_in(records.values)))
         for record, offset in zip(records.values, records.offsets, strict=True):
             if record and known.isdisjoint(record) and not self._format.columns:
                 self._bad[offset] = "The record has none of the schema's columns"
@@ -147,6 +149,7 @@ class Columns:
         within = objects.name and f"{objects.name}."
         wanted, extra = _matched(objects.values, list(fields))
         evolve = self._format.evolve if within else self._format.outer_evolve
+        extra = [name for name in extra if within or not self._format.excludes(name)]
         self._check_extra(objects, extra, within, evolve)
         arrays, ignores = [], evolve in IGNORES_EXTRA
         for field, keys in wanted:

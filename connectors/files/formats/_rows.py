@@ -228,9 +228,12 @@ class Rows(Format):
     def name(self) -> str:
         """A name for these very settings, because a session registers each name only once."""
         options = self.inner.options, self.inner.zone_is_default, self.inner.guesses
+        excluded = self.inner.choice.excluded
         shape = self.inner.evolve, self.inner.columns, self.inner.all_names, self.inner.flatten
         inner = self.inner.schema.serialize().to_pybytes(), options, shape, sorted(self.inner.whole)
-        settings = repr((self.input_name, inner, self.metadata, self.sets_aside, self.skipped))
+        settings = repr(
+            (self.input_name, inner, excluded, self.metadata, self.sets_aside, self.skipped)
+        )
         return f"{self.inner.name}_{hashlib.sha256(settings.encode()).hexdigest()[:16]}"
 
     def with_encoding(self, encoding: str | None) -> Rows:

@@ -10,12 +10,13 @@ from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
+from connectors.decoding.inference import clean_name, name_key
 from connectors.decoding.learner import NO_VALUE, merge_declared, merge_guesses
 from connectors.decoding.reasons import Reason
 from connectors.decoding.text.notation import Guesses, OptionParser
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
+from windowlog.rows.column_choice import ColumnChoice
 from windowlog.words import Fix
 
 
@@ -108,6 +109,7 @@ class TypedFormat(Format):
         evolve: What to do with a file that has other columns than the schema.
         columns: The argument `columns`. The schema has only these, and a file may have others.
         all_names: With `columns`, the names in the argument `schema`, for files without a header.
+        choice: The schema lacks the columns that it excludes, and a file may have them.
         flatten: Whether the fields of nested objects are columns.
         whole: The keys of the columns that `flatten` leaves alone.
         optional: Columns that this file may lack, because its folders give their values.
@@ -129,6 +131,7 @@ class TypedFormat(Format):
     evolve = "fail"
     columns: tuple[str, ...] = ()
     all_names: tuple[str, ...] = ()
+    choice = ColumnChoice()
     flatten = False
     whole: frozenset[str] = frozenset()
     optional: frozenset[str] = frozenset()
@@ -173,6 +176,17 @@ class TypedFormat(Format):
         if not self.columns:
             return self.evolve
         return "any" if self.evolve in ("add_columns", "allow_missing", "any") else "ignore_extra"
+
+    def excludes(self, name: str) -> bool:
+        """Tell whether `exclude_columns` leaves out a column that a file spells in this way."""
+        return self.choice.excludes("", clean_name(name))
+
+    def without_excluded(self) -> Self:
+        """Narrow a schema that was logged before some of its columns were excluded."""
+        if not (self.choice.excluded and any(map(self.excludes, self.schema.names))):
+            return self
+        kept = pyarrow.schema(field for field in self.schema if not self.excludes(field.name))
+        return self.replace(schema=kept, all_names=self.all_names or tuple(self.schema.names))
 
     def with_options(self, options: Mapping[str, Any]) -> TypedFormat:
         """Return this format with parsed options. A ValueError says why it cannot be used."""

@@ -174,7 +174,8 @@ class Csv(TypedFormat):
         columns = [
             name for name in self.all_names or self.schema.names if name not in self.optional
         ]
-        if self.columns and not self.all_names and all(map(_GENERATED.fullmatch, columns)):
+        is_partial = self.columns or self.choice.excluded
+        if is_partial and not self.all_names and all(map(_GENERATED.fullmatch, columns)):
             columns = []  # Some of a file's positions say nothing about its width.
         layout = find_layout(read, end, Encoding(self.encoding), self.options, columns)
         return replace(layout, least=1) if self.options.get("padRows") else layout
@@ -308,7 +309,9 @@ class _Range:
         ]
         names = [self._names[at] for at in present]
         try:
-            found = match_columns(names, csv.schema, csv.outer_evolve, csv.optional)
+            found = match_columns(
+                names, csv.schema, csv.outer_evolve, csv.optional, is_excluded=csv.excludes
+            )
         except WrongColumns as fault:
             remedy = fault.remedy if self._layout.known else f"{_NO_HEADER}, or {fault.remedy}"
             is_foreign = not (self._layout.known or csv.guesses.columns)

@@ -343,6 +343,7 @@ class Reader:
         metadata = check_metadata(settings.metadata, schema)
         records = [one for name in request.skips if (one := record_named(name, request.pieces))]
         inner = settings.format.replace(schema=schema, guesses=request.guesses)
+        inner = inner.without_excluded()
         if request.follows:
             inner = inner.replace(evolve=FOLLOW)
         if request.default_zone:

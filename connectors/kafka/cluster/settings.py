@@ -39,6 +39,7 @@ from connectors.kafka.registry.client import Address
 from connectors.kafka.registry.connection import check_registry, need_fastavro
 from windowlog.arguments import check_choice, check_count, check_number, check_window_records
 from windowlog.errors import BadArgument
+from windowlog.rows.column_choice import ColumnChoice
 from windowlog.rows.schema import schema_of
 
 # ----------------------------------------------------------------------------
@@ -212,6 +213,7 @@ class Decoding(ValueDecoding):
     adds_columns: bool = False
     shape: Shape = field(default_factory=Shape)
     missing_fields: str = NULL
+    choice: ColumnChoice = field(default_factory=ColumnChoice, compare=False, repr=False)
 
     def roles(self, *formats: str) -> list[str]:
         """Return those of "key" and "value" that have one of these formats."""

@@ -20,6 +20,7 @@ from connectors.kafka.reading.avro_values import AvroDecoder, Columns
 from connectors.kafka.registry.avro_schemas import id_header
 from connectors.kafka.registry.client import Registry
 from windowlog.rows.changes import RESERVED
+from windowlog.rows.column_choice import ColumnChoice
 
 TOMBSTONE = "tombstone"
 _OPERATIONS = {"r": "copy", "c": "insert", "u": "update", "d": "delete", "t": "truncate"}
@@ -91,7 +92,16 @@ class _Image(NamedTuple):
 class EventDecoder:
     """Decodes the records of one topic, in JSON or, with a registry, also in Avro."""
 
-    def __init__(self, topic: str, options: JsonOptions, registry: Registry | None) -> None:
+    def __init__(
+        self,
+        topic: str,
+        options: JsonOptions,
+        registry: Registry | None,
+        choice: ColumnChoice | None = None,
+    ) -> None:
+        self._choice = choice
+        self._key_names: set[str] = set()
+        self._excluded: set[str] = set()
         self._topic, self._options = topic, options
         self._structs: dict[tuple[str, object], Struct] = {}
         # The last JSON up to its payload. Comparing with that is quicker than a look-up.
@@ -119,6 +129,8 @@ class EventDecoder:
             events.append(event := Event(partition, offset, time_us))
             headers = {one["key"]: one["value"] for one in pairs} if pairs else {}
             if image := self._open(event, key, value, headers):
+                for name in self._excluded if isinstance(image.values, dict) else ():
+                    image.values.pop(name, None)
                 waiting.setdefault(image.columns, []).append(image)
         for struct, images in waiting.items():
             for image, row in zip(images, self._converted(struct, images), strict=True):
@@ -181,10 +193,21 @@ class EventDecoder:
             self._structs[role, head] = struct
         return struct, document["payload"]
 
+    def _without_excluded(self, role: str, schema: Any) -> Any:
+        """The key stays, so that the loop can say why it cannot be excluded."""
+        names = {column["field"] for column in schema["fields"]}
+        if role == "key":
+            self._key_names |= names
+        if role == "key" or not self._choice:
+            return schema
+        kept = {*self._choice.select(self._topic, names), *self._key_names}
+        self._excluded |= names - kept
+        return schema | {"fields": [field for field in schema["fields"] if field["field"] in kept]}
+
     def _struct(self, role: str, schema: Any) -> Struct:
         if role == "value":
             [schema] = (one for one in schema["fields"] if one["field"] == "after")
-        struct = Struct(schema, self._options)
+        struct = Struct(self._without_excluded(role, schema), self._options)
         for name in struct.kinds:
             if name.lower() in RESERVED:
                 raise Unfit(

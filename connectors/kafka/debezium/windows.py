@@ -210,7 +210,8 @@ class ChangeWindows:
     # Reading
 
     def _decoder(self, topic: str) -> EventDecoder:
-        return EventDecoder(topic, self._tables.options, self._registry)
+        choice = self._connection.settings.decoding.choice
+        return EventDecoder(topic, self._tables.options, self._registry, choice)
 
     def _events(self, decoder: EventDecoder, piece: OffsetRange, step: int) -> Iterator[Event]:
         """Yield the events of a range, and fetch `step` of them whenever more are needed."""

@@ -35,7 +35,7 @@ from connectors.decoding.learner import add_fields, untyped_places, with_untyped
 from connectors.decoding.message_types import MessageTypes
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
 from connectors.decoding.released import MARK, NOTICE, is_released
-from connectors.decoding.shaping import Shape
+from connectors.decoding.shaping import Shape, with_excluded_as_json
 from connectors.decoding.survey import Path, fields_in, paths_in
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
@@ -468,7 +468,18 @@ class TopicColumns:
             kinds = kinds | {"value": value}
             if "value" in self.avro_columns:
                 self.avro_columns["value"] = replace(self.avro_columns["value"], kind=value)
-        return self._decoding.with_kinds(kinds) if kinds else self._decoding
+        decoding = self._decoding.with_kinds(kinds) if kinds else self._decoding
+        return self._with_exclusions(decoding) if decoding.choice else decoding
+
+    def _with_exclusions(self, decoding: Decoding) -> Decoding:
+        """Keep the values of excluded fields from making a record bad."""
+        choice = decoding.choice
+        topic = choice.table_of(self._topic or "")
+        choice.select(topic, [*fields_in(decoding.schema), *arrow_columns(decoding.fields).names])
+        kind = with_excluded_as_json(decoding.schema, choice, topic)
+        if "value" in self.avro_columns:
+            self.avro_columns["value"] = replace(self.avro_columns["value"], kind=kind)
+        return replace(decoding, schema=kind)
 
     def _options(self, role: str, state: State) -> JsonOptions:
         given = self._decoding.kind(role)

@@ -274,3 +274,10 @@ def test_an_unmarked_window_keeps_its_rejects(world, tmp_path, capsys):
         world.send(record, message_id=str(number))
 
     check_upgrade(source, send, RabbitInput, tmp_path, capsys)
+
+
+def test_columns_are_excluded_and_renamed(world):
+    world.send('{"no": 1, "secret": "no number"}', message_id="a")
+    choice = {"exclude_columns": "SEC*", "rename": {"no": "id"}}
+    world.run(value="json", schema="no int, secret int", flatten=True, **choice)
+    assert world.rows == [{"id": 1}]
