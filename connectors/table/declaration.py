@@ -31,6 +31,7 @@ class DatabaseSource(ReadsManyTables):
         "--changes",
         "--columns",
         "--exclude-columns",
+        "--rename",
         "--replace",
         "--replace-by",
     )
@@ -74,7 +75,9 @@ class DatabaseSource(ReadsManyTables):
             excluded = list(request.line.exclude) if request.target.has_template else []
             options = drop_empty(tables=source.tables, exclude=excluded)
             return Call("connectors.ChangeInput", (source.place,), options | source.options)
-        if source.is_many or request.target.has_template:
+        if source.frames:
+            options["tables"] = dict(zip(source.frames, source.tables, strict=True))
+        elif source.is_many or request.target.has_template:
             options["tables"] = source.tables
         elif "query" not in source.options:
             options["table"] = source.tables[0]

@@ -45,7 +45,8 @@ def find_tables(
 
     A wildcard matches neither the kit's own ledgers, logs and staging tables, nor the partitions of
     a table that is matched too. Views and foreign tables count only by their names, since they may
-    repeat other rows or be slow to read. One line names those that are left out.
+    repeat other rows or be slow to read, and so do SQLite's shadow tables. One line names those
+    that are left out.
 
     Args:
         database: A URL, a SQLAlchemy engine or a duckdb connection, as for JdbcSink.
@@ -181,7 +182,6 @@ def _columns(source: Source, name: str) -> set[str]:
 
     def ask(connection: Connection) -> set[str]:
         table.session.begin(connection)
-        with connection.execute(table.statements.select(None).limit(0)) as result:
-            return {column.lower() for column in result.keys()}  # noqa: SIM118 (it is no dict)
+        return {column.lower() for column in table.columns.list_names(connection)}
 
     return source.link.run(f"read table {name}", ask)

@@ -57,6 +57,7 @@ from windowlog.contracts import (
 from windowlog.errors import BadArgument, pipeline_command, warn
 from windowlog.findings import Findings
 from windowlog.location import ResolvedLocation
+from windowlog.rows.column_choice import ColumnChoice
 from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
 from windowlog.rows.unfit import own_field
 from windowlog.spark.batches import fits_heap
@@ -132,7 +133,8 @@ class TableInput(
             unknown, so that a row's age counts from when the run first saw it.
         start: The first cursor value that a new log reads. Default: the lowest.
         tables: Several tables to read without a cursor, from one snapshot. Each frame is called
-            TABLE. `find_tables` resolves patterns.
+            TABLE, or SCHEMA_TABLE outside public and main if two names are equal. A dict has the
+            tables by other names for their frames. `find_tables` resolves patterns.
         refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60.
         on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
             "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
@@ -140,6 +142,10 @@ class TableInput(
             PostgreSQL: one for the driver, and the others for tasks. Default: 5.
         epoch_unit: "s", "ms", "us" or "ns", for a copy of SQLite's date and time columns that hold
             numbers since 1970. Default: they stay numbers.
+        exclude_columns: Patterns of columns that are not read, as COLUMN or TABLE.COLUMN. A cursor
+            and its key are still read and recorded, but not passed on.
+        rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
+            `columns` takes the new names, and `cursor` and `key` those of the source.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -170,11 +176,13 @@ class TableInput(
         columns: Sequence[str] | None = None,
         time_zone: str | None = None,
         start: object = None,
-        tables: Sequence[str] | None = None,
+        tables: Sequence[str] | Mapping[str, str] | None = None,
         refresh_s: float | None = None,
         on_bad_record: str = "fail",
         max_connections: int | None = None,
         epoch_unit: str | None = None,
+        exclude_columns: str | Sequence[str] = (),
+        rename: Mapping[str, str] | None = None,
     ) -> None:
         from connectors.table.databases.by_url import source_of
         from connectors.table.databases.sqlite import Sqlite
@@ -213,11 +221,16 @@ class TableInput(
             )
         self.named_frames = tuple(named)
         self._named_tables = named
+        tables_by_frame = named or {"": str(table or "")}
+        choice = ColumnChoice(exclude_columns, rename, lambda frame: tables_by_frame.get(frame, ""))
+        self.column_choice = choice
+        listed = checked_columns(columns)
+        listed = listed and tuple(choice.source_name(choice.table_of(""), name) for name in listed)
         self._settings = Settings(
             next(iter(named.values()), table), query, cursor, checked_key(key),
             0 if self.is_full else lag_s, on_committed == "delete",
             max_rows, max_bytes, lock_wait_s,
-            checked_columns(columns), checked_zone(time_zone),
+            listed, checked_zone(time_zone), choice,
         )  # fmt: skip
         self._first_value = None if start is None else str(start)
         self.plans_afresh = self._first_value != "end"

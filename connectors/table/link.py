@@ -46,6 +46,8 @@ class Link:
         self._set_up = set_up
         self._connection: sql.Connection | None = None
         self._cancelled = threading.Event()
+        # The table or query that the work was reading when it failed, if it has said so.
+        self._reading = ""
         self._in_file = engine.dialect.name in ("duckdb", "sqlite")
         file = f"{engine.dialect.name}:///{redacted(engine.url.database or ':memory:')}"
         self.name = file if self._in_file else describe_engine(engine)
@@ -80,6 +82,13 @@ class Link:
         finally:
             self._cancelled.clear()
 
+    @contextmanager
+    def reading(self, source: str) -> Iterator[None]:
+        """Within `run`, have an error of the block name this one of the work's tables."""
+        self._reading = source
+        yield
+        self._reading = ""
+
     def run(
         self, action: str, work: Callable[[sql.Connection], _Result], *, commits: bool = False
     ) -> _Result:
@@ -87,6 +96,7 @@ class Link:
         backoff = Backoff(self._wait_s, self.name, logger, sleep=self._cancelled.wait)
         while not self._cancelled.is_set():
             reused = self._connection is not None
+            self._reading = ""
             try:
                 with backoff.watching("" if self._in_file else STILL_RUNNING):
                     connection = self._connect(action)
@@ -133,7 +143,10 @@ class Link:
 
     def _pause_or_raise(self, backoff: Backoff, trouble: Trouble, action: str, reason: str) -> None:
         if not trouble.transient:
+            action = f"read {self._reading}" if self._reading else action
             raise self.unreadable(action, reason, trouble.remedy)
+        if self._reading and trouble is not UNREACHABLE:
+            reason = f"{reason} (while reading {self._reading})"
         if not backoff.wait(reason):
             raise self.unavailable(backoff.timeout_s, reason, trouble.remedy)
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import base64
 import zlib
+from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import tzinfo
 from typing import Any, Literal, TypeAlias
 
@@ -13,8 +14,10 @@ import pyarrow
 
 from connectors.decoding.times import zone_named
 from windowlog.arguments import check_count
+from windowlog.declarations.names import strip_default_schema
 from windowlog.errors import BadArgument
 from windowlog.retry import check_seconds
+from windowlog.rows.column_choice import ColumnChoice
 from windowlog.values import Json
 
 # A value of the cursor or the key. Anything but a plain number is written as text.
@@ -41,6 +44,7 @@ class Settings:
     lock_wait_s: float
     columns: tuple[str, ...] | None = None
     zone: tzinfo | None = None
+    choice: ColumnChoice = field(default_factory=ColumnChoice, compare=False)
 
     def __post_init__(self) -> None:
         self._check_source()
@@ -81,17 +85,21 @@ def checked_cursor(cursor: object) -> str:
 def checked_tables(tables: object) -> dict[str, str]:
     """Return the tables by the names of their frames."""
     names = [tables] if isinstance(tables, str) else tables
+    if isinstance(names, Mapping) and names and all(map(_is_name, [*names, *names.values()])):
+        return dict(names)
     if not (isinstance(names, list | tuple) and names and all(isinstance(n, str) for n in names)):
         allowed = 'Pass a list of names, such as ["orders", "crm.customers"]'
         raise BadArgument(argument="tables", value=tables, allowed=allowed)
+    counts = Counter(map(frame_name, names))
     found: dict[str, str] = {}
     for name in names:
-        if (other := found.get(frame_name(name))) is not None:
-            allowed = (
-                "A frame has its table's name. Read tables of the same name in separate pipelines"
-            )
-            raise BadArgument(argument="tables", value=[other, name], allowed=allowed)
-        found[frame_name(name)] = name
+        frame = frame_name(name)
+        if counts[frame] > 1:
+            frame = strip_default_schema(name).replace(".", "_")
+        if frame in found:
+            allowed = f"Both would have the frame {frame}. Pass a dict of tables by their frames"
+            raise BadArgument(argument="tables", value=[found[frame], name], allowed=allowed)
+        found[frame] = name
     return found
 
 

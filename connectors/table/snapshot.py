@@ -76,9 +76,10 @@ class Snapshot:
             self._first.session.begin_snapshot(connection)
         self._first.session.begin(connection)
         # This also locks the tables against changes of their columns.
-        layouts = {
-            part: source.columns.look_up_all(connection) for part, source in self.sources.items()
-        }
+        layouts = {}
+        for part, source in self.sources.items():
+            with self._link.reading(source.settings.source):
+                layouts[part] = source.columns.look_up_all(connection)
         return None if is_shared and self._first.session.outdates_snapshot(connection) else layouts
 
     def fetch(
@@ -87,9 +88,9 @@ class Snapshot:
         """Return the rows of some tables that `begin` has described."""
         spill = Spill()
         for part, (columns, _) in layouts.items():
-            self.sources[part].fetcher.fetch_all(
-                connection, columns, partial(spill.add, group=part)
-            )
+            source = self.sources[part]
+            with self._link.reading(source.settings.source):
+                source.fetcher.fetch_all(connection, columns, partial(spill.add, group=part))
         return {part: _table(spill, part, self.sources[part], *layouts[part]) for part in layouts}
 
     def batches(self, schema: pyarrow.Schema) -> Generator[pyarrow.RecordBatch, None, None]:
@@ -109,7 +110,8 @@ class Snapshot:
 
 def _schema(source: Source, connection: Connection) -> pyarrow.Schema:
     source.session.begin(connection)
-    columns, key = source.columns.look_up_all(connection)
+    with source.link.reading(source.settings.source):
+        columns, key = source.columns.look_up_all(connection)
     if not columns:
         action = f"read {source.settings.source}"
         raise source.link.unreadable(action, "it has no columns", "Leave it out.")
@@ -130,4 +132,5 @@ def _table(
     schema = schema_with_key([*map(source.columns.with_guessed_type, columns)], key)
     if not (batches := spill.batches_of([part])):
         return schema.empty_table()
-    return table_of(with_types(joined(batches), schema).columns, schema)
+    with source.link.reading(source.settings.source):
+        return table_of(with_types(joined(batches), schema).columns, schema)

@@ -49,12 +49,14 @@ class Location:
         tables: The names of the tables or topics.
         options: The connector's arguments from -s or -t, and from flags such as --cursor.
         is_many: The user has named several tables or topics, or a pattern.
+        frames: The name for each table's frame, if the tables' own names do not tell them apart.
     """
 
     place: str
     tables: list[str] = field(default_factory=list)
     options: dict[str, Any] = field(default_factory=dict)
     is_many: bool = False
+    frames: list[str] = field(default_factory=list)
 
     @property
     def has_template(self) -> bool:

@@ -99,6 +99,7 @@ class ChangeInput(
         exclude: Patterns of tables to leave out. Without a schema, they match in every schema.
         exclude_columns: Patterns of columns that are neither recorded nor passed on, as COLUMN or
             TABLE.COLUMN. A column stays excluded when it is renamed.
+        rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
         password: Replaces the URL's password. A function is called for each connection.
         slot: The replication slot, which is created if it is missing. Default: a name that is made
             from the pipeline, the input and the window log.
@@ -131,6 +132,7 @@ class ChangeInput(
         tables: str | Sequence[str],
         exclude: str | Sequence[str] = (),
         exclude_columns: str | Sequence[str] = (),
+        rename: Mapping[str, str] | None = None,
         password: Password = None,
         slot: str | None = None,
         publication: str | None = None,
@@ -141,7 +143,8 @@ class ChangeInput(
     ) -> None:
         from connectors.table.changes.slot.server import Server
 
-        self._selection = Selection(tables, exclude, exclude_columns)
+        self._selection = Selection(tables, exclude, exclude_columns, rename)
+        self.column_choice = self._selection.choice
         self.frames_vary = bool(self._selection.patterns)
         self.named_frames = () if self.frames_vary else tuple(self._selection.named)
         self._slot = _checked_name("slot", slot)

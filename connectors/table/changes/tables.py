@@ -24,7 +24,7 @@ from connectors.table.changes.catalog.obstacles import (
 )
 from connectors.table.changes.catalog.publication import Publication
 from connectors.table.changes.catalog.reader import Catalog, CatalogSnapshot, Table
-from connectors.table.changes.catalog.selection import Relation, Selection, fits_column
+from connectors.table.changes.catalog.selection import Relation, Selection
 from connectors.table.changes.copier import Copier
 from connectors.table.changes.migrations.detection import MigrationDetector
 from connectors.table.changes.migrations.partitioned_and_keyless import (
@@ -35,6 +35,7 @@ from connectors.table.changes.migrations.partitioned_and_keyless import (
 from connectors.table.changes.position.state import Position, TableState
 from connectors.table.changes.slot.server import Server
 from connectors.table.settings import Settings
+from windowlog.rows.column_choice import fits_column
 from windowlog.rows.declared import has_declarations
 from windowlog.templates import plain_name
 
@@ -209,6 +210,9 @@ class Tables:
             self._server, snapshot.publication, is_managed=self._manages_publication
         )
         self._select_tables(snapshot.tables, publication, position)
+        choice = self._selection.choice
+        for frame, table in self._wanted.items():
+            choice.select(choice.table_of(frame), (column.name for column in table.columns))
         self._check_publication(position, snapshot.publication.version)
         self._notices.check_patterns(snapshot, is_first_copy=not (position.lsn or position.tables))
         return publication
@@ -329,7 +333,7 @@ class Tables:
             self._catalog.invalidate()
 
     def _warn_of_left_out_tables(self, position: Position) -> None:
-        """Warn of missing tables, of those with an obstacle, and of unread inheriting tables."""
+        """Warn of missing tables, of those with an obstacle, and of rows that differ."""
         snapshot = self._snapshot
         assert snapshot is not None
         # A table that has only just gone still has its definition, and gets a warning of its own.
@@ -349,7 +353,7 @@ class Tables:
                 name = root.name if table is root else f"partition {table.sql_name} of {table.name}"
                 obstacles[name] = obstacle
         self._notices.warn_of_obstacles(obstacles)
-        self._notices.warn_of_unread_heirs(snapshot)
+        self._notices.warn_of_other_rows(snapshot, self._wanted.values())
 
     # ------------------------------------------------------------------------
     # Tables that leave

@@ -88,7 +88,8 @@ def find_stored_table(source: Source, connection: sql.Connection) -> StoredTable
     """Lock and measure the table. Return None for a view, a foreign table or an old server."""
     if (connection.dialect.server_version_info or ()) < _VERSION_MIN:
         return None
-    oid, _ = find_origin(connection, source.statements.select(source.settings.columns))
+    names = source.columns.chosen_names(connection)
+    oid, _ = find_origin(connection, source.statements.select(names))
     found = connection.execute(_TABLE, {"table": oid}).one()
     if not found.is_stored:
         return None

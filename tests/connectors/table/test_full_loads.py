@@ -170,7 +170,7 @@ def test_a_misspelled_table_logs_no_window(sqlite, tmp_path):
         ("refresh_s", {"table": "t", "cursor": "id", "refresh_s": 1}),
         ("cursor", {"table": "t", "cursor": ""}),
         ("tables", {"tables": ["t"], "cursor": "id"}),
-        ("tables", {"tables": ["a.t", "b.t"]}),
+        ("tables", {"tables": ["a.t", "b.t", "a_t"]}),
         ("tables", {"tables": []}),
         ("columns", {"tables": ["t"], "columns": ["id"]}),
         ("table", {"tables": ["t"], "table": "t"}),

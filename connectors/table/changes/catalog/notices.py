@@ -2,18 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import logging
+from collections.abc import Collection, Mapping, Sequence
 from difflib import get_close_matches
 
 from connectors.table.changes.catalog.obstacles import Obstacle
 from connectors.table.changes.catalog.reader import CatalogSnapshot, Table
-from connectors.table.changes.catalog.selection import Relation, Selection, fits_column, fits_table
+from connectors.table.changes.catalog.selection import Relation, Selection
 from connectors.table.changes.slot.server import Server
-from connectors.table.errors import ColumnLeftOut, CopiedAgain, NothingExcluded, TableLeftOut
+from connectors.table.errors import (
+    ColumnLeftOut,
+    CopiedAgain,
+    HiddenRows,
+    NothingExcluded,
+    TableLeftOut,
+)
 from connectors.table.finding import fits
 from windowlog.caller import words
-from windowlog.errors import KitWarning, warn
+from windowlog.errors import KitWarning, tell, warn
+from windowlog.rows.column_choice import fits_column, fits_table
 from windowlog.words import Fix
+
+logger = logging.getLogger(__name__)
+
+_NAMES_SHOWN = 10
 
 
 class Notices:
@@ -48,20 +60,45 @@ class Notices:
             warn(TableLeftOut(text))
         self._reported_obstacles = obstacles
 
-    def warn_of_unread_heirs(self, catalog: CatalogSnapshot) -> None:
-        """Warn of tables that inherit from a named table, but are not read themselves."""
-        read_oids = {table.oid for table in catalog.tables}
-        for table in catalog.tables:
-            if not (table.is_named and table.heirs):
-                continue
-            unread_oids = set(table.heirs) - read_oids
-            names = [str(relation) for relation in catalog.relations if relation.oid in unread_oids]
-            if names:
+    def warn_of_other_rows(self, catalog: CatalogSnapshot, followed: Collection[Table]) -> None:
+        """Warn of followed tables whose frames have other rows than a SELECT of them shows."""
+        followed_oids = {table.oid for table in followed}
+        for table in followed:
+            if table.heirs:
+                heirs = [relation for relation in catalog.relations if relation.oid in table.heirs]
+                self._warn_of_heirs(table, heirs, followed_oids)
+            if table.is_secured:
                 text = (
-                    f"table {table.name} is read without the rows of those that inherit from it."
-                    f" Add them to its tables to get these too: {', '.join(names)}"
+                    f"table {table.name} now has row-level security, which the change log ignores."
+                    " The sinks get the changes of all rows, and a new copy would fail. Exclude the"
+                    f" table, or run: ALTER ROLE {self._server.role} BYPASSRLS"
                 )
-                self._warn_once(TableLeftOut, text)
+                self._warn_once(HiddenRows, text)
+
+    def _warn_of_heirs(
+        self, table: Table, heirs: Sequence[Relation], followed_oids: Collection[int]
+    ) -> None:
+        text = (
+            f"table {table.name} is read without the rows of those that inherit from it, although"
+            " a SELECT in the source shows them."
+        )
+        if names := [str(heir) for heir in heirs if heir.oid in followed_oids]:
+            text += f" These are read by themselves, so query them with UNION ALL: {_some(names)}."
+        if names := [str(heir) for heir in heirs if heir.oid not in followed_oids]:
+            text += f" These are not read: {_some(names)}. Add them to its tables to get them."
+        if heirs:  # A temporary table is not among the relations.
+            self._warn_once(TableLeftOut, text)
+
+    def _tell_of_views(self, relations: Sequence[Relation]) -> None:
+        """Name what a pattern would match if it had a change log."""
+        names = list(map(str, self._selection.views_in_patterns(relations)))
+        text = (
+            f"Input {self._server.input}: views and foreign tables have no change log, so a"
+            f" wildcard leaves out {_some(names)}. Only a full load can copy them."
+        )
+        if names and text not in self._warned_keys:
+            self._warned_keys.add(text)
+            tell(text, logger)
 
     def warn_that_table_left(
         self, frame: str, oid: int, relation: Relation | None, successor: Table | None
@@ -74,6 +111,12 @@ class Notices:
         if successor is not None and successor.oid == oid:
             text = f"table {frame} was taken out of the publication, so it is copied again."
             self._warn_once(CopiedAgain, text, key=(oid, successor.member))
+        elif successor is not None and relation is not None and has_name_of_frame(relation, frame):
+            text = (
+                f"the name {frame} has passed from {relation.full_name} to"
+                f" {successor.relation.full_name}, which is copied in its place."
+            )
+            self._warn_once(CopiedAgain, text, key=(oid, successor.oid))
         elif successor is not None:
             text = f"table {frame} {fate}, and another has its name. That one is copied."
             self._warn_once(CopiedAgain, text, key=(oid, successor.oid))
@@ -91,6 +134,7 @@ class Notices:
             ChangesRefused: Before the first copy, `exclude_columns` names an unknown column.
         """
         self._warn_of_unmatched_tables(catalog.relations)
+        self._tell_of_views(catalog.relations)
         if is_first_copy:
             self._warn_of_unmatched_excludes(catalog.relations)
         used_patterns = {
@@ -126,9 +170,11 @@ class Notices:
 
         A column that a misspelt name has let through cannot be taken back from the sinks.
         """
-        matching_tables = [table for table in catalog.tables if fits_table(table.relation, pattern)]
+        matching_tables = [
+            table for table in catalog.tables if fits_table(table.relation.full_name, pattern)
+        ]
         names = [
-            f"{table.name}.{column.name}"
+            f"{table.name}.{column.name}" if "." in pattern else column.name
             for table in matching_tables or catalog.tables
             for column in table.columns
         ]
@@ -152,13 +198,18 @@ class Notices:
         self._warn_once(ColumnLeftOut, text)
 
 
+def _some(names: Sequence[str]) -> str:
+    more = len(names) - _NAMES_SHOWN
+    return ", ".join(names[:_NAMES_SHOWN]) + (f" and {more} more" if more > 0 else "")
+
+
 def _matches_excluded_column(catalog: CatalogSnapshot, pattern: str) -> bool:
     """Tell whether a pattern matches an excluded column, whichever entry has excluded it."""
     return any(
         fits_column(column.name, pattern)
         for table in catalog.tables
         for column in table.excluded_columns
-        if fits_table(table.relation, pattern)
+        if fits_table(table.relation.full_name, pattern)
     )
 
 

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from fnmatch import fnmatchcase
 from typing import NamedTuple
 
 from connectors.table.finding import checked_patterns, fits
 from connectors.table.settings import Settings, frame_name
 from windowlog.errors import BadArgument
+from windowlog.rows.column_choice import ColumnChoice, checked_exclusions, is_excluded_by
 
 
 class Relation(NamedTuple):
@@ -31,7 +31,12 @@ class Relation(NamedTuple):
     ancestors: Sequence[int]
 
     def __str__(self) -> str:
-        return self.name if self.is_visible else f"{self.schema}.{self.name}"
+        return self.name if self.is_visible else self.full_name
+
+    @property
+    def full_name(self) -> str:
+        """SCHEMA.TABLE, without quotes."""
+        return f"{self.schema}.{self.name}"
 
 
 class Choice(NamedTuple):
@@ -44,23 +49,30 @@ class Choice(NamedTuple):
 
 
 class Selection:
-    """The checked arguments `tables`, `exclude` and `exclude_columns`.
+    """The checked arguments `tables`, `exclude`, `exclude_columns` and `rename`.
 
     Attributes:
         patterns: The entries of `tables` that have a wildcard.
         named: The others, by the names of their frames.
+        choice: Has only the new names. The catalog excludes columns, and follows their renaming.
     """
 
-    def __init__(self, tables: object, exclude: object, exclude_columns: object) -> None:
+    def __init__(
+        self, tables: object, exclude: object, exclude_columns: object, rename: object = None
+    ) -> None:
         entries = checked_patterns("tables", tables)
         self.exclude = checked_patterns("exclude", exclude)
-        self.exclude_columns = checked_patterns("exclude_columns", exclude_columns)
-        for pattern in self.exclude_columns:
-            _check_column_pattern(pattern)
+        self.exclude_columns = checked_exclusions(exclude_columns)
+        self.choice = ColumnChoice(rename=rename, table_of=self._table_of)
         for entry in entries:
             _check_table_name(entry)
         self.patterns = [entry for entry in entries if _is_pattern(entry)]
         schemas = {schema for schema, _ in map(_split_name, entries)}
+        renamed_schemas = {
+            entry.split(".")[0] for entry in self.choice.rename if entry.count(".") > 1
+        }
+        self._schemas = sorted(schemas)
+        self._known_schemas = sorted(schemas | renamed_schemas, reverse=True)
         self._has_several_schemas = len(schemas) > 1 or any(map(_is_pattern, schemas))
         names = [
             entry
@@ -94,6 +106,18 @@ class Selection:
         if self._has_several_schemas and schema not in ("", "public"):
             return f"{schema}_{name}"
         return name
+
+    def _table_of(self, frame: str) -> str:
+        """Undo the naming of a frame by the arguments alone, because a replay reads no catalog."""
+        if frame in self.named:
+            return self.named[frame]
+        if not self._has_several_schemas:
+            return f"{self._schemas[0]}.{frame}".removeprefix(".")
+        for schema in self._known_schemas:
+            name = frame.removeprefix(f"{schema}_")
+            if name != frame and self._qualified_frame_name(schema, name) == frame:
+                return f"{schema}.{name}"
+        return frame
 
     def _is_excluded(self, schema: str, name: str) -> bool:
         return any(fits((schema, name), pattern) for pattern in self.exclude)
@@ -147,28 +171,22 @@ class Selection:
             if not any(_matches_pattern(relation, pattern) for relation in relations)
         ]
 
+    def views_in_patterns(self, relations: Sequence[Relation]) -> list[Relation]:
+        """Return the views and foreign tables that would be chosen if they were tables."""
+        return [
+            relation
+            for relation in relations
+            if relation.kind not in ("r", "p") and not relation.ancestors
+            if self._frame_by_pattern(relation._replace(kind="r"))
+            if not self._is_excluded(relation.schema, relation.name)
+        ]
+
     def pattern_that_excludes(self, relation: Relation, column: str) -> str | None:
         """Return the first entry of `exclude_columns` that matches this column, if any."""
         for pattern in self.exclude_columns:
-            if fits_column(column, pattern) and fits_table(relation, pattern):
+            if is_excluded_by(pattern, relation.full_name, column):
                 return pattern
         return None
-
-
-def fits_column(column: str, pattern: str) -> bool:
-    """Tell whether the last part of an entry of `exclude_columns` matches a column's name.
-
-    The letter case is ignored, so that a mistake in it does not let the column through.
-    """
-    name = column.lower()
-    column_pattern = frame_name(pattern).lower()
-    return name == column_pattern or fnmatchcase(name, column_pattern)
-
-
-def fits_table(relation: Relation, pattern: str) -> bool:
-    """Tell whether an entry of `exclude_columns` is about this table, or about all tables."""
-    table_pattern, _ = _split_name(pattern.lower())
-    return fits((relation.schema.lower(), relation.name.lower()), table_pattern or "*")
 
 
 def _matches_pattern(relation: Relation, pattern: str) -> bool:
@@ -176,13 +194,6 @@ def _matches_pattern(relation: Relation, pattern: str) -> bool:
     is_table = relation.kind in ("r", "p")
     is_in_scope = "." in pattern or relation.is_default
     return is_table and is_in_scope and fits((relation.schema, relation.name), pattern)
-
-
-def _check_column_pattern(pattern: str) -> None:
-    parts = pattern.split(".")
-    if not all(parts) or len(parts) > 3:
-        allowed = "Pass COLUMN, TABLE.COLUMN or SCHEMA.TABLE.COLUMN, without quotes"
-        raise BadArgument(argument="exclude_columns", value=pattern, allowed=allowed)
 
 
 def _check_table_name(name: str) -> None:

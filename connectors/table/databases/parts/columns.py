@@ -64,6 +64,7 @@ class Columns:
         self._table = None if settings.table is None else _parse_table_name(settings.table)
         self._known: dict[str, ResultColumn] = {}
         self._unlisted: list[str] = []
+        self._excluded: set[str] = set()
         self._order: list[str] = []
         self.primary_key: list[str] = []
         self.setters = ""
@@ -82,6 +83,23 @@ class Columns:
         reflected = self._catalog.reflect_columns(connection, self._table)
         columns = {column.name: column for column in reflected}
         return [columns[self.resolve_name(name, columns)] for name in names or columns]
+
+    def list_names(self, connection: sql.Connection) -> list[str]:
+        """Return the names of all columns of the table or query."""
+        return self._catalog.result_names(connection, self._statements.select(None), self._table)
+
+    def chosen_names(self, connection: sql.Connection) -> Sequence[str] | None:
+        """Return the names that `columns` and `exclude_columns` leave, or None for all."""
+        settings = self._settings
+        if not settings.choice:
+            return settings.columns
+        table = settings.table or ""
+        names = self.list_names(connection)
+        self._excluded = {name.lower() for name in names if settings.choice.excludes(table, name)}
+        settings.choice.select(table, names)
+        if not self._excluded:
+            return settings.columns
+        return list(settings.choice.names_for(table, settings.columns or names, key=()))
 
     def _describe_by_sample(self, connection: sql.Connection, select: Select) -> list[ResultColumn]:
         """Go by a query's first rows. Without rows, return no columns, or texts in a full load."""
@@ -141,7 +159,7 @@ class Columns:
 
     def _look_up(self, connection: sql.Connection) -> None:
         """Find and check the columns, the cursor and the key."""
-        listed = self.describe(connection, self._settings.columns)
+        listed = self.describe(connection, self.chosen_names(connection))
         if not listed:
             return
         if self._table is not None:
@@ -149,7 +167,7 @@ class Columns:
         key = self.primary_key if self._settings.key is None else self._settings.key
         unlisted = self._describe_missing(connection, listed, [self._settings.cursor, *key])
         columns = self._index_by_name([*listed, *unlisted])
-        self._unlisted = [column.name for column in unlisted if self._settings.columns]
+        self._unlisted = [column.name for column in unlisted if self._is_unlisted(column.name)]
         names = [self.resolve_name(name, columns) for name in (self._settings.cursor, *key)]
         self._order = list(dict.fromkeys(names))
         self.check_order(connection, [columns[name] for name in self._order])
@@ -159,12 +177,12 @@ class Columns:
 
     def look_up_all(self, connection: sql.Connection) -> tuple[list[ResultColumn], list[str]]:
         """Return the columns for a full load, and the primary key if they include it."""
-        listed = self.describe(connection, self._settings.columns)
+        listed = self.describe(connection, self.chosen_names(connection))
         key = []
         if self._table is not None:
             key = self._catalog.identifying_key(connection, self._table)
-        if not self._settings.columns:
-            listed += self._describe_missing(connection, listed, key)
+        wanted = [name for name in key if not self._is_unlisted(name)]
+        listed += self._describe_missing(connection, listed, wanted)
         names = {name.lower(): name for name in self._index_by_name(listed)}
         self._statements.relation = self._statements.build_relation(
             [column.name for column in listed]
@@ -175,13 +193,19 @@ class Columns:
             name if name in self._statements.relation.c else names[name.lower()] for name in key
         ]
 
+    def _is_unlisted(self, name: str) -> bool:
+        """Tell whether the arguments have left out a missing column. Otherwise it is invisible."""
+        return bool(self._settings.columns) or name.lower() in self._excluded
+
     def _describe_missing(
         self, connection: sql.Connection, described: Sequence[ResultColumn], needed: Sequence[str]
     ) -> list[ResultColumn]:
         """Describe the needed columns that are not among the given ones."""
         present = {column.name.lower() for column in described}
         missing = list(dict.fromkeys(name for name in needed if name.lower() not in present))
-        describe = self.describe if self._settings.columns else self.describe_invisible
+        describe = (
+            self.describe if any(map(self._is_unlisted, missing)) else self.describe_invisible
+        )
         return describe(connection, missing) if missing else []
 
     def _index_by_name(self, described: Sequence[ResultColumn]) -> dict[str, ResultColumn]:
@@ -222,7 +246,7 @@ class Columns:
 
     def follow_changes(self, connection: sql.Connection) -> bool:
         """Take on new columns and return whether there are any. Refuse a type that has changed."""
-        listed = self.describe(connection, self._settings.columns)
+        listed = self.describe(connection, self.chosen_names(connection))
         unlisted = self._describe_missing(connection, listed, self._order) if listed else []
         current = self._index_by_name([*listed, *unlisted])
         for column in current.values():

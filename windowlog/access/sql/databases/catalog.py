@@ -107,6 +107,13 @@ class Catalog:
         ]
         return default, listed
 
+    def result_names(
+        self, connection: Connection, select: Select, table: TableName | None
+    ) -> list[str]:
+        """Return the names of the columns of a SELECT *, without looking at their types."""
+        with connection.execute(select.limit(0)) as result:
+            return list(result.keys())
+
     def default_schema(self, connection: Connection) -> str:
         """Return the schema of tables that are named without one."""
         return str(sql.inspect(connection).default_schema_name)

@@ -145,6 +145,11 @@ _IS_USED = table_query("""EXISTS (
     WHERE (refclassid, refobjid) IN (('pg_class'::regclass, c.oid), ('pg_type'::regclass, reltype))
         AND classid <> 'pg_constraint'::regclass
     GROUP BY classid, objid HAVING bool_and(deptype = 'n'))""")
+_COLUMN_NAMES = sql.text("""
+    SELECT attname FROM pg_attribute WHERE attnum > 0 AND NOT attisdropped
+    AND attrelid = to_regclass(concat_ws('.', quote_ident(:schema), quote_ident(:name)))
+    ORDER BY attnum
+""")
 
 
 class PostgreSqlCatalog(Catalog):
@@ -230,6 +235,15 @@ class PostgreSqlCatalog(Catalog):
             Listed(schema, name, _KINDS.get(kind, "table"), list(map(tuple, parents)))
             for schema, name, kind, parents in connection.execute(_TABLES)
         ]
+
+    def result_names(
+        self, connection: Connection, select: Select, table: TableName | None
+    ) -> list[str]:
+        """Ask the catalog, since the role may have the right to read only some of the columns."""
+        names: list[str] = []
+        if table is not None:
+            names += connection.scalars(_COLUMN_NAMES, {"name": table.name, "schema": table.schema})
+        return names or super().result_names(connection, select, table)
 
     def identifying_key(self, connection: Connection, table: TableName) -> list[str]:
         """Return no key for a table that others inherit from, since their rows may repeat it."""

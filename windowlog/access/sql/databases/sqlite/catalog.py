@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 import sqlalchemy as sql
 
-from windowlog.access.sql.databases.catalog import Catalog, Column, Origin, Select
+from windowlog.access.sql.databases.catalog import Catalog, Column, Listed, Origin, Select
 from windowlog.access.sql.databases.names import TableName, execute, fold, mentions, quote
 from windowlog.access.sql.databases.sqlite.types import NO_AFFINITY, READ_TYPES
 from windowlog.access.sql.databases.types import TEXT, ResultColumn
@@ -27,6 +28,16 @@ _GENERATED = (2, 3)
 _COMMENT = re.compile(r'CREATE TABLE "(?:[^"]|"")+" /\* ([\w ]+) \*/')
 _PROBE = "temp.windowed_probe"
 _UNTYPED = sql.text("SELECT name FROM pragma_table_xinfo(:name, :schema) WHERE type = ''")
+_MODULE = re.compile(r"\bUSING\W+(fts[345]|rtree|geopoly)", re.IGNORECASE)
+_EXTERNAL_CONTENT = re.compile(r"[(,]\s*content\s*=", re.IGNORECASE)
+# The endings of the tables in which each module keeps a virtual table's data.
+_SHADOWS = {
+    "fts3": ("content", "segments", "segdir", "stat"),
+    "fts4": ("content", "segments", "segdir", "stat", "docsize"),
+    "fts5": ("content", "data", "idx", "docsize", "config"),
+    "rtree": ("node", "parent", "rowid"),
+    "geopoly": ("node", "parent", "rowid"),
+}
 
 
 class SqliteCatalog(Catalog):
@@ -37,6 +48,16 @@ class SqliteCatalog(Catalog):
     def is_among(self, name: str, names: Iterable[str]) -> bool:
         """Ignore the case of ASCII letters, and of no others."""
         return fold(name) in map(fold, names)
+
+    def list_tables(self, connection: Connection) -> tuple[str, list[Listed]]:
+        """Mark the shadow tables of virtual tables. Those named sqlite_… are not listed."""
+        default, listed = super().list_tables(connection)
+        schemas = {table.schema for table in listed}
+        shadows = {schema: _shadow_tables(connection, schema) for schema in schemas}
+        return default, [
+            replace(table, kind="internal table") if table.name in shadows[table.schema] else table
+            for table in listed
+        ]
 
     def definition(self, connection: Connection, table: TableName) -> str:
         """Return the DDL of the table and its indexes."""
@@ -151,6 +172,21 @@ def _probe_columns(connection: Connection, kind: str, select: Select) -> Sequenc
     columns = connection.exec_driver_sql("PRAGMA temp.table_info(windowed_probe)").all()
     connection.exec_driver_sql(f"DROP {kind} {_PROBE}")
     return columns
+
+
+def _shadow_tables(connection: Connection, schema: str) -> set[str]:
+    """PRAGMA table_list would also mark a user's table NAME_content that an index refers to."""
+    select = (
+        f"SELECT name, sql FROM {quote(connection, schema)}.sqlite_master"
+        " WHERE sql LIKE 'CREATE VIRTUAL TABLE%'"
+    )
+    shadows = set()
+    for row in execute(connection, select):
+        module = _MODULE.search(row.sql)
+        for ending in _SHADOWS[module[1].lower()] if module else ():
+            if ending != "content" or not _EXTERNAL_CONTENT.search(row.sql):
+                shadows.add(f"{row.name}_{ending}")
+    return shadows
 
 
 def _stored_statements(connection: Connection, table: TableName) -> list[Any]:
