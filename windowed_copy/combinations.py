@@ -63,7 +63,7 @@ def check_input_flags(request: CopyRequest, input_call: Call) -> None:
 
 
 def _check_selecting_flags(request: CopyRequest) -> None:
-    """Refuse flags that select tables, topics or columns where there are none to select."""
+    """Refuse flags that select tables or topics where there are none to select."""
     line = request.line
     source_flags = request.source_connector.flags
     if line.from_table and not request.source_takes_table:
@@ -75,12 +75,6 @@ def _check_selecting_flags(request: CopyRequest) -> None:
             " instead."
         )
         raise _build_flag_error(line, reason, "exclude")
-    if line.exclude_columns and not ("--exclude-columns" in source_flags and line.changes):
-        reason = (
-            "--exclude-columns needs --changes and PostgreSQL. Name the columns to copy with"
-            " --columns instead."
-        )
-        raise _build_flag_error(line, reason, "exclude_columns")
     table_names_source = request.source_takes_table and not line.from_table
     if line.table and not (table_names_source or request.target_takes_table):
         raise _build_flag_error(line, "--table needs a database.", "table")

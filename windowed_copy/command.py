@@ -64,14 +64,9 @@ Format = Annotated[
 ]
 Schema = Annotated[str, _declare_option("DDL", "The source's columns: 'id bigint, day date'.")]
 Columns = Annotated[Repeated, _declare_option("A,B", "Copy only these columns.")]
-ExcludeColumns = Annotated[
-    Repeated,
-    _declare_option(
-        "A,TABLE.B", "With --changes, keep these columns out of the mirror and the log."
-    ),
-]
+ExcludeColumns = Annotated[Repeated, _declare_option("A,TABLE.B", "Leave these columns out.")]
 Flatten = Annotated[bool, _declare_switch("--flatten", "Make columns of nested JSON fields.")]
-Rename = Annotated[Repeated, _declare_option("OLD=NEW", "Rename a topic's field. Repeatable.")]
+Rename = Annotated[Repeated, _declare_option("OLD=NEW", "Rename a column. Repeatable.")]
 Key = Annotated[
     Repeated, _declare_option("A,B", "Keep one row for each key, or for each @record_key.")
 ]

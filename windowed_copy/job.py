@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from contextlib import closing, suppress
 from dataclasses import replace
+from functools import partial
 from uuid import uuid4
 
 from windowed.recovery.anew import bound_inputs
 from windowed_copy.combinations import check_flags, check_input_flags
+from windowed_copy.equal_names import separate_equal_names
 from windowed_copy.job_file import JOB_FILE, JobFile
 from windowed_copy.naming import LOG_FOLDER, CopyNames
 from windowed_copy.request import parse_request, resolve_tables, writes_own_source
@@ -21,14 +23,15 @@ from windowlog.declarations import (
     UsageError,
     WritesManyTables,
 )
-from windowlog.declarations.names import has_pattern, strip_schema
+from windowlog.declarations.names import has_pattern, strip_default_schema
 from windowlog.declarations.options import drop_empty
 from windowlog.errors import KitError
 from windowlog.log import WindowLog
+from windowlog.rows.column_choice import ColumnChoice
 
 
 def build_job(line: CommandLine) -> JobFile:
-    """Check a command line and return its job. This may read the source, but writes nothing."""
+    """Check a command line and return its job. This may read both sides, but writes nothing."""
     request = parse_request(line)
     check_flags(request)
     names = CopyNames(request)
@@ -38,7 +41,14 @@ def build_job(line: CommandLine) -> JobFile:
 
     target_place = names.find_first_spelling()
     request = replace(request, target=replace(request.target, place=target_place))
-    folder = names.folder_for(target_place)
+    assemble = partial(_assemble_job, names)
+    return assemble(separate_equal_names(request, assemble))
+
+
+def _assemble_job(names: CopyNames, request: CopyRequest) -> JobFile:
+    """Return the job of a request whose tables are resolved."""
+    line = request.line
+    folder = names.folder_for(request.target.place)
     log_place = line.log or str(folder / LOG_FOLDER)
 
     source_connector = request.source_connector
@@ -72,15 +82,24 @@ def _check_is_call(result: object, declaration: object, method: str) -> None:
 def _build_sinks(request: CopyRequest, input_call: Call, input_name: str) -> dict[str, Call]:
     """Return the target's sink by its name, and another if the input sets bad records aside."""
     frames = request.source_connector.describe_frames(input_call)
-    if "--order-by" not in request.target_connector.flags:
-        # The cursor would otherwise become the sink's `order_by`.
-        request = replace(request, line=request.line.without("cursor"))
+    request = replace(request, line=request.line.with_flags(cursor=_cursor_in_target(request)))
     sink_call = request.target_connector.build_sink(request, frames)
     _check_is_call(sink_call, request.target_connector, "build_sink")
     sinks = {"target": sink_call}
     if input_call.options.get("on_bad_record") == "set_aside":
         sinks[f"{input_name}_rejects"] = _build_rejects_sink(request, sink_call, frames, input_name)
     return sinks
+
+
+def _cursor_in_target(request: CopyRequest) -> str:
+    """Return the cursor's column as the sink's default `order_by`, or "" if it cannot be that."""
+    cursor = request.line.cursor
+    if not cursor or "--order-by" not in request.target_connector.flags:
+        return ""
+    options = request.source.options
+    choice = ColumnChoice(options.get("exclude_columns", ()), options.get("rename"))
+    table = request.source.tables[0] if request.source.tables else ""
+    return "" if choice.excludes(table, cursor) else choice.renames_in(table).get(cursor, cursor)
 
 
 def _build_rejects_sink(
@@ -111,9 +130,10 @@ def _build_protection(request: CopyRequest) -> Call:
     typed_tables = line.from_table or line.table
     matched_tables = []
     if request.source_takes_table and has_pattern(typed_tables) and not request.target.has_template:
-        typed_names = {strip_schema(table) for table in typed_tables}
+        typed_names = set(map(strip_default_schema, typed_tables))
+        pairs = zip(request.source.tables, request.target.tables, strict=False)
         matched_tables = [
-            table for table in request.target.tables if strip_schema(table) not in typed_names
+            target for source, target in pairs if strip_default_schema(source) not in typed_names
         ]
     # --take-over counts only with --apply, or in a start-over, which is a dry run without it.
     take_over = list(line.take_over) if line.apply or line.start_over else []

@@ -53,6 +53,7 @@ class JobFile:
     Attributes:
         text: The Python code.
         path: Where `save` puts the file.
+        inputs: The call of each input, by its name.
         secrets: The environment variables that the text reads, with their values.
         masked_secrets: The same variables, with stars for the secret part of each value.
     """
@@ -67,6 +68,7 @@ class JobFile:
         path: Path,
     ) -> None:
         self.path = path
+        self.inputs = inputs
         self.secrets: dict[str, str] = {}
         self.masked_secrets: dict[str, str] = {}
         self._connector_calls = [*inputs.values(), *sinks.values()]
@@ -199,6 +201,16 @@ def read_saved_target(path: Path) -> str | None:
                 ):
                     return place
     return None
+
+
+def read_saved_tables(path: Path) -> list[str]:
+    """Return the list of tables that a saved job reads, without running the file."""
+    with suppress(OSError, SyntaxError, ValueError):
+        for node in ast.walk(ast.parse(path.read_bytes())):
+            match node:
+                case ast.keyword("tables", ast.List() as tables):
+                    return list(ast.literal_eval(tables))
+    return []
 
 
 def make_variable_name(text: str) -> str:

@@ -156,13 +156,13 @@ def _choose_mirror_template(request: CopyRequest) -> str:
 
 
 def _check_names_differ(line: CommandLine, tables: list[str]) -> None:
-    """Refuse tables whose names differ only in schema or case, and offer to leave either out."""
+    """Refuse tables whose names differ only in letter case, and offer to leave either out."""
     first_by_name: dict[bytes, str] = {}
     earlier_tables = []
     later_tables = []
     for table in tables:
         # Like `bytes.lower`, databases ignore the case of ASCII letters only.
-        first_table = first_by_name.setdefault(strip_schema(table).encode().lower(), table)
+        first_table = first_by_name.setdefault(table.encode().lower(), table)
         if first_table != table:
             earlier_tables.append(first_table)
             later_tables.append(table)

@@ -35,7 +35,7 @@ SOURCE_FLAGS = FLAGS_OF_BOTH | {
     "--format": "--format json",
     "--schema": "--schema 'id int'",
     "--columns": "--columns id",
-    "--exclude-columns": "--exclude-columns item --changes",
+    "--exclude-columns": "--exclude-columns item",
     "--flatten": "--flatten",
     "--rename": "--rename a=b",
 }

@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from connectors.table.errors import HiddenRows
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, SHOP, rows
 from windowed_copy.job import build_job
@@ -81,3 +82,44 @@ def test_the_printed_command_sets_a_value_aside(copy, source, monkeypatch, table
     assert rows("orders", SHOP, "item, price") == [("ink", None), ("nib", None)]
     assert rows("stock", SHOP, "*") == []
     assert rows("changes_rejects", SHOP, "table_name, value") == [("orders", "NaN")]
+
+
+FOREIGN = "CREATE FOREIGN DATA WRAPPER nothing; CREATE SERVER far FOREIGN DATA WRAPPER nothing"
+# Each makes a SELECT show what the change log lacks, and the words that must say so.
+GAPS = {
+    "CREATE TABLE late (PRIMARY KEY (id)) INHERITS (orders)": "UNION ALL: late",
+    "CREATE TABLE keyless () INHERITS (orders)": "not read: keyless",
+    "ALTER TABLE orders ADD twice int GENERATED ALWAYS AS (id * 2) STORED": "twice of table orders",
+    "CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY)": "scratch is not logged",
+    "CREATE FOREIGN TABLE remote (id int) SERVER far": "leaves out remote",
+    "CREATE UNLOGGED TABLE one PARTITION OF days FOR VALUES IN (1)": "partition one of days",
+    "CREATE FOREIGN TABLE two PARTITION OF days FOR VALUES IN (2) SERVER far": "two of days",
+}
+
+
+def test_a_mirror_names_what_a_select_shows_and_it_lacks(copy, source):
+    fill(source, "orders")
+    ask(source, FOREIGN, "CREATE TABLE days (day int) PARTITION BY LIST (day)")
+    copy(line := f"{source} {LITE} --changes --table 'public.*'")
+    ask(source, *GAPS)
+    with warnings.catch_warnings(record=True, action="always") as given:
+        copy(line)
+    said = copy.said + " ".join(str(warning.message) for warning in given)
+    assert [words for words in GAPS.values() if words not in said] == []
+
+
+def test_a_mirror_warns_of_row_security_that_begins_later(copy, source):
+    fill(source, "orders")
+    ask(
+        source,
+        "CREATE ROLE secured REPLICATION; GRANT SELECT ON orders TO secured",
+        "CREATE PUBLICATION shop FOR TABLE orders",
+    )
+    url = f"'{source}?options=-c%20role%3Dsecured'"
+    copy(line := f"{url} {LITE} --changes --table orders -s publication=shop")
+    ask(source, "ALTER TABLE orders ENABLE ROW LEVEL SECURITY")
+    with pytest.warns(HiddenRows) as given:
+        copy(line)
+    ask(source, str(given[0].message).partition("run: ")[2])
+    with warnings.catch_warnings(action="error"):
+        copy(line)

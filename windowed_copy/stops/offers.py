@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 from windowed.errors import (
@@ -17,6 +18,7 @@ from windowed.errors import (
     WouldDelete,
 )
 from windowed_copy.corrections import add_take_over, apply_fix, remove_start_over, rename_option
+from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
 from windowed_copy.stops.keys import guess_key_column
@@ -113,7 +115,7 @@ def _offers_for_endangered_rows(line: CommandLine, error: WouldDelete) -> Iterat
     values: Any = error.values
     has_other_tables = values["is_matched"] and values["owns_others"]
     if has_other_tables and not parse_request(line).target.has_template:
-        endangered_tables = [strip_schema(frame) for frame in values["frames"]]
+        endangered_tables = _name_source_tables(line, values["frames"])
         excluding = line.with_flags(exclude=(*line.exclude, *endangered_tables))
         yield "keep those rows, and copy only the other tables", excluding
     # A sink with a template finds free names by itself, and gives them as fixes.
@@ -191,3 +193,12 @@ def _offer_separate_job(line: CommandLine) -> Offer:
 def _offer_start_over(line: CommandLine) -> Offer:
     purpose = "delete all rows of the target and begin again (this only shows them)"
     return purpose, line.with_flags(start_over=True, apply=False)
+
+
+def _name_source_tables(line: CommandLine, targets: Sequence[str]) -> list[str]:
+    """Name the tables that fill these targets. Those with equal names need their schemas."""
+    with suppress(KitError, UsageError):
+        [input_call] = build_job(line).inputs.values()
+        if isinstance(tables := input_call.options.get("tables"), dict):
+            return [tables.get(target, target) for target in targets]
+    return list(map(strip_schema, targets))
