@@ -29,7 +29,8 @@ def test_duckdb_recovers_a_load_that_has_changed_the_key(copy):
     assert ask(SHOP, "SELECT job, n FROM jobs") == [("a", 0.5)]
 
 
-def test_mysql_is_not_altered_by_a_check_or_before_the_guard_agrees(copy, mariadb_url):
+def test_mysql_is_not_altered_by_a_check_or_before_the_guard_agrees(copy, mariadb_url, monkeypatch):
+    monkeypatch.setenv("WINDOWED_TARGET", mariadb_url)
     ask(APP, *JOBS)
     copy(line := f"{APP} '{mariadb_url}' --table '*' --replace")
     before = ask(mariadb_url, "SHOW CREATE TABLE jobs")

@@ -136,6 +136,7 @@ def widened_type(
     """
 
     def widen(old: pyarrow.DataType, new: pyarrow.DataType) -> pyarrow.DataType:
+        """Decide for one place of a nested type, or for a whole one."""
         if to_text and is_text(new) and not (is_text(old) or is_bytes(old) or shape_of(old)):
             return pyarrow.string()
         if _is_chosen(old, new):

@@ -255,6 +255,8 @@ def test_empty_text_gets_a_type_only_in_a_copys_table_and_on_request(path, maker
 @pytest.mark.sample(1)
 @everywhere
 def test_sparks_void_gets_its_type_through_the_executors(spark, job):
-    for run, values in enumerate(["NULL v, array() l", "9 v, array(1) l", "NULL v, array() l"]):
+    for run, values in enumerate(
+        ["NULL v, array(NULL) l", "9 v, array(1) l", "NULL v, array(NULL) l"]
+    ):
         job.write(run, spark.sql(f"SELECT {run} id, {values}"), load="executors", evolve="widen")
     assert job.ask("SELECT v FROM t ORDER BY id") == [(None,), (9,), (None,)]

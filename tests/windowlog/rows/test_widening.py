@@ -24,8 +24,8 @@ FAMILIES = [
     {"binary": [b"\0"], pyarrow.binary(2): [b"ab"]},
     {"bool": [True]},
     {
-        "timestamp[s]": [datetime.fromisoformat("2026-01-01 03:00")],
-        "timestamp[us]": [datetime.fromisoformat("2026-01-01 03:00:00.000001")],
+        "timestamp[s]": [datetime.fromisoformat("2026-01-01T03")],
+        "timestamp[us]": [datetime.fromisoformat("2026-01-01T03:00:00.000001")],
     },
     {
         pyarrow.timestamp("ms", "Asia/Tokyo"): [datetime(2026, 1, 1, tzinfo=UTC)],
