@@ -247,7 +247,3 @@ class JsonRounded(KitWarning):
 
 class DecimalsAsText(KitWarning):
     """A column of SQLite has decimals that are stored and compared as text, to keep all digits."""
-
-
-class ColumnBecomesText(KitWarning):
-    """A column of a copy becomes text, because no other type holds all of its values."""

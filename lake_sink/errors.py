@@ -50,19 +50,6 @@ class TableRolledBack(KitError):
     code = "LS4"
 
 
-class BecameText(KitWarning):
-    """A column of a copy's table has become text, because its source has."""
-
-    @classmethod
-    def of(cls, table: str, column: str, before: object) -> BecameText:
-        """Build the warning for a column that had the type `before`."""
-        return cls(
-            f"Column {column} of {table} was {before}, and now has text, because that type cannot"
-            " hold the new values. No value was lost, but queries now compare and sort them as"
-            " text. Cast the column in such queries."
-        )
-
-
 class LongHistory(KitWarning):
     """An Iceberg table has so many snapshots that commits are slow."""
 

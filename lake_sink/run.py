@@ -23,7 +23,6 @@ from lake_sink.changes import Derived, derived_for
 from lake_sink.cluster.executors import Executors
 from lake_sink.cluster.writer import ClusterWriter, is_small
 from lake_sink.errors import (
-    BecameText,
     NeedsSpark,
     RowsUnsuitable,
     TableRolledBack,
@@ -41,13 +40,14 @@ from lake_sink.rows.columns import (
     frame_findings,
     type_remarks,
 )
-from lake_sink.rows.evolving import changed_fields, has_become_text, known_type
+from lake_sink.rows.evolving import changed_fields, known_type
 from lake_sink.rows.fitting import Fitting
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from windowlog.caller import words
 from windowlog.contracts import ProposedChange, SinkContext
 from windowlog.errors import (
+    ColumnBecomesText,
     CommitUnknown,
     Fenced,
     KitError,
@@ -67,6 +67,7 @@ from windowlog.retry import Backoff
 from windowlog.rows.changes import BadChanges
 from windowlog.rows.declared import tell_of_decimals_as_text
 from windowlog.rows.news import FrameNews, Migration, SinkNews
+from windowlog.rows.widening import makes_text
 from windowlog.spark.batches import collected
 from windowlog.spark.tasks import is_cluster
 from windowlog.wiring import Held, SinkIdentity, TargetColumns
@@ -367,8 +368,8 @@ class Run:
         if changes:
             tell(f"{self._where} follows its source: column {', '.join(changes)}.{more}", logger)
         for name, kind in changed.items():
-            if name in known and has_become_text(known[name], kind):
-                warn(BecameText.of(self._where, name, known[name]))
+            if name in known and makes_text(known[name], kind):
+                warn(ColumnBecomesText.of(self._where, name, known[name]))
 
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""

@@ -108,7 +108,14 @@ from windowed.run_errors import (
     WrongOutputs,
 )
 from windowed.spark.version import SparkTooOld
-from windowlog.errors import KitError, NothingExcluded, NothingRenamed, TableEmptied, WouldDelete
+from windowlog.errors import (
+    ColumnBecomesText,
+    KitError,
+    NothingExcluded,
+    NothingRenamed,
+    TableEmptied,
+    WouldDelete,
+)
 
 __all__ = [
     "BatchDiffers",
@@ -118,6 +125,7 @@ __all__ = [
     "ChangesDropped",
     "CheckpointBehind",
     "ChoiceRefused",
+    "ColumnBecomesText",
     "CountsTwice",
     "DecisionRefused",
     "InUse",

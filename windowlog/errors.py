@@ -410,6 +410,19 @@ class HistoryInDoubt(KitWarning):
     """`history` has replaced a version, or cannot know exactly when one began."""
 
 
+class ColumnBecomesText(KitWarning):
+    """A column of a copy becomes text, because no other type holds all of its values."""
+
+    @classmethod
+    def of(cls, table: object, column: str, before: object, remark: str = "") -> ColumnBecomesText:
+        """Build the warning for a column that had the type `before`."""
+        return cls(
+            f"Column {column} of table {table} changes from {before} to text, because no other type"
+            " holds all of its values. Queries that compare, sort or add it now need a cast."
+            + remark
+        )
+
+
 class TableEmptied(KitWarning):
     """A copy of many tables has emptied one of them, because its source table has no rows."""
 

@@ -11,7 +11,7 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.parts.ddl import Spelling
-from jdbc_sink.errors import ColumnBecomesText, TargetUnsuitable
+from jdbc_sink.errors import TargetUnsuitable
 from jdbc_sink.writing.conversions import holds_values
 from jdbc_sink.writing.stored_columns import (
     find_changed_value,
@@ -30,11 +30,11 @@ from jdbc_sink.writing.widening import (
 from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.names import fold, quote
 from windowlog.caller import words
-from windowlog.errors import warn
+from windowlog.errors import ColumnBecomesText, warn
 from windowlog.ownership.guesses import Preview, may_retype
 from windowlog.rows.conversion import is_number, is_text, shape_of
 from windowlog.rows.pieces import slices
-from windowlog.rows.widening import widened_type
+from windowlog.rows.widening import makes_text, widened_type
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -141,19 +141,15 @@ class Altering:
         is_code = arrow.is_integer(stored) and is_text(field.type)
         if is_asked and is_code and field.name not in target.declared:
             return  # The user has corrected a guess, as with types.zip=string.
-        text = (
-            f"Column {column.name} of table {target.name} changes from {column.type} to text,"
-            " because no other type holds all of its values. Queries that compare, sort or add it"
-            " now need a cast."
-        )
+        remark = ""
         if field.name in (*target.mode.key, *target.mode.by) and not arrow.is_integer(stored):
             self._refuse_other_spellings(field, column)
-            text += (
+            remark = (
                 " Its stored keys are spelled like 1.5 or 2026-01-02 03:04:05. If the source spells"
                 " them differently, start over, or their rows will be stored twice."
             )
         target.printed.append(field.name)
-        warn(ColumnBecomesText(text))
+        warn(ColumnBecomesText.of(target.name, column.name, column.type, remark))
 
     def _refuse_other_spellings(self, field: pyarrow.Field, column: Column) -> None:
         """Stop if the window shows that the source's keys would not find the stored ones."""
@@ -278,13 +274,6 @@ def is_outdated(target: TargetTable, preview: Preview) -> bool:
         _is_needless(target, field, target.stored[fold(field.name)], preview)
         for field in target.spared
     )
-
-
-def makes_text(old: pyarrow.DataType | None, new: pyarrow.DataType | None) -> bool:
-    """Tell whether the new type has text at a place where the old one has another type."""
-    if old is None or new is None:
-        return False
-    return bool(widened_type(old, new) != widened_type(old, new, to_text=True))
 
 
 def _is_needless(

@@ -14,13 +14,14 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.types as arrow
 
-from jdbc_sink.writing.altering import Altering, makes_text
+from jdbc_sink.writing.altering import Altering
 from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_type
 from jdbc_sink.writing.widening import column_type
 from windowlog.access.sql.databases.names import execute, fold
 from windowlog.rows.conversion import completed, is_bytes, is_number, is_text, leaves
 from windowlog.rows.migrations import holds_type
 from windowlog.rows.pieces import distinct
+from windowlog.rows.widening import makes_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -47,14 +47,6 @@ def changed_fields(before: pyarrow.Schema, after: pyarrow.Schema) -> list[pyarro
     return [f for f in after if known.get(f.name) != (f.nullable, known_type(f))]
 
 
-def has_become_text(before: pyarrow.DataType, after: pyarrow.DataType) -> bool:
-    """Tell whether a `known_type` has text in a place where it had another type."""
-    if is_text(after):
-        return not (is_text(before) or types.is_null(before))
-    old = inner_types(before)
-    return any(has_become_text(old[n], kind) for n, kind in inner_types(after).items() if n in old)
-
-
 def typed_paths(before: pyarrow.DataType, after: pyarrow.DataType) -> Iterator[tuple[str, ...]]:
     """Yield the paths of the fields inside a stored type that lose their note."""
     if shape_of(before) != shape_of(after):

@@ -7,9 +7,10 @@ from decimal import Decimal
 import pyarrow
 import pytest
 
-from lake_sink.errors import BecameText, RowsUnsuitable, TableUnsuitable
+from lake_sink.errors import RowsUnsuitable, TableUnsuitable
 from tests.copying import Tables, copy, start_over
 from windowlog.contracts import SinkContext
+from windowlog.errors import ColumnBecomesText
 from windowlog.rows.declared import Declared, with_declared, with_key_position
 from windowlog.rows.widening import widen_values
 
@@ -46,7 +47,7 @@ def test_its_own_table_gets_wider_types(lake, tmp_path, capsys, options, tiny_bu
     source = Tables(first)
     copy(source, lake.sink(**options), tmp_path)
     source.add(second | {"note": ["x"]})
-    with pytest.warns(BecameText, match="Column zip .* was int64"):
+    with pytest.warns(ColumnBecomesText, match="Column zip .* from int64"):
         copy(source, lake.sink(**options), tmp_path)
     expected = [{name: rows[name][0] for name in changes} for rows in (after, second)]
     expected = [expected[0] | {"note": None}, expected[1] | {"note": "x"}]
@@ -100,7 +101,7 @@ def test_a_full_load_brings_its_types_in_the_commit_of_its_rows(lake, tmp_path, 
     assert lake.rows() == [("a", 1, Decimal("1.5"), True)]
     source.add(later)
     source.add(later | {"n": [[2]]})
-    with pytest.warns(BecameText, match="Column n "):
+    with pytest.warns(ColumnBecomesText, match="Column n "):
         copy(source, lake.sink(**options, **refused.value.fixes[0].target), tmp_path)
     assert lake.rows() == [("b", [2], Decimal("1.125"), None, NOON)]
 

@@ -154,7 +154,15 @@ class ColumnChoice:
             (*names, *(old for old, new in renames.items() if new.lower() in map(str.lower, names)))
             for names in target.filled
         )
-        return replace(target, types=types, filled=filled)
+        return replace(
+            target,
+            types=types,
+            filled=filled,
+            members=tuple(self.target_for_source(table, member) for member in target.members),
+            read_column=lambda field: target.read_column(
+                field.with_name(renames.get(field.name, field.name))
+            ),
+        )
 
 
 def _rename_fields(keys: pyarrow.ChunkedArray, names: Mapping[str, str]) -> pyarrow.ChunkedArray:

@@ -93,7 +93,7 @@ def test_rewritten_columns_get_their_types_with_the_old_rows_in_place(tmp_path, 
 
 
 @everywhere
-@pytest.mark.filterwarnings("ignore::jdbc_sink.errors.ColumnBecomesText")
+@pytest.mark.filterwarnings("ignore::windowlog.errors.ColumnBecomesText")
 def test_limits_go_that_the_frames_types_do_not_show(tmp_path, database):
     table = Table(tmp_path, database)
     table.write({"id": "integer", "a": "jsonb", "b": "numeric(8,2)"}, (1, "[1]", Decimal("1.25")))

@@ -10,10 +10,11 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate, history, replace_window, upsert
-from jdbc_sink.errors import ColumnBecomesText, TargetUnsuitable
+from jdbc_sink.errors import TargetUnsuitable
 from tests.jdbc_sink.mirrors.test_migrations import Killed, before_alter, kill
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.windows import Copy, ask, everywhere
+from windowlog.errors import ColumnBecomesText
 from windowlog.ownership.guesses import Preview
 from windowlog.rows.declared import Declared, with_declared
 from windowlog.rows.widening import widen_values
