@@ -1,6 +1,6 @@
 """The code that runs in tasks: a few read their ranges into pieces, and many unpack the pieces.
 
-A piece is a compressed Arrow stream in one row of a frame, so Spark moves it without converting
+A piece is an Arrow stream in one row of a frame, so Spark moves it without converting
 its rows. This module is shipped, and needs only pyarrow and the database's driver.
 """
 
@@ -35,6 +35,9 @@ FAILED = "A task cannot read its range: "
 # Small pieces divide evenly among the slots, but each column of a piece has a fixed cost.
 _PIECE_BYTES_MIN = 2**16
 _PIECE_BYTES_PER_COLUMN = 2**13
+_COMPRESSED_SHARE_MAX = 0.75
+# Each batch has a fixed cost too, in the conversions and in Spark.
+_PIECES_PER_BATCH = 8
 
 
 @dataclass(frozen=True)
@@ -84,9 +87,9 @@ def _read_range(job: Job, reader: int) -> Iterator[pyarrow.RecordBatch]:
         plain, special = _split_special(rows, job, sampled)
         if len(plain):
             pieces = _cut(plain)
-            yield as_batch(PLAIN, list(map(len, pieces)), list(map(_pack, pieces)))
+            yield as_batch(PLAIN, list(map(len, pieces)), _pack_all(pieces))
         if len(special):
-            yield as_batch(SPECIAL, [len(special)], [_pack(special)])
+            yield as_batch(SPECIAL, [len(special)], _pack_all([special]))
     yield as_batch(END, [row_count], [b""])
 
 
@@ -169,9 +172,16 @@ def _cut(rows: pyarrow.Table) -> list[pyarrow.Table]:
     return [rows.slice(start, step) for start in range(0, len(rows), step)]
 
 
-def _pack(rows: pyarrow.Table) -> bytes:
+def _pack_all(pieces: Sequence[pyarrow.Table]) -> list[bytes]:
+    """Compress the pieces only if that pays for the first. It costs more than parsing them."""
+    first = _pack(pieces[0], "lz4")
+    compression = "lz4" if len(first) < _COMPRESSED_SHARE_MAX * pieces[0].nbytes else None
+    return [first, *(_pack(piece, compression) for piece in pieces[1:])]
+
+
+def _pack(rows: pyarrow.Table, compression: str | None) -> bytes:
     stream = pyarrow.BufferOutputStream()
-    options = pyarrow.ipc.IpcWriteOptions(compression="lz4", use_threads=False)
+    options = pyarrow.ipc.IpcWriteOptions(compression=compression, use_threads=False)
     with pyarrow.ipc.new_stream(stream, rows.schema, options=options) as writer:
         writer.write_table(rows)
     return bytes(stream.getvalue())
@@ -201,7 +211,9 @@ def unpack_pieces(
         # With speculation, a partition may be stored twice, and the driver has counted one copy.
         if not set(batch["attempt"].to_pylist()).issubset(attempts):
             raise RuntimeError(f"{OTHER_COPY}.")
-        for rows in map(unpack, batch["data"]):
+        for start in range(0, len(batch), _PIECES_PER_BATCH):
+            pieces = batch["data"].slice(start, _PIECES_PER_BATCH)
+            rows = pyarrow.concat_tables(map(unpack, pieces)).combine_chunks()
             columns = [fit(*pair) for pair in zip(rows.columns, schema, strict=True)]
             yield from pyarrow.table(columns, names=schema.names).to_batches()
 
