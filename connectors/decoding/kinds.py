@@ -20,6 +20,7 @@ def to_type(kind: Any, *, not_null: bool = True) -> pyarrow.DataType:
     """Return Arrow's type. Its fields keep the mark of json, and with `not_null` that too."""
 
     def field(name: str, inner: Any, nullable: bool) -> pyarrow.Field:
+        """Return one part of the type."""
         mark = JSON if inner == "json" else None
         inner_type = to_type(inner, not_null=not_null)
         return pyarrow.field(name, inner_type, nullable or not not_null, mark)

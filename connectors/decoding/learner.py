@@ -66,6 +66,7 @@ def replace_parts(
         return chosen
 
     def replaced(field: pyarrow.Field, step: str | None) -> pyarrow.Field:
+        """Look inside one field."""
         return field.with_type(replace_parts(field.type, choose, (*place, step)))
 
     if types.is_struct(kind):
@@ -79,6 +80,7 @@ def part_finder(kind: pyarrow.DataType, fold: Fold = str) -> Callable[[Place], p
     """Return a function that gives the type at a place, or NO_VALUE if there is no such place."""
 
     def folded(place: Place) -> Place:
+        """Return the form in which places are compared."""
         return tuple(step and fold(step) for step in place)
 
     parts = {folded(place): part for place, part in parts_of(kind)}
@@ -138,7 +140,7 @@ def merge_declared(
     """Return the type for files that declare these two. Where they conflict, the first stays."""
 
     def merge(first: pyarrow.DataType, second: pyarrow.DataType) -> pyarrow.DataType:
-        # Older writers of Parquet declare text as bytes.
+        """Older writers of Parquet declare text as bytes."""
         return second if (first, second) == (TEXT, pyarrow.binary()) else _wider(first, second)
 
     return merge_nested(one, other, merge, fold)

@@ -441,6 +441,7 @@ def record_type(file_format: TypedFormat, inferred: pyarrow.Schema) -> pyarrow.S
     """Return the columns from a format's `infer` as one type, with clean names and no NOT NULL."""
 
     def clean(place: Place, kind: pyarrow.DataType) -> pyarrow.DataType | None:
+        """Clean the fields of a struct."""
         if not types.is_struct(kind):
             return None
         if place and not (kind.num_fields or file_format.is_text):

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from connectors import KafkaInput
+from connectors.decoding.released import MARK
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.fetch import to_chunks
 from connectors.kafka.cluster.offsets import OffsetRange
@@ -60,12 +61,12 @@ def test_tasks_find_the_drivers_columns(parts, before, options):
 
 def test_one_tasks_numbers_do_not_make_anothers_words_bad():
     parts = [[{"id": 1, "code": None}], [{"code": 7, "new": 1}], [{"code": "x"}]]
-    assert infer(parts, in_process) == {"schema": "id bigint, code string, new bigint"}
+    assert infer(parts, in_process) == {"schema": "id bigint, code string, new bigint", **MARK}
 
 
 def test_tasks_merge_the_schemas_that_records_declare():
     parts = [[envelope(struct(**{name: {"type": "int16"}}), {name: 1})] for name in "abc"]
-    assert infer(parts, in_process) == {"schema": "a smallint, b smallint, c smallint"}
+    assert infer(parts, in_process) == {"schema": "a smallint, b smallint, c smallint", **MARK}
 
 
 @pytest.mark.parametrize(
