@@ -28,6 +28,7 @@ from windowlog.contracts import (
 )
 from windowlog.contracts.released import read_record_counts
 from windowlog.errors import KitError
+from windowlog.rows.conversion import cast_table
 from windowlog.rows.declared import with_declarations
 from windowlog.spark.frames import source_schema
 from windowlog.spark.sessions import can_persist, is_connect
@@ -316,7 +317,7 @@ class Stager:
 
         def without_spark(frame: Frame, columns: pyarrow.Schema) -> Frame:
             rows = known_rows.get(id(frame)) if known_rows and takes_input_rows(sink) else None
-            return frame if rows is None else rows.cast(columns)
+            return frame if rows is None else cast_table(rows, columns)
 
         if isinstance(output, Mapping):
             sink.stage(window, {key: without_spark(output[key], schema[key]) for key in output})

@@ -185,10 +185,23 @@ def cast_array(
     except Changed:
         return None
     try:
-        return column.cast(target)
+        return _cast_column(column, target)
     except pyarrow.ArrowException:
         # More than 2 GiB of large_string, for example, which files store like string.
         return column
+
+
+def cast_table(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
+    """Do what `Table.cast` does, also for columns with the null type inside."""
+    if not any(map(lacks_type, schema.types)):
+        return rows.cast(schema)
+    columns = map(_cast_column, rows.columns, schema.types)
+    return pyarrow.Table.from_arrays(list(columns), schema=schema)
+
+
+def _cast_column(column: pyarrow.ChunkedArray, target: pyarrow.DataType) -> pyarrow.ChunkedArray:
+    """Arrow's cast of a list of the null type returns an array with too few elements."""
+    return convert(column, target) if lacks_type(target) else column.cast(target)
 
 
 def _convert(array: pyarrow.Array, target: pyarrow.DataType, leaf: Leaf | None) -> pyarrow.Array:
@@ -257,7 +270,8 @@ def _list(array: pyarrow.Array, target: pyarrow.DataType, leaf: Leaf | None) -> 
     if not arrow.is_map(target):
         items = _checked(_convert(lists.flatten(), target.value_type, leaf), target.value_field)
         kind = pyarrow.list_(target.value_field)
-        return pyarrow.ListArray.from_arrays(offsets, items, kind).cast(target)
+        result = pyarrow.ListArray.from_arrays(offsets, items, kind)
+        return result if kind == target else result.cast(target)
     keys, items = lists.flatten().flatten()
     items = _checked(_convert(items, target.item_type, leaf), target.item_field)
     # Rounded keys could become equal.

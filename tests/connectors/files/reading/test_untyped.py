@@ -4,6 +4,7 @@ import pyarrow
 import pytest
 
 from tests.connectors.files.copying import Copy
+from windowlog.rows.conversion import cast_table
 
 
 @pytest.fixture
@@ -27,6 +28,13 @@ def test_an_empty_list_of_parquet_does_so_too(copy):
     copy.run(pyarrow.table({"v": [[]]}), format="parquet")
     assert type_of_v(copy) == "list<item: null>"
     assert copy.run(pyarrow.table({"v": [[7]]}), format="parquet") == [{"v": [7]}]
+
+
+def test_a_list_keeps_all_of_its_nulls(copy):
+    rows = copy.run('{"v": [null, null, null]}\n', format="json")
+    assert rows == [{"v": [None] * 3}]
+    as_in_spark = pyarrow.schema({"v": pyarrow.list_(pyarrow.field("element", pyarrow.null()))})
+    assert cast_table(pyarrow.Table.from_pylist(rows), as_in_spark).to_pylist() == rows
 
 
 def test_a_blank_text_is_a_value(copy):
