@@ -18,7 +18,7 @@ from windowlog.access.sql.databases.catalog import Catalog, Column, Listed, Orig
 from windowlog.access.sql.databases.names import TableName, execute, fold, mentions, quote
 from windowlog.access.sql.databases.sqlite.types import NO_AFFINITY, READ_TYPES
 from windowlog.access.sql.databases.types import TEXT, ResultColumn
-from windowlog.rows.declared import Declared
+from windowlog.rows.declared import IGNORES_CASE, Declared
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -151,6 +151,13 @@ class SqliteCatalog(Catalog):
             # From version 3.41 on, a view also says BLOB for a column without a type.
             place = {"name": table.name, "schema": table.schema}
             untyped.update(connection.scalars(_UNTYPED, place))
+        texts = [column.name for column in in_table if column.type == "TEXT"]
+        has_nocase = table is not None and "NOCASE" in self.definition(connection, table).upper()
+        traits = {
+            name: IGNORES_CASE
+            for name in texts
+            if has_nocase and _ignores_case(connection, select, name)
+        }
         columns = []
         for copied, viewed in zip(in_table, in_view, strict=True):
             is_blob = not copied.type and "BLOB" in viewed.type.upper()
@@ -159,10 +166,26 @@ class SqliteCatalog(Catalog):
                 type=pyarrow.binary() if is_blob else READ_TYPES.get(copied.type, TEXT),
                 native=copied.type or NO_AFFINITY,
                 unordered="" if copied.type or is_blob else "has no declared type",
-                declared=Declared("sqlite", "" if copied.name in untyped else viewed.type.lower()),
+                declared=Declared(
+                    "sqlite",
+                    "" if copied.name in untyped else viewed.type.lower(),
+                    traits.get(copied.name, ""),
+                ),
             )
             columns.append(column)
         return columns
+
+
+def _ignores_case(connection: Connection, select: Select, column: str) -> bool:
+    """No pragma tells a column's collation, but a UNION compares by that of its first part."""
+    empty = select.where(sql.false()).compile(connection)
+    union = f"SELECT {quote(connection, column)} FROM ({empty}) UNION SELECT 'a' UNION SELECT 'A'"
+    try:
+        return len(connection.exec_driver_sql(union).all()) == 1
+    except sql.exc.OperationalError as error:
+        if "no such collation" not in str(error.orig):
+            raise
+        return False  # It belongs to the program that made the table.
 
 
 def _probe_columns(connection: Connection, kind: str, select: Select) -> Sequence[Any]:
