@@ -11,6 +11,7 @@ import pyarrow
 import pyarrow.parquet as parquet
 
 from windowlog.rows import spill
+from windowlog.rows.conversion import cast_table
 from windowlog.rows.pieces import piece_bytes, slices
 from windowlog.rows.spill import Spill
 
@@ -55,7 +56,7 @@ class Spool:
                 # Row groups are limited in bytes.
                 for some in map(file.read_row_group, range(file.num_row_groups)):
                     # Parquet stores timestamps of seconds as milliseconds.
-                    same = some if some.schema == self.schema else some.cast(self.schema)
+                    same = some if some.schema == self.schema else cast_table(some, self.schema)
                     rows.add(pyarrow.Table.from_batches(same.to_batches(), self.schema))
         return rows.table(self.schema)
 

@@ -21,6 +21,7 @@ from typing import IO, TYPE_CHECKING, Any
 from uuid import uuid4
 
 from windowlog.access.hdfs.in_tasks import task_client
+from windowlog.rows.conversion import cast_table
 from windowlog.spark.versions import data_source_classes, with_offsets
 
 if TYPE_CHECKING:
@@ -136,7 +137,7 @@ class SpoolWriter(_Base):  # type: ignore[misc]
         files = _Files(self._store, schema, self._rows_per_file)
         try:
             for rows in map(with_offsets, _as_arrow(iterator, self._spark_schema)):
-                files.add(rows if rows.schema.equals(schema) else rows.cast(schema))
+                files.add(rows if rows.schema.equals(schema) else cast_table(rows, schema))
             files.finish()
         finally:
             files.close()

@@ -22,6 +22,7 @@ from jdbc_sink.writing.conversions import rounded_values
 from jdbc_sink.writing.server_rows import RowRules, packed, unpacked
 from windowlog.ownership.groups import count_by_group
 from windowlog.ownership.targets import GROUPS_MAX
+from windowlog.rows.conversion import cast_table
 from windowlog.spark.shipping import shipped
 from windowlog.spark.versions import with_offsets
 
@@ -136,7 +137,9 @@ class Job:
     ) -> Iterator[tuple[pyarrow.Table, pyarrow.ChunkedArray]]:
         """Yield the good rows with their places, and note the others until they are too many."""
         places = piece["place"]
-        named = piece.drop_columns("place").rename_columns(self.schema.names).cast(self.schema)
+        named = cast_table(
+            piece.drop_columns("place").rename_columns(self.schema.names), self.schema
+        )
         known = [column for _, column, _ in notes.rounded]
         for column, value in rounded_values(self.rules.conversions, named, known).items():
             notes.rounded.append((places[0].as_py(), column, value))

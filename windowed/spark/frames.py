@@ -337,7 +337,7 @@ class Stager:
     ) -> None:
         """Stage a frame whose rows are in the driver, perhaps with further or nullable columns."""
         schema: pyarrow.Schema = self._prepare(name, sink, frame)
-        sink.stage(window, rows.select(schema.names).cast(schema))
+        sink.stage(window, cast_table(rows.select(schema.names), schema))
 
     def forget(self, name: str) -> None:
         """Have this sink prepared again, which it may need after an `adopt`."""

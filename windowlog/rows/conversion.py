@@ -191,10 +191,14 @@ def cast_array(
         return column
 
 
-def cast_table(rows: pyarrow.Table, schema: pyarrow.Schema) -> pyarrow.Table:
-    """Do what `Table.cast` does, also for columns with the null type inside."""
+def cast_table(rows: Any, schema: pyarrow.Schema) -> Any:
+    """Do what `cast` does to a table or a batch, also with the null type inside."""
     if not any(map(lacks_type, schema.types)):
         return rows.cast(schema)
+    if isinstance(rows, pyarrow.RecordBatch):
+        table = cast_table(pyarrow.table(rows), schema)
+        arrays = [column.combine_chunks() for column in table.columns]
+        return pyarrow.RecordBatch.from_arrays(arrays, schema=schema)
     columns = map(_cast_column, rows.columns, schema.types)
     return pyarrow.Table.from_arrays(list(columns), schema=schema)
 

@@ -24,6 +24,7 @@ import pyarrow
 
 from windowlog.caller import words
 from windowlog.errors import ExecutorLost, StorageFailed
+from windowlog.rows.conversion import cast_table
 from windowlog.rows.pieces import piece_bytes
 from windowlog.rows.spill import Spill
 from windowlog.spark import leftovers as spark_leftovers
@@ -136,7 +137,9 @@ def repeat_after_loss(spark: Any, compute: Callable[[], _Result]) -> _Result:
 def _labelled(batches: _Batches, schema: pyarrow.Schema) -> _Batches:
     """Spark's own batches differ from the result of `toArrow` in time zones and metadata."""
     for batch in map(with_offsets, filter(len, batches)):
-        yield batch if batch.schema.equals(schema, check_metadata=True) else batch.cast(schema)
+        yield (
+            batch if batch.schema.equals(schema, check_metadata=True) else cast_table(batch, schema)
+        )
 
 
 class PartitionLost(Exception):

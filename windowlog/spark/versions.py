@@ -25,6 +25,7 @@ from pyarrow import types
 
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, KitWarning, warn
+from windowlog.rows.conversion import cast_table
 from windowlog.spark.sessions import (
     active,
     register_data_source,
@@ -165,7 +166,9 @@ def to_arrow(frame: Any) -> pyarrow.Table:
     schema = _pyspark("sql.pandas.types").to_arrow_schema(frame.schema)
     batches = list(map(with_offsets, frame._collect_as_arrow()))
     # Spark labels timestamps with the session's time zone.
-    return pyarrow.Table.from_batches(batches).cast(schema) if batches else schema.empty_table()
+    return (
+        cast_table(pyarrow.Table.from_batches(batches), schema) if batches else schema.empty_table()
+    )
 
 
 def with_offsets(rows: _Rows) -> _Rows:
