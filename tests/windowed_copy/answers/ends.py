@@ -19,6 +19,11 @@ from tests.windowed_copy.answers.queries import literal
 from tests.windowed_copy.gear import put
 
 TARGETS = (*DATABASES, "delta", "iceberg", "parquet")
+_TYPES = {
+    "postgresql": "SELECT attname, format_type(atttypid, atttypmod) FROM pg_attribute"
+    " WHERE attrelid = 'items'::regclass",
+    "mariadb": "SHOW COLUMNS FROM items",
+}
 _ALTER = {"mariadb": "ALTER TABLE items MODIFY {} {}"}
 
 
@@ -161,6 +166,18 @@ class Target:
         if self._kind == "parquet":
             return _querying_view("read_parquet('out/**/*.parquet', union_by_name = true)")
         return _querying_view("stored", self._read_lake())
+
+    def column_types(self):
+        """Return the types by column, as a database or Delta prints them."""
+        if self._kind == "delta":
+            from deltalake import DeltaTable
+
+            return {field.name: field.type.type for field in DeltaTable("out").schema().fields}
+        query = _TYPES.get(self._kind, "SELECT name, type FROM pragma_table_info('items')")
+        return {
+            name: kind.lower().removesuffix(" without time zone")
+            for name, kind, *_ in ask(self.url, query)
+        }
 
     def _read_lake(self):
         if self._kind == "delta":
