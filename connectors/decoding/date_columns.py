@@ -8,8 +8,10 @@ from __future__ import annotations
 
 from typing import Any
 
+import pyarrow
 from pyarrow import types
 
+from windowlog.errors import KitWarning, warn
 from windowlog.wiring import TargetColumns
 
 DATE_COLUMNS = "date_columns"
@@ -25,3 +27,24 @@ def date_columns_entry(before: Any, target: TargetColumns) -> dict[str, Any]:
     names = {name.lower() for name, kind in target.types.items() if types.is_date(kind)}
     names |= logged_date_columns(before)
     return {DATE_COLUMNS: sorted(names)} if names else {}
+
+
+def warn_of_unread_days(input_name: str, schema: pyarrow.Schema, target: TargetColumns) -> None:
+    """Warn of the dates in a released version's window that is read with `epoch_unit`.
+
+    The window cannot be read differently, because one of the sinks may already have it.
+    """
+    dates = logged_date_columns(date_columns_entry(None, target))
+    timestamps = [column.name for column in schema if types.is_timestamp(column.type)]
+    if names := [name for name in timestamps if name.lower() in dates]:
+        text = (
+            f"Input {input_name}: an earlier version logged this window, so it reads numbers in"
+            f" {', '.join(names)} as timestamps. If they count days, as Debezium's dates do, the"
+            " target gets 1970-01-01 or 1969-12-31 for them. Later windows read days correctly."
+            " To correct the stored rows, run once with --start-over."
+        )
+        warn(DaysReadAsTimestamps(text))
+
+
+class DaysReadAsTimestamps(KitWarning):
+    """A window from before version 0.5.0 may turn days since 1970 into 1970-01-01."""

@@ -55,16 +55,26 @@ def check_fields_are_columns(choice: ColumnChoice, *, is_flat: bool) -> None:
         raise BadArgument(argument="exclude_columns", value=choice.excluded, allowed=allowed)
 
 
-def with_excluded_as_json(kind: Any, choice: ColumnChoice, topic: str) -> Any:
-    """Give the excluded fields of a value the type that takes anything. The loop drops them."""
+def with_excluded_as_json(
+    kind: Any, choice: ColumnChoice, topic: str, shape: Shape | None = None, *within: str
+) -> Any:
+    """Give the excluded fields of a value the type that takes anything. The loop drops them.
+
+    An excluded object thus stays one column, even if `shape` flattens the others.
+    """
     if not choice.excluded or kind is None or not _is_struct(kind):
         return kind
-    fields = [
-        member | {"type": "json", "nullable": True}
-        if member["name"] != DELETED and choice.excludes(topic, member["name"])
-        else member
-        for member in kind["fields"]
-    ]
+    fields = []
+    for member in kind["fields"]:
+        path = (*within, member["name"])
+        column = shape.renamed(*path) if shape else member["name"]
+        if column != DELETED and choice.excludes(topic, column):
+            fields.append(member | {"type": "json", "nullable": True})
+        elif shape and shape.nested:
+            inner = with_excluded_as_json(member["type"], choice, topic, shape, *path)
+            fields.append(member | {"type": inner})
+        else:
+            fields.append(member)
     return kind | {"fields": fields}
 
 

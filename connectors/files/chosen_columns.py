@@ -30,7 +30,7 @@ def shaped(
     file_format = file_format.replace(columns=listed, flatten=flatten)
     if flatten:
         declared = schema or (types if isinstance(types, pyarrow.Schema) else ())
-        fields = _flat(declared)
+        fields = _flat(file_format, declared)
         file_format = file_format.replace(whole=whole_columns(fields))
         schema = schema and pyarrow.schema(fields)
     if schema is None or not (listed or file_format.choice.excluded):
@@ -45,9 +45,9 @@ def shaped(
     return file_format.replace(all_names=tuple(schema.names)), pyarrow.schema(fields)
 
 
-def _flat(fields: Iterable[pyarrow.Field]) -> list[pyarrow.Field]:
+def _flat(file_format: TypedFormat, fields: Iterable[pyarrow.Field]) -> list[pyarrow.Field]:
     try:
-        return [field for _, field in FlatNames(()).fields(fields)]
+        return [field for _, field in FlatNames((), file_format.excludes).fields(fields)]
     except WrongColumns as clash:
         allowed = f"In the schema, {clash.reason}. Declare the object as json to keep it whole"
         raise BadArgument(argument="flatten", value=True, allowed=allowed) from None

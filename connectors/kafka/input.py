@@ -349,6 +349,7 @@ class KafkaInput(
         self._position: Position | None = None
         # The topics that start from a group's offsets, and whose targets were looked at.
         self._handed_over: set[str] = set()
+        self._has_noted_names = False
         self._warnings = InputWarnings(self._settings, self._name)
         decoding = self._settings.decoding
         self._connection = Connection(self._settings, self._name)
@@ -443,6 +444,7 @@ class KafkaInput(
         if self._changes is not None:
             return self._changes.plan(after, position, snapshot, pieces)
         self._warnings.partitions_added(position, end)
+        self._note_logged_names(after)
         if self._windows is not None:
             ready, frames = self._windows.plan(after, pieces, snapshot, self._measurer.take(pieces))
             if not ready and after is not None and frames == frames_at(after):
@@ -468,6 +470,12 @@ class KafkaInput(
         if state is None:
             return Plan((), after, records=0)
         return replace(plan, end=self._end(end if pieces else position, state))
+
+    def _note_logged_names(self, after: Json) -> None:
+        """The loop checks the names in `exclude_columns` after a run's first plan."""
+        if self.column_choice and after is not None and not self._has_noted_names:
+            (self._windows or self._columns).note_names(after)
+        self._has_noted_names = True
 
     def _plan_ranges(
         self, position: Position, snapshot: Snapshot

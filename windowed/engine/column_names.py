@@ -30,8 +30,9 @@ def check_column_names(parts: Parts, name: str, after: Json) -> None:
         return
     if choice.rename and not source.is_full:
         _warn_of_old_names(parts, name, choice, after)
-    # Later plans of files and topics go by their logged columns, and may not see the others.
-    if not choice.seen or not (after is None or has_ability(source, ReadsTables)):
+    # A later plan of Debezium's topics sees only the columns of those that have new events.
+    has_seen_all = all(choice.table_of(frame) in choice.seen for frame in source.named_frames)
+    if not choice.seen or not (has_seen_all or after is None or has_ability(source, ReadsTables)):
         return
     columns = [(table, column) for table, names in choice.seen.items() for column in names]
     for pattern in choice.excluded:

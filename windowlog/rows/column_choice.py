@@ -218,6 +218,9 @@ def checked_renames(given: object) -> dict[str, str]:
 
 def is_excluded_by(pattern: str, table: str, column: str) -> bool:
     """Tell whether an entry of `exclude_columns` matches a column, whose name may have dots."""
+    if not table:  # Files may spell one column with spaces or with underscores.
+        pattern = pattern.replace(" ", "_")
+        column = column.replace(" ", "_")
     return _fits(column, pattern) or (fits_column(column, pattern) and fits_table(table, pattern))
 
 

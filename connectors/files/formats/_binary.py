@@ -220,7 +220,7 @@ class BinaryFormat(TypedFormat):
                 row_counts = table.count_rows_by_group()
                 table.row_count = sum(row_counts[number] for number in self.groups)
                 table.groups = self.groups
-            yield _Flattened(table, FlatNames(self.whole)) if self.flatten else table
+            yield _Flattened(table, FlatNames(self.whole, self.excludes)) if self.flatten else table
         except (FileFault, ImportError, MemoryError):
             raise
         except Exception as error:  # noqa: BLE001 (damage makes the libraries raise any class)

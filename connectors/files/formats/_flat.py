@@ -1,11 +1,12 @@
 """The argument `flatten`: the field `price` of the object `item` becomes the column `item_price`.
 
-Arrays and maps stay whole. `whole` has the keys of the other columns that do.
+Arrays and maps stay whole. `whole` has the keys of the other columns that do. An excluded object
+stays whole too, so that none of its fields arrives under a longer name.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Any
 
 import pyarrow
@@ -22,7 +23,8 @@ Path = tuple[str, ...]
 class FlatNames:
     """Names the columns of one file, and raises WrongColumns if two values would share one."""
 
-    def __init__(self, whole: Collection[str]) -> None:
+    def __init__(self, whole: Collection[str], is_excluded: Callable[[str], bool]) -> None:
+        self._is_excluded = is_excluded
         self._whole = whole
         self._names: dict[Path, tuple[str, bool]] = {}
         self._paths: dict[str, Path] = {}
@@ -55,7 +57,7 @@ class FlatNames:
     def _name(self, path: Path) -> tuple[str, bool]:
         if path not in self._names:
             name = "_".join(path)
-            self._names[path] = name, name_key(name) in self._whole
+            self._names[path] = name, name_key(name) in self._whole or self._is_excluded(name)
         return self._names[path]
 
     def _check(self, path: Path, name: str) -> None:

@@ -70,7 +70,7 @@ class Json(TypedFormat):
                 yield from islice(self._objects(read, 0, end), 1)
             yield from self._objects(read, start, end)
 
-        columns, names = Columns(self, context), FlatNames(self.whole)
+        columns, names = Columns(self, context), FlatNames(self.whole, self.excludes)
         for block in self._blocks(read, start, end):
             rows = _clean_rows(block, self, columns)
             if rows is None:
@@ -148,7 +148,7 @@ class Json(TypedFormat):
     def _objects(
         self, read: Read, start: int, end: int, *, with_nulls: bool = False
     ) -> Iterator[Column]:
-        names = FlatNames(self.whole)
+        names = FlatNames(self.whole, self.excludes)
         for block in self._blocks(read, start, end):
             yield self._parsed(block, names, with_nulls=with_nulls)[0]
 

@@ -332,6 +332,12 @@ class Sampler:
         for _ in sampler._infer_ranges(new_files, self.scanner(planned)):
             pass  # Sampling a file checks it.
 
+    def find_names(self, schema: pyarrow.Schema, planned: Sequence[FileRange]) -> list[str]:
+        """Return the columns of the first and the last range, including the excluded ones."""
+        sampler = replace(self, format=self.format.replace(schema=schema))
+        ranges = sampler._infer_ranges([planned[0], *planned[1:][-1:]], self.scanner(planned))
+        return [clean_name(name) for _, columns in ranges for name in columns.names]
+
     def _refuse_if_unrelated(self, path: str, found: pyarrow.Schema) -> None:
         known = _keys(self.format.schema) | set(map(name_key, self.format.columns))
         is_positional = bool(known) and self.format.options.get("header") is False

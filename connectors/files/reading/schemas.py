@@ -18,6 +18,7 @@ in one step with the plan, is the same for every driver, and outlives purging.
     declared      Present if a command gave the schema, which then counts as the user's.
     taken         The columns whose types the target of a copy has decided.
     follows       Present if the window may have other columns, because its target takes them.
+    excluded      The files' columns that `exclude_columns` has matched, which the schema lacks.
 """
 
 from __future__ import annotations
@@ -31,7 +32,11 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.date_columns import date_columns_entry, logged_date_columns
+from connectors.decoding.date_columns import (
+    date_columns_entry,
+    logged_date_columns,
+    warn_of_unread_days,
+)
 from connectors.decoding.inference import name_key
 from connectors.decoding.learner import NO_VALUE, Place, part_finder, with_untyped
 from connectors.decoding.options import did_you_mean
@@ -49,6 +54,7 @@ from connectors.files.reading.widening import Widening
 from connectors.files.reading.zones import logged_zone, with_zone
 from windowlog.caller import words
 from windowlog.errors import BadArgument, KitError, tell, warn
+from windowlog.rows.column_choice import is_excluded_by
 from windowlog.rows.conversion import completed
 from windowlog.rows.schema import arrow_schema, to_ddl
 from windowlog.values import Json, Plan, Seek
@@ -60,7 +66,7 @@ logger = logging.getLogger("connectors.files.input")
 # Raise this when the same bytes, schema and options may give other rows than before.
 RULES = 3
 # What each position passes on to the next, besides the schema.
-_NOTES = ("shown", "widens", "declared", "taken", "follows", "typed")
+_NOTES = ("shown", "widens", "declared", "taken", "follows", "typed", "excluded")
 
 # Every window needs its schema, which rarely changes.
 _parsed = lru_cache(maxsize=16)(arrow_schema)
@@ -106,6 +112,7 @@ class Schemas:
     # The position and the schema of the last replay, which can differ from what the log has.
     _replayed: tuple[Json, str] | None = None
     _told: set[str] = field(default_factory=set)
+    _has_searched_names: bool = False
 
     @property
     def _adds(self) -> bool:
@@ -175,8 +182,31 @@ class Schemas:
                 )
                 return end
             schema, end["schema"] = _parsed(ddl), ddl
+        self._note_names(schema, pieces)
         self._planned = self._with_shown({**end, **self._notes}, schema, pieces)
         return self._planned
+
+    def _note_names(self, schema: pyarrow.Schema, pieces: Sequence[FileRange]) -> None:
+        """Collect the names against which the loop checks `exclude_columns` and `rename`."""
+        file_format = self.sampler.format
+        choice = file_format.choice
+        choice.select("", [*schema.names, *file_format.all_names, *self._notes.pop("excluded", ())])
+        names = choice.seen.get("", ())
+        all_match = all(
+            any(is_excluded_by(pattern, "", name) for name in names) for pattern in choice.excluded
+        )
+        if pieces and not (all_match or self._has_searched_names):
+            choice.select("", self.sampler.find_names(schema, pieces))
+            self._has_searched_names = True
+        if excluded := sorted(filter(file_format.excludes, choice.seen.get("", ()))):
+            self._notes["excluded"] = excluded
+
+    def warn_of_unread_days(self, position: Any, schema: pyarrow.Schema) -> None:
+        """Warn if the window that ends here is too old to read numbers as days."""
+        file_format = self.sampler.format
+        has_epochs = file_format.name == "json" and "epochUnit" in file_format.options
+        if has_epochs and is_released(position):
+            warn_of_unread_days(self.sampler.name, schema, self._target)
 
     def _json_mark(self, after: Any, pieces: Sequence[FileRange]) -> dict[str, Any]:
         """Return the mark for a new plan of JSON, and say so if it is the log's first."""
@@ -282,7 +312,8 @@ class Schemas:
             return None
         if "widens" not in notes and not self._widens:
             return None
-        names = self.guesses(position, _parsed(position["schema"])).columns
+        guessed = self.guesses(position, _parsed(position["schema"])).columns
+        names = {name for name in guessed if not self.sampler.format.excludes(name)}
         return [place for place in _untyped_in(notes) if place[0] in names]
 
     def untyped_for_target(self, position: Any) -> list[Place]:

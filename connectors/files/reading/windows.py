@@ -99,6 +99,8 @@ class WindowReader:
             request, skips=self._skipped_names(skips), untyped=self._find_untyped(plan, request)
         )
         self._warn_of_changed_folder_values(request)
+        if self.schemas is not None and request.pieces:
+            self.schemas.warn_of_unread_days(plan.end, request.schema)
         with self.raising_file_changed(plan), self.adding_advice():
             return self.range_reader.read(self.spark, request, self.new_checker(request.pieces))
 

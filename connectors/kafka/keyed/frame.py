@@ -286,6 +286,8 @@ class KeyedFrame(TopicFrame):
         Kafka Connect's sinks would keep those values, although a compacted topic has lost them.
         """
         names = (lacking_columns | self.columns.lacking_fields()) - self._reported_lacking_fields
+        choice = self._connection.settings.decoding.choice
+        names = {name for name in names if not choice.excludes(topic, name)}
         if not names:
             return
         keeping = words().passing(Fix("", {"missing_fields": KEEP}))

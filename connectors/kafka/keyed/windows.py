@@ -168,6 +168,12 @@ class TopicWindows:
             return ready_pieces, logged | {_FRAMES: logged.get(_FRAMES, {}) | new_states}
         return ready_pieces, logged | new_states.get(None, {})
 
+    def note_names(self, position: Any) -> None:
+        """Tell `exclude_columns` of the columns of all frames in a logged position."""
+        topics = position.get(_FRAMES, {}) if self._settings.by_topic else [None]
+        for topic in topics:
+            self._get_or_create_frame(topic).columns.note_names(_logged_state(position, topic))
+
     def knows_columns(self, end: Any) -> bool:
         """Tell whether a position has the columns of the frames that every window must have."""
         return all(

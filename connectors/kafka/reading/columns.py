@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Collection, Generator, Sequence
-from contextlib import closing, nullcontext
+from contextlib import closing, nullcontext, suppress
 from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -26,7 +26,12 @@ import pyarrow
 
 from connectors.decoding.connect import MessageDecoder, Watch
 from connectors.decoding.connect_types import kind_of_schema, schema_below
-from connectors.decoding.date_columns import DATE_COLUMNS, date_columns_entry, logged_date_columns
+from connectors.decoding.date_columns import (
+    DATE_COLUMNS,
+    date_columns_entry,
+    logged_date_columns,
+    warn_of_unread_days,
+)
 from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.inference import FIELDS_MAX
 from connectors.decoding.json_values import DELETED, JsonOptions, Note
@@ -59,7 +64,7 @@ from connectors.kafka.reading.value_format import (
     with_json_values,
 )
 from windowlog.access.threads import ThreadPool
-from windowlog.errors import KitError, SourceChanged, tell
+from windowlog.errors import BadArgument, KitError, SourceChanged, tell
 from windowlog.ownership.guesses import refuse_unrelated_columns
 from windowlog.rows.spill import Spill
 from windowlog.spark.tasks import is_cancelled
@@ -278,6 +283,12 @@ class TopicColumns:
             return False
         return all(self._kind(role, found) is not None for role in self._learned)
 
+    def note_names(self, state: Json) -> None:
+        """Tell `exclude_columns` of a logged state's columns, even if no record is waiting."""
+        with suppress(BadArgument):  # The next records may have the fields that `columns` names.
+            if self.knows(state):
+                self.decoding_at(state)
+
     def _follow(self, state: State) -> None:
         if self.avro is not None and self.avro.derives and _NEW_COPY in state:
             self.avro.adds = self._decoding.adds_columns or self._target_adds
@@ -432,6 +443,9 @@ class TopicColumns:
         """Return a logged state with the columns that it lacks because the arguments changed."""
         logged = state_at(state)
         self._follow_format(logged)
+        has_epochs = self.reads_json and self._decoding.json.epoch_unit
+        if pieces and has_epochs and is_released(logged) and self.knows(logged):
+            warn_of_unread_days(self._connection.name, self.schema_at(logged), self._target)
         if all(_LOGGED[role] in logged for role in self._learned):
             return logged
         if self._replayed is None or self._replayed[0] != logged:
@@ -476,10 +490,12 @@ class TopicColumns:
         choice = decoding.choice
         topic = choice.table_of(self._topic or "")
         choice.select(topic, [*fields_in(decoding.schema), *arrow_columns(decoding.fields).names])
-        kind = with_excluded_as_json(decoding.schema, choice, topic)
+        kind = with_excluded_as_json(decoding.schema, choice, topic, decoding.shape)
         if "value" in self.avro_columns:
             self.avro_columns["value"] = replace(self.avro_columns["value"], kind=kind)
-        return replace(decoding, schema=kind)
+        decoding = replace(decoding, schema=kind)
+        choice.select(topic, arrow_columns(decoding.fields).names)  # These have excluded objects.
+        return decoding
 
     def _options(self, role: str, state: State) -> JsonOptions:
         given = self._decoding.kind(role)
