@@ -13,8 +13,15 @@ from functools import partial
 import pyarrow
 from pyarrow import types
 
-from lake_sink.rows.columns import find_field, frame_findings
-from lake_sink.rows.evolving import changed_fields, known_type, new_field, widened, with_type
+from lake_sink.rows.columns import find_field, frame_findings, misfit_text
+from lake_sink.rows.evolving import (
+    changed_fields,
+    has_more_digits,
+    known_type,
+    new_field,
+    widened,
+    with_type,
+)
 from lake_sink.rows.fitting import Fitting, wider_in_table
 from lake_sink.table import Table
 from windowlog.ownership.guesses import Preview, may_retype
@@ -23,6 +30,7 @@ from windowlog.rows.conversion import (
     completed,
     convert,
     inner_types,
+    is_number,
     is_text,
     lacks_type,
     normalized,
@@ -64,6 +72,9 @@ class Following:
         self._asked = evolve
         # By column and type: the version that was read, and a stored value that would change.
         self._tried: dict[tuple[str, pyarrow.DataType], tuple[object, str | None]] = {}
+        # The columns that `spare_numbers` has last spared, and those whose values did not fit.
+        self.spared: list[str] = []
+        self._outgrown: set[str] = set()
 
     @property
     def is_copys(self) -> bool:
@@ -160,6 +171,33 @@ class Following:
                 fields[at] = ours.with_type(known_type(theirs))
         return pyarrow.schema(fields, frame.metadata)
 
+    def spare_numbers(self, frame: pyarrow.Schema) -> pyarrow.Schema:
+        """Like `allowed`, but a program's numbers keep their kind and places while values fit.
+
+        For example, pandas makes doubles of integers with a NULL. That must not rewrite the table.
+        """
+        table = self._table
+        self.spared = []
+        if table.columns is None or self._asked != "widen" or self.is_copys or table.writes_frames:
+            return frame
+        fields = list(frame)
+        for at, ours in enumerate(fields):
+            theirs = find_field(table.columns, ours.name)
+            if theirs is None or theirs.name.lower() in self._outgrown:
+                continue
+            kept = widened(known_type(theirs), ours.type, _keeps_kind_of_number)
+            if kept != widened(known_type(theirs), ours.type):
+                fields[at] = ours.with_type(kept)
+                self.spared.append(theirs.name)
+        return pyarrow.schema(fields, frame.metadata)
+
+    def stop_sparing(self, refusal: str) -> bool:
+        """Let the spared columns that a refusal names widen, and tell whether there are any."""
+        names = {name.lower() for name in self.spared}
+        named = {name for name in names if misfit_text(name) in refusal.lower()}
+        self._outgrown |= named
+        return bool(named)
+
     def evolution(self, frame: pyarrow.Schema) -> Evolution:
         """Plan for the columns of `allowed`. This reads the stored columns that need a rewrite."""
         table = self._table
@@ -248,6 +286,10 @@ class Following:
                 value = str(error)
             self._tried[stored.name, wanted.type] = self._table.version, value
         return value and f"that would change the stored value {value}"
+
+
+def _keeps_kind_of_number(old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
+    return not is_number(old) or has_more_digits(old, wider)
 
 
 def _is_needless(given: pyarrow.Field, stored: pyarrow.DataType, preview: Preview | None) -> bool:

@@ -36,6 +36,7 @@ from lake_sink.rows.columns import (
     BadRowsError,
     BadTypeError,
     conform,
+    conformed,
     find_field,
     frame_findings,
     type_remarks,
@@ -260,7 +261,7 @@ class Run:
             self.patiently(lambda: self._renew(stored))
             self.load()
         stored = self._allowed(stored)
-        self._next_columns = self._follow(schema, stored)
+        self._next_columns = self._follow(schema, self._following.spare_numbers(stored))
         self._refuse_unfit(schema, self._next_columns or table.columns)
         self._schema, self._layout = given, table.layout
         self._followed = table.mode.stored(schema), stored
@@ -445,6 +446,16 @@ class Run:
         assert self._schema is not None, "prepare comes before stage"
         if table.layout != self._layout:
             self.prepare(self._schema)
+        while self._staged is None:
+            try:
+                self._stage_change(window, frame)
+            except RowsUnsuitable as error:
+                if not self._following.stop_sparing(str(error)):
+                    raise
+                self.abandon()
+                self.prepare(self._schema)
+
+    def _stage_change(self, window: Window, frame: Frame) -> None:
         with self._naming(window):
             change = self._change(window, self._fitting.frame(frame))
             self._unsent = change.files
@@ -454,6 +465,10 @@ class Run:
         table, columns = self.table, self.table.columns
         assert columns is not None
         assert self._schema is not None
+        if self._derived is not None and (spared := self._following.spared):
+            # These modes convert their rows only in the commit, when it is too late to widen.
+            frame = collected(frame)
+            conformed(frame, pyarrow.schema((name, columns.field(name).type) for name in spared))
         if self._derived is not None and self.sweeper is not None:
             has_rows = partial(self.patiently, table.has_rows)
             return self.sweeper.staged(collected(frame), self._derived, table, has_rows)

@@ -127,6 +127,11 @@ def _difference(ours: pyarrow.Field, theirs: pyarrow.Field) -> str:
     return f"column {ours.name!r} is {ours.type} in the frame, but {theirs.type} in the table"
 
 
+def misfit_text(column: str) -> str:
+    """Return the words by which a refusal names its column. Tasks return errors only as text."""
+    return f"does not fit column {column!r}"
+
+
 def conform(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
     """Return the rows with exactly these columns; missing ones are NULL. No value changes."""
     converted, findings, error = [], [], BadRowsError
@@ -138,7 +143,7 @@ def conform(rows: pyarrow.Table, columns: pyarrow.Schema) -> pyarrow.Table:
             findings.append(_difference(ours, field) + advice(ours.type, field.type))
             error = BadTypeError
         except Changed as value:
-            findings.append(f"{value} does not fit column {field.name!r} of type {field.type}")
+            findings.append(f"{value} {misfit_text(field.name)} of type {field.type}")
         else:
             converted.append(values)
             if (count := values.null_count) and not field.nullable:

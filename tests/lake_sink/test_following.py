@@ -235,3 +235,19 @@ def test_a_full_load_also_widens_its_partition_column(lake, tmp_path):
     source = Tables({"shop": [scalar(1, "int32")], "n": ["x"]}, {"shop": [2**40], "n": [True]})
     copy(source, lake.sink(mode="overwrite", partition_by="shop"), tmp_path)
     assert lake.rows() == [(2**40, True)]
+
+
+@pytest.mark.parametrize(
+    "mode", [MODES[0], *(pytest.param(m, marks=pytest.mark.slow, id=m.name) for m in MODES[1::2])]
+)
+def test_a_programs_exact_numbers_stay_until_a_value_needs_a_double(lake, mode):
+    def write(number, n, price):
+        row = {"id": [number], "seen": [NOON], "n": [n], "price": [price]}
+        lake.write(row, mode=mode, evolve="widen")
+        return lake.read().select(["n", "price"]).schema.types
+
+    money = decimal128(38, 2)
+    write(1, 1, scalar(Decimal("0.10"), money))
+    assert write(2, 2.0, 19.99) == [pyarrow.int64(), money]
+    assert write(3, 2.5, 19.99) == [pyarrow.float64(), money]
+    assert sorted(lake.read()["n"].to_pylist()) == [1, 2, 2.5]
