@@ -94,6 +94,7 @@ class RebuildingDdl(Ddl):
         names = {
             column.name: quote(connection, column.name) for column in stored if not column.generated
         }
+        names |= {name: quote(connection, name) for name in values}
         selected = ", ".join(
             f"{values.get(name, quoted)} AS {quoted}" for name, quoted in names.items()
         )

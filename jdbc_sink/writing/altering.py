@@ -11,7 +11,7 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.parts.ddl import Spelling
-from jdbc_sink.errors import TargetUnsuitable
+from jdbc_sink.errors import NotFollowed, TargetUnsuitable
 from jdbc_sink.writing.conversions import holds_values
 from jdbc_sink.writing.stored_columns import (
     find_changed_value,
@@ -225,6 +225,19 @@ class Altering:
         around_views = partial(target.database.ddl.around_views, self.connection, target.name)
         for statement in around_views(column, statements):
             target.run_ddl(self.connection, statement, _RETYPE.format(column.name, kind))
+        database = target.database
+        if database.types.is_untyped(column.type) and not is_text(database.types.arrow_type(kind)):
+            self._warn_of_views(column, kind)
+
+    def _warn_of_views(self, column: Column, kind: str) -> None:
+        target = self.target
+        for view in target.database.ddl.views_with_text_casts(self.connection, target.name, column):
+            text = (
+                f"View {view} was created before column {column.name} of table {target.name} got"
+                f" the type {kind}. It still reads the column as text, in which 9 is greater than"
+                " 100. Drop the view, and create it again from your own SQL."
+            )
+            warn(NotFollowed(text))
 
     def present_column(self, name: str) -> Column | None:
         """Read a column from the catalog."""

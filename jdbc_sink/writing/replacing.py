@@ -132,7 +132,8 @@ class Replacing(Altering):
         changed = {
             fold(field.name)
             for field, column in pairs
-            if self._differs(field, column, kinds[field.name]) and self.allows(field, column)
+            if target.database.ddl.is_interim(column)
+            or (self._differs(field, column, kinds[field.name]) and self.allows(field, column))
         }
         # In MySQL, the length of a key's text depends on the key's other columns.
         if not is_same_key(old_key, new_key) or not changed.isdisjoint(map(fold, new_key)):
@@ -183,12 +184,17 @@ class Replacing(Altering):
         database = target.database
         stored = held_type(database, column.type)
         wanted = held_type(database, kind)
+        if database.ddl.is_interim(column) and _prints_briefly(wanted):
+            return
         known = [each for each in (stored, wanted) if each is not None]
         if any(map(is_bytes, known)):
             kind = target.kind_of(pyarrow.binary())
         elif stored is None or wanted is None or is_text(wanted) or not holds_type(wanted, stored):
             kind = target.kind_of(pyarrow.string())
         target.plan(column, kind)
+        if _prints_briefly(stored) and _prints_briefly(wanted) and not holds_type(wanted, stored):
+            # After a kill, an input would take plain text for the column's final type.
+            kind = database.ddl.interim_type or kind
         self._convert(column, kind)
 
     # ------------------------------------------------------------------------
@@ -254,6 +260,11 @@ class Replacing(Altering):
             self.target.refuse([failure], IN_THE_WAY)
         for statement in statements:
             self.target.run_ddl(self.connection, statement, IN_THE_WAY)
+
+
+def _prints_briefly(kind: pyarrow.DataType | None) -> bool:
+    tests = (is_number, arrow.is_temporal, arrow.is_boolean)
+    return kind is not None and any(test(kind) for test in tests)
 
 
 def is_same_key(key: Sequence[str], other: Sequence[str]) -> bool:

@@ -182,6 +182,8 @@ class TargetTable:
         if connection is not None and target.is_copied:
             for column in filter(partial(target.is_empty_text, connection), stored.values()):
                 del types[column.name]
+            for column in filter(database.ddl.is_interim, stored.values()):
+                del types[column.name]
         types = {name: kind for name, kind in types.items() if not lacks_type(kind)}
         # SQLite's JSON takes a struct, but no text.
         takes_text = all(each.name in types for each in stored.values() if each.type == "JSON")

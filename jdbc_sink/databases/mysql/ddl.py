@@ -31,12 +31,15 @@ _TRIED = "windowed_tried_values"
 _PRINTED_FLAGS = "VARCHAR(97)"
 _PRINTED_DIGITS = "VARCHAR(98)"
 _PRINTED_COLLATION = "ascii_bin"
+_INTERIM = "VARCHAR(99)"
+_ON_UPDATE = re.compile(r'(?m)^  (`.+?`|".+?") (?:datetime|timestamp)\b.* ON UPDATE ')
 
 
 class MySqlDdl(Ddl):
     """Makes each change in one statement, since every statement commits."""
 
     renames_in_views = False
+    interim_type = f"{_INTERIM} COLLATE {_PRINTED_COLLATION}"
     table_options: ClassVar[Mapping[str, Any]] = {
         f"{dialect}_{name}": value
         for dialect in ("mysql", "mariadb")
@@ -68,11 +71,15 @@ class MySqlDdl(Ddl):
             return modify(kind)
         name = quote(connection, column.name)
         mark = _PRINTED_FLAGS if arrow.is_boolean(spelling.stored) else _PRINTED_DIGITS
+        # ON UPDATE leaves a column alone only if the statement sets it.
+        clocks = _ON_UPDATE.findall(self._catalog.definition(connection, table))
+        changes = [f"{clock} = {clock}" for clock in clocks]
+        changes.append(f"{name} = {self._spelled_sql(name, spelling)}")
         return modify(kind) and [
             # The text of a FLOAT has only six digits.
             *(modify("DOUBLE") if column.type == "FLOAT" else ()),
             *modify(f"{mark} COLLATE {_PRINTED_COLLATION}"),
-            f"UPDATE {table.quoted(connection)} SET {name} = {self._spelled_sql(name, spelling)}",
+            f"UPDATE {table.quoted(connection)} SET {', '.join(changes)}",
             *modify(kind),
         ]
 
@@ -80,6 +87,10 @@ class MySqlDdl(Ddl):
         """Look for the types of `printing_statements`. Times are trimmed as numbers are."""
         marks = {_PRINTED_FLAGS: pyarrow.bool_(), _PRINTED_DIGITS: pyarrow.float64()}
         return marks.get(column.type) if column.collation == _PRINTED_COLLATION else None
+
+    def is_interim(self, column: Column) -> bool:
+        """Look for a length and a collation that no copy chooses otherwise."""
+        return column.type == _INTERIM and column.collation == _PRINTED_COLLATION
 
     def _trimmed_sql(self, text: str, character: str) -> str:
         return f"TRIM(TRAILING '{character}' FROM {text})"

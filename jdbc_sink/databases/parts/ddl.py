@@ -43,12 +43,14 @@ class Ddl:
         table_options: SQLAlchemy's dialect options for new tables, such as `mysql_engine`.
         add_column: The clause of ALTER TABLE that adds a column.
         can_widen: `widening_statements` works.
+        interim_type: Holds a full load's old and new numbers or times, if DDL commits.
         renames_in_views: A view goes on reading a column that is renamed.
     """
 
     table_options: ClassVar[Mapping[str, Any]] = {}
     add_column = "ADD COLUMN"
     can_widen = True
+    interim_type = ""
     renames_in_views = True
 
     def __init__(self, catalog: Catalog, types: Types) -> None:
@@ -103,6 +105,10 @@ class Ddl:
     def unfinished_text(self, column: Column) -> pyarrow.DataType | None:
         """Return a type with the column's spelling, if its `printing_statements` were cut short."""
         return None
+
+    def is_interim(self, column: Column) -> bool:
+        """Tell whether a full load has left the column with the `interim_type`."""
+        return False
 
     def _altering_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str, value: str
@@ -199,6 +205,12 @@ class Ddl:
         self, connection: Connection, table: TableName, column: Column, kind: str
     ) -> list[str]:
         """Give any type to a column in which `unconvertible_sql` finds no values."""
+        return []
+
+    def views_with_text_casts(
+        self, connection: Connection, table: TableName, column: Column
+    ) -> list[str]:
+        """Name the views that go on reading the column as text when it gets another type."""
         return []
 
     def around_views(

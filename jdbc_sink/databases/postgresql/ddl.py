@@ -31,6 +31,7 @@ class PostgreSqlDdl(Ddl):
     """Alters tables in place, and makes their views again where that is needed."""
 
     around_views = staticmethod(views.around_views)
+    views_with_text_casts = staticmethod(views.views_with_text_casts)
 
     def window_column_statements(self, table: str, column: str) -> list[str]:
         """Add an index."""

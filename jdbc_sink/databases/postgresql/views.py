@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING
 
 import sqlalchemy as sql
@@ -53,6 +54,14 @@ SELECT name,
 FROM views JOIN pg_class c ON c.oid = id, format('%s.%I', relnamespace::regnamespace, relname) name
 ORDER BY depth, name
 """)
+
+
+def views_with_text_casts(connection: Connection, table: TableName, column: Column) -> list[str]:
+    """PostgreSQL prints max(c) of a varchar as max((c)::text), just as it prints a user's cast."""
+    name = re.escape(column.name.replace('"', '""'))
+    cast = re.compile(rf'[(.]"?{name}"?\)::text\b')
+    views = connection.execute(_VIEWS, {"table": table.quoted(connection), "column": column.name})
+    return [view.name for view in views if cast.search(view.statements[0])]
 
 
 def around_views(

@@ -40,8 +40,8 @@ class SqliteDdl(RebuildingDdl):
     ) -> list[str]:
         """Make the table again, or else copy the values to a new last column.
 
-        A user's table keeps its row ids in the second way, which fails for a column that has a
-        default, NOT NULL or an index. Making a table again would reset its AUTOINCREMENT.
+        A user's table is changed in the second way, unless the column has a default, NOT NULL or
+        an index. Making a table again would reset its AUTOINCREMENT.
         """
         target = table.quoted(connection)
         name = quote(connection, column.name)
@@ -56,8 +56,16 @@ class SqliteDdl(RebuildingDdl):
         is_bound = has_rules or own.pk or fold(column.name) in indexed
         has_counter = "AUTOINCREMENT" in self._catalog.definition(connection, table).upper()
         is_ours = self._catalog.origin(connection, table) is not Origin.OTHER
+        if not is_ours and self._catalog.numbered_column(connection, table) == column.name:
+            return []  # With any other type, SQLite would no longer number the rows.
+        values = {column.name: value}
+        becomes_row_id = own.pk and kind == "INTEGER"
+        if not (is_ours or becomes_row_id) and self._has_hidden_row_ids(connection, table):
+            values["_rowid_"] = "_rowid_"  # A full-text index may refer to them.
         if (is_ours or (is_bound and not has_counter)) and (
-            statements := self._rebuild_with_type(connection, table, column, kind, value)
+            statements := self._rebuilding_statements(
+                connection, table, lambda text: text.set_type(column.name, kind), values
+            )
         ):
             return statements
         if has_rules:
@@ -68,6 +76,11 @@ class SqliteDdl(RebuildingDdl):
             f"ALTER TABLE {target} DROP COLUMN {name}",
             f"ALTER TABLE {target} RENAME COLUMN {RELATION} TO {name}",
         ]
+
+    def _has_hidden_row_ids(self, connection: Connection, table: TableName) -> bool:
+        """Only a table WITHOUT ROWID is itself an index."""
+        is_index = bool(read_pragma(connection, table, "index_info"))
+        return not is_index and self._catalog.numbered_column(connection, table) is None
 
     def replacing_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str
@@ -83,7 +96,11 @@ class SqliteDdl(RebuildingDdl):
 
     def converted_sql(self, value: str, old: str, kind: str) -> str:
         """Complete times and print decimals. The column's affinity converts all else."""
-        if old in ("DATE", *TIME_TYPES) and kind in TIME_TYPES:
+        if old == "DATE" and kind in TIME_TYPES:
+            # Another program may have stored anything in the column.
+            is_date = f"{value} GLOB '????-??-??'"
+            return f"CASE WHEN {is_date} THEN {respelled_sql(value, kind)} ELSE {value} END"
+        if old in TIME_TYPES and kind in TIME_TYPES:
             return respelled_sql(value, kind)
         if old == SHORT_INSTANT:
             return with_zone_sql(value)

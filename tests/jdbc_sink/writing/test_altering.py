@@ -10,7 +10,7 @@ import pyarrow
 import pytest
 
 from jdbc_sink import accumulate, history, replace_window, upsert
-from jdbc_sink.errors import TargetUnsuitable
+from jdbc_sink.errors import NotFollowed, TargetUnsuitable
 from tests.jdbc_sink.mirrors.test_migrations import Killed, before_alter, kill
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.windows import Copy, ask, everywhere
@@ -261,3 +261,70 @@ def test_sparks_void_gets_its_type_through_the_executors(spark, job):
     ):
         job.write(run, spark.sql(f"SELECT {run} id, {values}"), load="executors", evolve="widen")
     assert job.ask("SELECT v FROM t ORDER BY id") == [(None,), (9,), (None,)]
+
+
+# ----------------------------------------------------------------------------
+# What the user has added
+
+
+@on("mariadb")
+def test_making_text_leaves_the_times_of_the_last_updates(path, database):
+    copy = Copy(path, database)
+    copy.hold_all(table_of([SPELLED["100"]]))
+    copy.ask(f"ALTER TABLE words ADD seen datetime DEFAULT '{NOON}' ON UPDATE CURRENT_TIMESTAMP")
+    copy.again()
+    with pytest.warns(ColumnBecomesText):
+        copy.hold_all(table_of([["n/a"]]))
+    assert copy.ask("SELECT seen FROM words WHERE c0 = '100'") == [(NOON,)]
+
+
+@on("postgresql")
+def test_a_view_that_still_compares_texts_is_named(path, database):
+    top = "CREATE VIEW top AS SELECT max(c0) FROM words"
+    copy = Copy(path, database)
+    copy.hold_all(table_of([[None], [None]]))
+    copy.ask(f"{top}; CREATE VIEW shown AS SELECT c0, lower(c1) FROM words")
+    with pytest.warns(NotFollowed, match="View public.top .* column c0") as caught:
+        copy.hold_all(table_of([[9, 100], ["a", "b"]]))
+    assert len(caught) == 1
+    assert copy.ask("TABLE top") == [("9",)]
+    copy.ask(f"DROP VIEW top; {top}")
+    assert copy.ask("TABLE top") == [(100,)]
+
+
+@on("postgresql")
+def test_a_view_keeps_its_options_and_grants(job):
+    about = "SELECT reloptions, relacl::text, relowner FROM pg_class WHERE relname = 'shown'"
+    job.write(1, {"v": [1]})
+    job.ask("CREATE VIEW shown WITH (security_barrier) AS TABLE t WITH LOCAL CHECK OPTION")
+    job.ask("GRANT SELECT ON shown TO PUBLIC")
+    before = job.ask(about)
+    job.write(2, {"v": [0.5]}, evolve="widen")
+    assert job.ask(about) == before
+
+
+@on("sqlite")
+def test_sqlite_keeps_the_row_ids_that_a_search_index_refers_to(job):
+    job.ask("CREATE TABLE t (v INT NOT NULL)")
+    job.ask("INSERT INTO t (rowid, v) VALUES (7, 1)")
+    job.write(1, {"v": [1.5]}, evolve="widen")
+    assert job.ask("SELECT rowid, v FROM t") == [(7, 1), (8, 1.5)]
+
+
+@on("sqlite")
+def test_sqlite_goes_on_numbering_the_rows_of_a_users_table(job):
+    job.ask("CREATE TABLE t (id INTEGER PRIMARY KEY NOT NULL)")
+    job.write(1, {"id": [7.0]}, evolve="widen")
+    job.ask("INSERT INTO t DEFAULT VALUES")
+    assert job.ask("SELECT id FROM t") == [(7,), (8,)]
+
+
+@on("sqlite")
+def test_sqlite_adds_midnight_only_to_dates(job):
+    others = [1767351600, "", "2026-01-02T11:00:00+01:00"]
+    job.ask("CREATE TABLE t (v DATE)")
+    for value in [*others, "2026-01-02"]:
+        job.ask(f"INSERT INTO t VALUES ({value!r})")
+    job.write(1, {"v": [NOON]}, evolve="widen")
+    found = [value for (value,) in job.ask("SELECT v FROM t LIMIT 4")]
+    assert found == [*others, "2026-01-02 00:00:00.000000"]
