@@ -21,6 +21,7 @@ from connectors.table.holdback import HoldBack, Top
 from connectors.table.meaning.by_type import MEANINGS
 from connectors.table.meaning.sqlite import sqlite_meanings
 from connectors.table.meaning.step import Meanings, converted
+from connectors.table.meaning.time_keys import TimeKeys
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
 from connectors.table.settings import (
@@ -252,6 +253,7 @@ class TableInput(
     def _reset_state(self) -> None:
         self._hold_back = HoldBack(self._source)
         self._recent = RecentRows(self._source)
+        self._time_keys = TimeKeys()
         self._doubts: set[str] = set()
         self._check_due_s = 0.0
         self._widest: WindowLimits | None = None
@@ -399,6 +401,8 @@ class TableInput(
                 return Plan((), self._unmoved(position) or after, bytes=0, records=0)
             last = Limit(">", self._source.rows.position_of(rows))
             recent = self._recent.after(position, rows)
+            key = self._settings.key or self._source.columns.primary_key
+            self._time_keys.start_after(position, key)
             rows = self._source.columns.with_guesses(rows)
             schema = self._stored(pyarrow.schema(map(own_field, rows.schema)))
             end = Position(order, last, schema, unlisted=unlisted, recent=recent)
@@ -559,9 +563,10 @@ class TableInput(
             rows = end.schema.empty_table()
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
-        rows = _listed(rows, end)
-        rows = converted(rows, self._meanings.converter(None, plan.end).choose(rows, end.order))
+        given = _listed(rows, end)
+        rows = converted(given, self._meanings.converter(None, plan.end).choose(given, end.order))
         rows = self._aside.fitted(self._settings.table, None, rows, end.order)
+        self._time_keys.check(context.name, given, rows.schema)
         self._meanings.tell_of_differences(self._settings.table, None, rows.schema)
         if context.spark is None:
             return rows

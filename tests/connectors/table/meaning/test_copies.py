@@ -313,3 +313,14 @@ def test_the_sums_of_duckdb_are_numbers(request):
     copy = Copy(request, url_of(request, "duckdb"), "full", "sqlite")
     copy.run("CREATE TABLE t AS SELECT sum(n) AS price FROM range(9, 12) r (n) GROUP BY n")
     copy.agrees(SUMS)
+
+
+@on("changes duckdb", "cursor delta")
+def test_renamed_columns_go_by_their_stored_types_and_values(copy, way):
+    copy.options = {"rename": {"code": "shop", "price": "fee", "fee": "price"}}
+    copy.mode = upsert("shop") if way == "cursor" else copy.mode
+    copy.run()
+    long = "0." + "1" * 36
+    assert "text" not in copy.run(UPDATE.format(long))
+    assert copy.ask("SELECT fee, price FROM t WHERE shop = 'north'") == [(Decimal(long), 1000)]
+    copy.agrees("SELECT count(*) FROM t")

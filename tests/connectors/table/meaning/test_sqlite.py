@@ -16,7 +16,8 @@ from connectors.table.meaning.step import Converter
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, append, overwrite, upsert
 from tests.connectors.table.gear import ask
-from windowed import Pipeline
+from tests.jdbc_sink.mirrors.test_migrations import Killed, before_alter, kill
+from windowed import KitWarning, Pipeline
 from windowlog.errors import BadArgument
 from windowlog.rows.declared import Declared, with_declared, with_key_position
 from windowlog.wiring import TargetColumns
@@ -200,3 +201,36 @@ def test_a_stored_key_never_becomes_text(tmp_path):
 def test_a_unit_that_cannot_apply_is_refused(url, unit):
     with pytest.raises(BadArgument, match="epoch_unit"):
         TableInput(url, table="bills", epoch_unit=unit)
+
+
+@pytest.mark.parametrize("last", [LOCAL.isoformat(), f"{LOCAL}.000000"])
+def test_a_later_spelling_of_a_key_is_not_merged_silently(tmp_path, last):
+    url = f"sqlite:///{tmp_path}/copy.db"
+    bills = Bills(tmp_path, "due DATETIME UNIQUE", "id")
+    sinks = {"out": JdbcSink(url, table="bills", mode=upsert("due"))}
+    for value in (f"{LOCAL}.250", LOCAL):
+        bills.add(f"'{value}'")
+        bills.run(sinks, key="due")
+    bills.add(f"'{last}'")
+    with pytest.warns(KitWarning, match="key column due .* start the copy over"):
+        bills.run(sinks, key="due")
+    query = "SELECT id, CAST(due AS TEXT) AS due FROM bills"
+    inputs = {"bills": TableInput(bills.source, query=query, cursor="id", key="due", lag_s=0)}
+    job = Pipeline("copy", inputs=inputs, sinks=sinks, log=bills.log)
+    job.start_over(apply=True)
+    job.run(None, progress=False)
+    assert sorted(ask(url, query)) == sorted(ask(bills.source, query))
+
+
+@pytest.mark.parametrize("last", [LOCAL, "€" * 200], ids=["time", "text"])
+@pytest.mark.filterwarnings("ignore:.*text")
+def test_a_killed_load_leaves_no_text_in_mysql(mariadb_url, tmp_path, last):
+    bills = Bills(tmp_path, "due DATETIME", None)
+    bills.add(SECONDS)
+    bills.copy(mariadb_url)
+    for number in (2, 1):
+        with pytest.raises(Killed), before_alter(number, kill):
+            bills.copy(mariadb_url, epoch_unit="s")
+    ask(bills.source, f"UPDATE bills SET due = '{last}'")
+    bills.copy(mariadb_url, epoch_unit="s")
+    assert ask(mariadb_url, "SELECT due FROM bills") == [(last,)]
