@@ -55,6 +55,7 @@ def run_job(frame: DataFrame, job: Job, task_count: int) -> list[Any]:
     function = task_function(job)
 
     def load() -> list[Any]:
+        """Run the job once."""
         rows = _for_tasks(frame, len(job.schema), task_count)
         try:
             return list(map_in_arrow(rows, function, RECEIPT).collect())

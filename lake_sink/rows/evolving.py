@@ -120,6 +120,7 @@ def widened(
     """Return the `widened_type` among the types that the sinks create, as far as `permits` says."""
 
     def widen(old: pyarrow.DataType, new: pyarrow.DataType) -> pyarrow.DataType:
+        """Decide for two types that are not nested."""
         with suppress(TypeError):  # `conform` decides by the values
             wider = widened_type(stored_type(old), stored_type(new), to_text=to_text)
             if wider != stored_type(old) and permits(old, wider):

@@ -113,6 +113,7 @@ def consume_batches(
         return consume(iter(to_arrow(frame).to_batches()))
 
     def compute() -> _Result:
+        """Compute and consume the rows once."""
         with closing(_batches(frame, schema)) as batches:
             return consume(_labelled(batches, schema))
 
