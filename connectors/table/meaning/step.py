@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache, partial
 from typing import TYPE_CHECKING
@@ -24,6 +24,7 @@ from connectors.table.meaning.padding import is_padded, trimming, wants_trimming
 from windowlog.contracts import NeedsWhole
 from windowlog.errors import tell
 from windowlog.rows.changes import with_current_key
+from windowlog.rows.conversion import is_text
 from windowlog.rows.declared import declared_type, with_declarations
 from windowlog.rows.news import Migration
 from windowlog.rows.pieces import map_slices
@@ -52,6 +53,7 @@ class Meanings:
         self._context: InputContext | None = None
         self._seen: set[tuple[str | None, str]] = set()
         self._told: set[str] = set()
+        self._is_first_run = False
 
     @property
     def _opened(self) -> InputContext:
@@ -63,6 +65,7 @@ class Meanings:
         self._context = context
         self._seen.clear()
         self._told.clear()
+        self._is_first_run = False
 
     def _ask_target(self, frame: str | None) -> TargetColumns:
         return self._opened.target() if frame is None else self._opened.target_of(frame)
@@ -73,6 +76,7 @@ class Meanings:
         """Give a position the mark of the one before it. The first goes by each frame's target."""
         if not isinstance(end, dict):
             return end
+        self._is_first_run |= after is None
         mark = _mark_of(after)
         if after is None and self._opened.is_copy:
             frames = schemas()
@@ -100,6 +104,8 @@ class Meanings:
         """Name the converted frame's new columns on which queries give other answers."""
         unseen = [field for field in schema if (frame, field.name) not in self._seen]
         self._seen.update((frame, field.name) for field in unseen)
+        if self._is_first_run and self._opened.in_run and not self._opened.is_copy:
+            _tell_of_texts(table or "the query", unseen)
         if not (self._opened.in_run and any(map(find_difference, unseen))):
             return
         target = self._ask_target(frame)
@@ -271,6 +277,21 @@ def with_converted_defaults(migration: Migration, conversions: Conversions) -> M
         if value is not None and name in conversions:
             added[name] = conversions[name].apply(pyarrow.repeat(value, 1))[0]
     return replace(migration, added=added)
+
+
+def _tell_of_texts(source: str, fields: Sequence[pyarrow.Field]) -> None:
+    """A transform gets these columns as they are read, and may pass them on unawares."""
+    texts = [field for field in fields if is_text(field.type)]
+    numbers = [f.name for f in texts if (declared := declared_type(f)) and declared.is_decimal]
+    remarks = {
+        "as text. Cast such a column to compare or add its numbers": numbers,
+        "padded with spaces. Trim such a column to compare it": [
+            f.name for f in texts if is_padded(f)
+        ],
+    }
+    for remark, names in remarks.items():
+        if names:
+            tell(f"The transform gets {', '.join(names)} of {source} {remark}.", logger)
 
 
 def _mark_of(position: Json) -> str | None:

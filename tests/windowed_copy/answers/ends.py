@@ -40,11 +40,11 @@ def querying(url):
 
 
 @contextmanager
-def _querying_view(relation, rows=None):
+def _querying_in_duckdb(relation, rows=None):
     with duckdb.connect() as connection:
         if rows is not None:
             connection.register(relation, rows)
-        connection.execute(f"CREATE VIEW items AS FROM {relation}")
+        connection.execute(f"CREATE TABLE items AS FROM {relation}")
         yield lambda query: connection.execute(query).fetchall()
 
 
@@ -114,7 +114,7 @@ class RecordSource:
 
     def querying(self):
         put("all.jsonl", "\n".join(map(as_json, self._rows)))
-        return _querying_view("read_json('all.jsonl')")
+        return _querying_in_duckdb("read_json('all.jsonl')")
 
 
 def as_json(row):
@@ -164,8 +164,8 @@ class Target:
         if self._kind in DATABASES:
             return querying(self.url)
         if self._kind == "parquet":
-            return _querying_view("read_parquet('out/**/*.parquet', union_by_name = true)")
-        return _querying_view("stored", self._read_lake())
+            return _querying_in_duckdb("read_parquet('out/**/*.parquet', union_by_name = true)")
+        return _querying_in_duckdb("stored", self._read_lake())
 
     def column_types(self):
         """Return the types by column, as a database or Delta prints them."""
