@@ -266,6 +266,9 @@ class Run:
         self._schema, self._layout = given, table.layout
         self._followed = table.mode.stored(schema), stored
         tell_of_decimals_as_text(self._where, given, known)
+        lost = [f.name for f in table.columns or () if find_field(stored, f.name) is None]
+        if lost and self._following.is_full_load:
+            tell(f"{self._where} has NULL in {', '.join(lost)}, which its source lacks.", logger)
 
     def expect(self, window: Window, news: SinkNews, identity: SinkIdentity) -> None:
         """Have the next `prepare` follow the window's migration."""
