@@ -281,6 +281,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         nests_as_json=all(each.nests_as_json for each in found),
         filled=tuple(names for each in found for names in each.filled),
         is_typed=all(each.is_typed for each in found),
+        merges_types=all(each.merges_types for each in found),
         dialect=_common_dialect({each.dialect for each in found}),
         read_column=partial(_read_column, targets),
         members=tuple(found),

@@ -121,6 +121,7 @@ class TargetColumns:
         is_typed: True if it stores each column with a type and reports it in `types`, as a table
             or a Parquet folder does, even before it exists. It then takes Arrow's null type for
             "no value yet", and leaves such a column out of `types`.
+        merges_types: True if it is not `is_typed` only because each file may have its own types.
         dialect: For a table in a database, "postgresql", "mysql", "duckdb", "sqlite" or "other".
         read_column: `read_column(field)` yields the stored values of a frame's column, if the sink
             can read its target. The pipeline sets it.
@@ -134,6 +135,7 @@ class TargetColumns:
     nests_as_json: bool = False
     filled: tuple[tuple[str, ...], ...] = field(default=(), compare=False)
     is_typed: bool = field(default=False, compare=False)
+    merges_types: bool = field(default=False, compare=False)
     dialect: str = field(default="", compare=False)
     members: tuple[TargetColumns, ...] = field(default=(), compare=False, repr=False)
     read_column: Callable[[pyarrow.Field], Iterable[pyarrow.Table]] = field(

@@ -191,17 +191,22 @@ class SinkRun:
         is_free = settings.replaces_all or settings.format in ("csv", "json")
         published = None if self.starts_over else self._published_schema(found)
         filled = ((*published.names, *settings.partition_by),) if published else ()
-        is_typed = self._is_typed(found)
+        keeps_types = self._keeps_types(found)
         return TargetColumns(
-            types, follows=adds and is_free, adds=adds, filled=filled, is_typed=is_typed
+            types,
+            follows=adds and is_free,
+            adds=adds,
+            filled=filled,
+            is_typed=keeps_types and settings.evolve != ANY,
+            merges_types=keeps_types and settings.evolve == ANY,
         )
 
-    def _is_typed(self, found: FolderColumns) -> bool:
+    def _keeps_types(self, found: FolderColumns) -> bool:
         """Partition folders do not show their type, and another one could respell their names."""
         settings = self._settings
         is_new = settings.replaces_all or not (found.schema or found.foreign)
         knows_folders = is_new or found.typed_partitions or not settings.partition_by
-        return settings.format in COUNTED and settings.evolve != ANY and knows_folders
+        return settings.format in COUNTED and knows_folders
 
     def _published_schema(self, found: FolderColumns) -> pyarrow.Schema | None:
         """Return the columns of the files that are there, whoever has written them."""
@@ -398,7 +403,7 @@ class SinkRun:
             except BaseException:
                 self._staging.drop(staged)
                 raise
-        is_typed = self._context.is_copy and self._is_typed(before)
+        is_typed = self._context.is_copy and self._keeps_types(before)
         typed_partitions = is_typed and bool(self._settings.partition_by)
         columns = FolderColumns(after, before.options, typed_partitions=typed_partitions)
         return staged, columns if staged.rows else before

@@ -1,5 +1,6 @@
 """Values keep their meaning on the way, also where the two ends have other types."""
 
+import re
 from pathlib import Path
 
 import pytest
@@ -59,19 +60,37 @@ def test_sqlites_expressions_and_columns_without_a_type_arrive_as_numbers(copy, 
 
 
 def test_numbers_that_fit_no_type_of_the_target_are_named(copy):
-    ask(APP, "CREATE TABLE t (id integer, amount numeric)", "INSERT INTO t VALUES (1, 9.5)")
+    ask(APP, "CREATE TABLE t (id integer, amount numeric)", "INSERT INTO t VALUES (1, 'n/a')")
     copy(f"{APP} {SHOP} --table t --replace")
     assert "Column amount of table t is text" in copy.said
-    assert rows("t", SHOP, "id, amount") == [(1, "9.5")]
+    assert rows("t", SHOP, "id, amount") == [(1, "n/a")]
 
 
 @pytest.mark.parametrize("target", ["out/", "delta:out"])
 def test_numbers_that_become_text_in_files_are_named_once(copy, target):
     ask(APP, "CREATE TABLE t (id integer PRIMARY KEY, amount numeric)")
     for times in (1, 0):
-        ask(APP, "INSERT INTO t (amount) VALUES (9.5)")
+        ask(APP, "INSERT INTO t (amount) VALUES ('n/a')")
         copy(f"{APP} {target} --table t --cursor id")
-        assert copy.said.count("Column amount of ") == times
+        assert len(re.findall("Column amount of .* is text", copy.said)) == times
+
+
+def test_a_folder_keeps_getting_numbers_once_its_files_may_differ(copy):
+    ask(APP, "CREATE TABLE t (id integer PRIMARY KEY, price numeric)")
+    for price, flags in [(9.5, ""), (100, "-t evolve=any"), (25, "-t evolve=any")]:
+        ask(APP, f"INSERT INTO t (price) VALUES ({price})")
+        copy(f"{APP} out/ --table t --cursor id {flags}")
+    files = "read_parquet('out/**/*.parquet', union_by_name = true)"
+    assert ask(SHOP, f"SELECT max(price) FROM {files}") == [(100,)]
+
+
+def test_a_lake_names_the_column_that_its_source_has_lost(copy):
+    ask(APP, "CREATE TABLE t (id integer, item text)", "INSERT INTO t VALUES (1, 'pen')")
+    copy(f"{APP} delta:out --table t --replace")
+    assert "source lacks" not in copy.said
+    ask(APP, "ALTER TABLE t RENAME id TO number")
+    copy(f"{APP} delta:out --table t --replace")
+    assert copy.said.count("has NULL in id, which its source lacks") == 1
 
 
 def test_bytes_reach_a_csv_file_as_base64(copy):

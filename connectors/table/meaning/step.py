@@ -210,7 +210,8 @@ class Converter:
         """Return None if the column stays as it was read."""
         target = self.target()
         declared = declared_type(field)
-        if declared is None or not target.is_typed or meaning.is_kept(declared, target.dialect):
+        takes_types = target.is_typed or target.merges_types
+        if declared is None or not takes_types or meaning.is_kept(declared, target.dialect):
             return None
         stored = _stored_type(target, field.name, migration)
         # If one of several sinks has the column as it is read, all of them get it like that.

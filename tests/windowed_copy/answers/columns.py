@@ -63,7 +63,14 @@ COLUMNS = [
     Column("ratio", everywhere("double precision"), (9.5, 100.25), (-0.5, 25.0)),
     Column("refund", everywhere("integer"), (None, None), (9, 100)),
     Column("shipped", everywhere("date"), (None, None), ("2026-01-09", "2025-12-31")),
-    Column("paid", everywhere("boolean"), (True, False), (True, None)),
+    Column(
+        "paid",
+        dict.fromkeys(("postgresql", "sqlite", "duckdb", RECORDS), "boolean"),
+        (True, False),
+        (True, None),
+    ),
+    # MySQL's BOOLEAN is an integer, and may hold any.
+    Column("paid", {"mariadb": "boolean"}, (1, 0), (2, None)),
     Column("active", {"mariadb": "bit(1)"}, (True, False), (True, None)),
     Column("region", everywhere("varchar(8)"), ("north", "south"), ("east", None)),
     Column(

@@ -6,6 +6,9 @@ EXCEPTIONS = {
     "login": ("tells upper from lower case", ()),
     "waited": ("does not sort or add up as time does", ("postgresql", "duckdb")),
 }
+# A folder's published files cannot change. The run stops at a wider value, and offers this option.
+FIXED_TYPE = "its values do not fit the type"
+FOR_MERGING_READERS = "-t evolve=any"
 
 
 def reason_to_differ(column, target):

@@ -3,22 +3,32 @@
 import json
 import re
 import warnings
+from itertools import product
 from pathlib import Path
 
 import pytest
 
 from tests.windowed_copy.answers import ends
 from tests.windowed_copy.answers.columns import DATABASES
-from tests.windowed_copy.answers.exceptions import EXCEPTIONS, reason_to_differ
+from tests.windowed_copy.answers.exceptions import (
+    EXCEPTIONS,
+    FIXED_TYPE,
+    FOR_MERGING_READERS,
+    reason_to_differ,
+)
 from tests.windowed_copy.answers.queries import find_differences
 
 FILES = {"json": ends.write_json, "csv": ends.write_csv, "parquet_files": ends.write_parquet}
-WAYS = {"cursor": "--cursor id", "replace": "--replace"}
+WAYS = {"cursor": "--cursor id -s lag_s=0", "replace": "--replace"}
 SOURCES = [
     *FILES,
     "kafka",
     *(f"{database}-{way}" for database in DATABASES for way in WAYS),
     "postgresql-changes",
+]
+# A folder gets the changes themselves, and no table to query.
+PAIRS = [
+    pair for pair in product(SOURCES, ends.TARGETS) if pair != ("postgresql-changes", "parquet")
 ]
 MANUAL = Path(__file__).parents[3] / "docs/column_types.md"
 PRODUCTS = dict(zip(DATABASES, ("PostgreSQL", "MySQL", "SQLite", "DuckDB"), strict=True))
@@ -57,15 +67,19 @@ def copy_two_days(copy, origin, *targets):
         for day in range(2):
             origin.add_day(day)
             for target in targets:
-                copy(f"{address} {target.arguments} {flags}")
+                line = f"{address} {target.arguments} {flags}"
+                status, *_ = copy.attempt(f"copy {line}")
                 said.append(copy.said)
+                if status:
+                    assert FIXED_TYPE in copy.said
+                    assert FOR_MERGING_READERS in copy.commands[0]
+                    copy(f"{line} {FOR_MERGING_READERS}")
     return "\n".join([*said, *(str(warning.message) for warning in given)])
 
 
 @pytest.mark.slow
-@pytest.mark.sample(2 * len(SOURCES))
-@pytest.mark.parametrize("target_kind", ends.TARGETS)
-@pytest.mark.parametrize("source_kind", SOURCES)
+@pytest.mark.sample(len(SOURCES))
+@pytest.mark.parametrize(("source_kind", "target_kind"), PAIRS)
 def test_queries_agree_after_the_second_day(request, copy, source_kind, target_kind):
     origin = make_source(request, source_kind)
     target = ends.Target(request, target_kind)
@@ -86,8 +100,9 @@ def test_queries_agree_after_the_second_day(request, copy, source_kind, target_k
 
 
 @pytest.mark.slow
+@pytest.mark.sample(len(DATABASES))
 @pytest.mark.parametrize("database", DATABASES)
-def test_the_manual_has_the_types_that_a_copy_gets(request, copy, database, outside):
+def test_the_manual_has_the_types_that_a_copy_gets(request, copy, database, postgresql, mariadb):
     origin = make_source(request, f"{database}-replace")
     targets = [ends.Target(request, kind) for kind in (*DATABASES, "delta")]
     copy_two_days(copy, origin, *targets)

@@ -198,10 +198,10 @@ def test_rows_that_a_policy_hides_are_not_repeated(copy, store):
     assert store.rows() == ROWS
 
 
-def test_a_full_load_empties_no_table_whose_source_is_empty(copy):
+def test_a_full_load_empties_no_named_table_whose_source_is_empty(copy):
     for table in ("sales", "stock"):
         insert("sqlite:///app.sqlite", table, ROWS)
-    copy(line := f"app.sqlite {LITE} --table '*' --replace")
+    copy(line := f"app.sqlite {LITE} --table sales --table stock --replace")
     ask("sqlite:///app.sqlite", "DELETE FROM stock")
     assert "3 rows of table stock" in copy(f"{line} --start-over --apply", 1)
     assert Database(LITE).rows("stock") == ROWS

@@ -348,7 +348,7 @@ def test_two_fields_never_share_a_column(copy):
         ({"rename": {"a": "B"}, "schema": "a int, b int"}, "^rename=.*would both become"),
         ({"columns": ["c"], "schema": "a int"}, "^columns=.*none of these columns, but 'a'"),
         ({"rename": {"a": "b"}, "value": "utf8", "flatten": False}, "^rename=.*Only records"),
-        ({"rename": {"a": "b"}, "value": "debezium", "flatten": False}, "^rename=.*Remove it"),
+        ({"columns": ["a"], "value": "debezium", "flatten": False}, "^columns=.*Remove it"),
     ],
 )
 def test_invalid_names_are_refused(more, message):

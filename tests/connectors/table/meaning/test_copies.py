@@ -249,8 +249,11 @@ def test_a_new_job_spells_keys_as_the_stored_rows_do(copy, is_released):
 
 
 @on("cursor sqlite")
-def test_a_transform_gets_the_texts(copy):
+def test_a_transform_gets_the_texts(copy, capsys):
     copy.run(transform=lambda t: t)
+    copy.run("INSERT INTO t VALUES ('west')", transform=lambda t: t)
+    said = capsys.readouterr().err
+    assert said.count("gets price of t as text") == said.count("gets code of t padded") == 1
     assert copy.ask("SELECT code, flag FROM t WHERE id = 1") == [("north ", "1")]
 
 
