@@ -47,12 +47,15 @@ def try_executors(spark: SparkSession, job: Job) -> None:
         raise TaskFailed("start", one_line(cause[1] if cause else failure)[:300].rstrip("."))
 
 
-def run_job(frame: DataFrame, job: Job, task_count: int) -> list[Any]:
+def run_job(
+    frame: DataFrame, job: Job, cluster: SparkSession | None, max_connections: int
+) -> list[Any]:
     """Return the tasks' receipts, or raise TaskFailed. Errors of the frame itself propagate.
 
-    If `task_count` is 0, each of the frame's own tasks loads its rows.
+    Without a cluster, each of the frame's own tasks loads its rows.
     """
     function = task_function(job)
+    task_count = 0 if cluster is None else max_connections
 
     def load() -> list[Any]:
         """Run the job once."""
@@ -65,7 +68,7 @@ def run_job(frame: DataFrame, job: Job, task_count: int) -> list[Any]:
                 raise PartitionLost from error
             raise
 
-    return repeat_after_loss(frame.sparkSession, load)
+    return repeat_after_loss(cluster, load)
 
 
 def _for_tasks(frame: DataFrame, column_count: int, task_count: int) -> Any:

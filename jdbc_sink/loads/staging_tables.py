@@ -240,7 +240,7 @@ class StagingTables:
         try:
             if self._cluster is not None and not self._have_tasks_worked:
                 try_executors(self._cluster, job)
-            receipts = run_job(frame, job, 0 if self._cluster is None else self._max_connections)
+            receipts = run_job(frame, job, self._cluster, self._max_connections)
         except TaskFailed as failure:
             self._have_tasks_worked = False
             error = self._task_failure(failure.step, failure.reason, job, window)
