@@ -353,7 +353,9 @@ class Tables:
                 name = root.name if table is root else f"partition {table.sql_name} of {table.name}"
                 obstacles[name] = obstacle
         self._notices.warn_of_obstacles(obstacles)
-        self._notices.warn_of_other_rows(snapshot, self._wanted.values())
+        self._notices.warn_of_other_rows(
+            snapshot, self._wanted.values(), has_begun=bool(position.tables)
+        )
 
     # ------------------------------------------------------------------------
     # Tables that leave

@@ -60,14 +60,17 @@ class Notices:
             warn(TableLeftOut(text))
         self._reported_obstacles = obstacles
 
-    def warn_of_other_rows(self, catalog: CatalogSnapshot, followed: Collection[Table]) -> None:
+    def warn_of_other_rows(
+        self, catalog: CatalogSnapshot, followed: Collection[Table], *, has_begun: bool
+    ) -> None:
         """Warn of followed tables whose frames have other rows than a SELECT of them shows."""
         followed_oids = {table.oid for table in followed}
         for table in followed:
             if table.heirs:
                 heirs = [relation for relation in catalog.relations if relation.oid in table.heirs]
                 self._warn_of_heirs(table, heirs, followed_oids)
-            if table.is_secured:
+            # Before that, the first copy fails with the same remedy.
+            if has_begun and table.is_secured:
                 text = (
                     f"table {table.name} now has row-level security, which the change log ignores."
                     " The sinks get the changes of all rows, and a new copy would fail. Exclude the"
