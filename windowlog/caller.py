@@ -13,6 +13,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field, replace
 from typing import Any, ParamSpec, TypeVar
 
+from windowlog.waits import Waits
 from windowlog.words import Words
 
 _Arguments = ParamSpec("_Arguments")
@@ -21,19 +22,21 @@ _Result = TypeVar("_Result")
 
 @dataclass(frozen=True)
 class Caller:
-    """What messages need to know about the current call.
+    """What messages and clients need to know about the current call.
 
     Attributes:
         words: The terms for templates.
         locator: Finds the name of the pipeline, for the commands in warnings.
         warned: Takes each warning, in any thread.
         collects: Whether warnings go to `warned` alone, as in a check.
+        waits: What the run is waiting for, and whether it was stopped. None outside a run.
     """
 
     words: Words = field(default_factory=Words)
     locator: Callable[[], str] | None = None
     warned: Callable[[Any], None] | None = None
     collects: bool = False
+    waits: Waits | None = None
 
 
 _current: ContextVar[Caller] = ContextVar("caller")

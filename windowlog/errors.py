@@ -45,6 +45,7 @@ import sys
 import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from enum import Enum
 from typing import Any, ClassVar, Self, TypeAlias
 
 from windowlog.caller import caller, words
@@ -65,12 +66,22 @@ def pipeline_command(verb: str, *words: str) -> str:
     return f"python -m windowed {verb} {PIPELINE} {shlex.join(words)}"
 
 
+class Outage(Enum):
+    """A failure that is a mistake at the start, but an outage once the same thing has worked."""
+
+    # A folder, a database or a primary server is not there.
+    MISSING = "missing"
+    # The server refuses the login. Many attempts could lock the account.
+    LOGIN = "login"
+
+
 class KitError(Exception):
     """The base class of all errors of this kit.
 
     Attributes:
         code: The error's entry in docs/errors.md.
         passing: Whether the error is transient, so that `forever()` retries.
+        outage: Set if `forever()` retries the error only after the run has worked.
         values: The values in the message, by name.
         summary: The message's first sentence, which says what happened.
         sequel: Its other sentences.
@@ -85,6 +96,7 @@ class KitError(Exception):
 
     code: ClassVar[str] = "WL0"
     passing: ClassVar[bool] = False
+    outage: Outage | None = None
     fixes: tuple[Fix, ...] = ()
 
     def __init__(self, *, choices: Sequence[Choice] = (), **values: object) -> None:
@@ -116,6 +128,11 @@ class KitError(Exception):
         self.fixes = fixes
         return self
 
+    def may_be(self, outage: Outage | None) -> Self:
+        """Note that this is an outage if the same thing has worked before, and return the error."""
+        self.outage = outage
+        return self
+
     def call_pipeline(self, locator: str, note: str) -> None:
         """Replace MODULE:PIPELINE with `locator` and append `note`. Only the first call counts."""
         if self._called is None:
@@ -127,7 +144,8 @@ class KitError(Exception):
 
     def __reduce__(self) -> tuple[object, ...]:
         # The text is kept, because whoever unpickles the error has other terms.
-        kept = {name: getattr(self, name) for name in ("args", "fixes", "summary", "sequel")}
+        names = "args", "fixes", "outage", "summary", "sequel"
+        kept = {name: getattr(self, name) for name in names}
         return _rebuild, (type(self), self.values, self.choices, self._called), kept
 
 

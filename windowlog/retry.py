@@ -13,6 +13,8 @@ from dataclasses import dataclass
 
 from windowlog.arguments import check_count, known_arguments
 from windowlog.errors import BadArgument, is_on_terminal, tell
+from windowlog.waiting import current_waits, pause
+from windowlog.waits import SILENCE_TIMEOUT_S, Wait
 
 # A wait longer than this is reported, so that the run does not seem to hang.
 TOLD_S = 3.0
@@ -43,6 +45,8 @@ class RetryPolicy:
         first_pause_s: Seconds before the first retry of a window or run. Each further pause is
             twice as long. It may not exceed `max_pause_s`. Default: 1, or that limit if it is less.
         max_pause_s: The longest pause in seconds, at any level. Default: 60.
+        silence_timeout_s: Seconds after which a connection without any sign of life is given up. A
+            statement goes on for as long as its server confirms that it is running. Default: 60.
 
     Raises:
         BadArgument: A count is less than 1, a duration is negative or not finite, or
@@ -59,11 +63,16 @@ class RetryPolicy:
     run_attempts: int | None = 10
     first_pause_s: float = 1.0
     max_pause_s: float = 60.0
+    silence_timeout_s: float = SILENCE_TIMEOUT_S
 
     def __post_init__(self) -> None:
         check_count("window_attempts", self.window_attempts)
         check_seconds("first_pause_s", self.first_pause_s)
         check_seconds("max_pause_s", self.max_pause_s)
+        check_seconds("silence_timeout_s", self.silence_timeout_s)
+        if not self.silence_timeout_s:
+            allowed = "Pass a number of seconds above 0"
+            raise BadArgument(argument="silence_timeout_s", value=0, allowed=allowed)
         if self.max_pause_s < self.first_pause_s != RetryPolicy.first_pause_s:
             allowed = f"It exceeds max_pause_s={self.max_pause_s:g}. Lower it, or raise max_pause_s"
             raise BadArgument(argument="first_pause_s", value=self.first_pause_s, allowed=allowed)
@@ -110,7 +119,7 @@ class Backoff:
         logger: The connector's logger. Default: that of this module.
         max_pause_s: The longest pause in seconds. Default: 1.
         clock: Returns the time in seconds. Default: `time.monotonic`.
-        sleep: Pauses for some seconds. Default: `time.sleep`.
+        sleep: Pauses for some seconds. Default: a pause that ends when the run is stopped.
         say: Gets the line about a failure. Default: write it to standard error.
 
     Example:
@@ -139,11 +148,12 @@ class Backoff:
         self._logger = logger or logging.getLogger(__name__)
         self._max_pause_s = min(max_pause_s, policy.max_pause_s)
         self._clock = clock or time.monotonic
-        self._sleep = sleep or time.sleep
+        self._sleep = sleep or pause
         self._say = say
         self._reason = ""
         self._told = False
         self._started_s = self._clock()
+        self._wait = Wait(what, "")
 
     @property
     def elapsed_s(self) -> float:
@@ -156,6 +166,8 @@ class Backoff:
         if pause_s is None:
             return False
         self._reason = reason
+        self._wait.reason = reason
+        current_waits().note_failure(self._wait)
         self._logger.log(logging.WARNING if self.failures == 1 else logging.DEBUG, self._line())
         if self.elapsed_s >= TOLD_S:
             self._tell()

@@ -117,7 +117,19 @@ NOT_COUNTED = RecordCounts()
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class Lag:
-    """The unread `records` and `bytes` of a source. Each is None if its input does not know it."""
+    """What a source has that is still unread. A figure is None if its input does not know it.
+
+    Two lags are equal if their amounts are, whenever they were measured.
+
+    Attributes:
+        records: The unread records.
+        bytes: The unread bytes.
+        seconds: For how long the oldest unread data has been waiting, or 0 if there is none.
+        held_back: What keeps the input from reading that data and what to do about it, in full
+            sentences without rows or secrets. Empty if the data only waits for its turn.
+    """
 
     records: int | None = None
     bytes: int | None = None
+    seconds: float | None = field(default=None, compare=False)
+    held_back: str = field(default="", compare=False)

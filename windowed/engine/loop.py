@@ -82,6 +82,7 @@ from windowlog.errors import (
 )
 from windowlog.location import ResolvedLocation
 from windowlog.values import Bounds, Json, Lag, Plan
+from windowlog.waits import Waits
 from windowlog.window import Draft, Window
 
 if TYPE_CHECKING:
@@ -123,6 +124,7 @@ class Loop:
     clock: Clock
     listener: Listener
     stop: threading.Event = field(default_factory=threading.Event)
+    waits: Waits = field(default_factory=Waits)
     timing: Timing = field(default_factory=Timing)
     replayed: int = 0
     records: int = 0
@@ -625,7 +627,12 @@ class Loop:
     @contextmanager
     def working(self) -> Iterator[None]:
         """Apply the retry policy in this thread, and keep its warnings for the listeners."""
-        ours = calling(warned=self._warnings.append, locator=lambda: self.parts.located().locator)
+        self.waits.silence_timeout_s = self.parts.retry.silence_timeout_s
+        ours = calling(
+            warned=self._warnings.append,
+            locator=lambda: self.parts.located().locator,
+            waits=self.waits,
+        )
         with self.parts.retry.applied(), ours:
             yield
 

@@ -28,6 +28,7 @@ from windowlog.arguments import known_arguments
 from windowlog.contracts import WatchesSource, has_ability
 from windowlog.errors import BadArgument, ExecutorLost, Fenced, KitError
 from windowlog.spark.versions import store_twice_from_now
+from windowlog.waits import Stopped, Waits
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame
@@ -182,6 +183,7 @@ class Run:
         self._until = until
         self._trigger = trigger
         self._stop = _WakingStop()
+        self._waits = Waits(self._stop, is_service=until.retry)
         self._signalled = False
         self._on_signal = signalled
         self._thread: threading.Thread | None = None
@@ -244,6 +246,7 @@ class Run:
         while True:
             loop = self._make_loop()
             loop.stop, loop.timing, loop.account = self._stop, self._timing, self._account
+            loop.waits = self._waits
             retry, self._duplicates_before = loop.parts.retry, self.progress.duplicates
             try:
                 with opened_loop(loop), loop.working(), self._cut_short(loop):
@@ -251,8 +254,8 @@ class Run:
                     away = loop.parts.is_mirror_away()
                 self.progress = replace(self.progress, mirror_away=away)
                 return
-            except CutShort as cut:
-                self.progress = replace(self.progress, stopped=True, unheld=cut.window_id)
+            except (CutShort, Stopped):
+                self.progress = replace(self.progress, stopped=True, unheld=self._in_flight)
                 return
             except Exception as error:
                 self._failures += 1
@@ -351,6 +354,7 @@ class Run:
         expects_data = names or self._trigger.interval_s or self._until.timeout_s
         idle.wait(names, SHORT_PAUSE_S if expects_data else math.inf)
         self._failures = 0  # The inputs have answered, and no window is unfinished.
+        self._waits.note_progress()
         return False
 
     def _pause(self, loop: Loop, cache: _BoundsCache, due_s: float) -> float:
@@ -383,6 +387,7 @@ class Run:
         first = before.window_ids[0] if before.windows_run else window.id
         self._in_flight = None
         self._failures = 0
+        self._waits.note_progress()
         self._new_windows += fresh
         self.progress = Summary(
             before.pipeline,

@@ -1,0 +1,93 @@
+"""How every client waits: visibly, for a limited time, and not beyond the stop of its run."""
+
+from __future__ import annotations
+
+import contextvars
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from contextlib import contextmanager
+from typing import TypeVar
+
+from windowlog.caller import caller
+from windowlog.waits import Wait, Waits
+
+_Result = TypeVar("_Result")
+
+NO_ANSWER = "no answer yet"
+# How often a client asks whether it must give a request up.
+CHECK_EVERY_S = 0.1
+_LONGEST_SLEEP_S = 1.0
+
+
+def current_waits() -> Waits:
+    """Return the waits of this thread's run, or the defaults outside a run."""
+    return caller().waits or Waits()
+
+
+def pause(seconds: float) -> None:
+    """Sleep, but raise Stopped soon after the run is stopped. Use it in place of `time.sleep`."""
+    waits = current_waits()
+    if waits.stop is None:
+        time.sleep(seconds)
+        return
+    left_s = seconds
+    while left_s > 0:
+        waits.check_pause(left_s)
+        time.sleep(min(left_s, _LONGEST_SLEEP_S))
+        left_s -= _LONGEST_SLEEP_S
+
+
+@contextmanager
+def waiting_for(what: str, reason: str = NO_ANSWER) -> Iterator[Wait]:
+    """Show a request in the run's health. The block calls `Waits.check_request` while it waits."""
+    waits = current_waits()
+    wait = Wait(what, reason)
+    waits.begin(wait)
+    try:
+        yield wait
+    finally:
+        waits.end(wait)
+
+
+def call_abandonable(
+    work: Callable[[], _Result], what: str, is_alive: Callable[[Wait], bool] | None = None
+) -> _Result:
+    """Make a library's call that cannot be interrupted, in a thread that can be left behind.
+
+    An abandoned call may still take effect later, like that of a paused driver. So the caller must
+    treat its outcome as unknown, and must not use the call's client again.
+
+    Args:
+        work: The call.
+        what: The server, as messages name it, without secrets.
+        is_alive: Tells whether the call has given a sign of life. It is asked every CHECK_EVERY_S.
+
+    Raises:
+        Stopped: The run was stopped, and the call gives no sign of life.
+        ConnectionSilent: The call has given no sign of life for the run's `silence_timeout_s`.
+    """
+    outcome: Future[_Result] = Future()
+    ended = threading.Event()
+
+    def in_thread() -> None:
+        """Make the call, and keep its result or its error."""
+        try:
+            outcome.set_result(work())
+        except BaseException as error:  # noqa: BLE001 (`result` raises it)
+            outcome.set_exception(error)
+        ended.set()
+
+    context = contextvars.copy_context()
+    try:
+        threading.Thread(target=context.run, args=(in_thread,), daemon=True).start()
+    except RuntimeError:
+        # Python 3.12 starts no thread while it exits, and an exit handler may still write.
+        return work()
+    with waiting_for(what) as wait:
+        while not ended.wait(CHECK_EVERY_S):
+            if is_alive is not None and is_alive(wait):
+                wait.note_life()
+            current_waits().check_request(wait)
+    return outcome.result()
