@@ -38,6 +38,10 @@ logger = logging.getLogger(__name__)
 _LOCK_POLL_S = 0.05
 # A write that is slower than this is probably waiting for a lock.
 _SLOWEST_ROWS_PER_S = 5_000
+# A file is free for nine tenths of the time, with a margin for opening it, which is not measured.
+_REST_PER_USE = 12
+_SHORTEST_REST_S = 1.0
+_LONGEST_REST_S = 60.0
 _REMEDY_KEPT = "Give the sink a connection that stays open while the job runs."
 Begun = tuple[sql.Connection, sql.Transaction]
 _Result = TypeVar("_Result")
@@ -73,6 +77,7 @@ class Connections:
         self._keep = keep
         self._connection: Connection | None = None
         self._opened_s = 0.0
+        self._used_since_rest_s = 0.0
 
     @property
     def name(self) -> str:
@@ -269,6 +274,15 @@ class Connections:
         if time.monotonic() - self._opened_s >= self._release_s:
             self.release()
 
+    def begin_rest(self) -> float:
+        """Release a file that locks its readers out, and return for how long it should be free."""
+        if self._keep or not self._database.locks_readers_out:
+            return 0.0
+        self.drop()
+        rest_s = _REST_PER_USE * self._used_since_rest_s
+        self._used_since_rest_s = 0.0
+        return min(max(rest_s, _SHORTEST_REST_S), _LONGEST_REST_S)
+
     def release(self) -> None:
         """Close the connection unless it must be kept."""
         if self._database.in_file and not self._keep:
@@ -279,6 +293,7 @@ class Connections:
         connection, self._connection = self._connection, None
         if connection is not None:
             discard_connection(connection)
+            self._used_since_rest_s += time.monotonic() - self._opened_s
 
     def close(self) -> None:
         """Close the connection at the end of a run."""

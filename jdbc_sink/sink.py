@@ -61,6 +61,7 @@ from windowlog.contracts import (
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
+    NeedsRest,
     PreviewsRows,
     RedoesRuns,
     ReplacesWindows,
@@ -155,6 +156,7 @@ class JdbcSink(
     KnowsOwners,
     WritesFiles,
     PreviewsRows,
+    NeedsRest,
     TakesWideWindows,
     UsesExecutors,
 ):
@@ -885,6 +887,10 @@ class JdbcSink(
         rows = () if self._connections.missing else self._connections.run(read, reads=True)
         self.idle()  # A running job needs its file back.
         yield from rows
+
+    def begin_rest(self) -> float:
+        """Leave a file that locks its readers out free for nine tenths of the time."""
+        return self._connections.begin_rest()
 
     def idle(self) -> None:
         """Let other processes use the database file while the run waits."""

@@ -515,8 +515,16 @@ class Committer:
         writers = self.tables.ready.writers.values()
         if self._is_data_error(error) and any(each.target.has_source_key for each in writers):
             values["outgrown"] = True
+        if self.tables.runs_custom_code and not self._is_trouble(error):
+            values["in_own_code"] = True
         refusal = NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
         return refusal.fixed_by(*self._fixes(reason) if refusal.refuses_rows else ())
+
+    def _is_trouble(self, error: BaseException | None) -> bool:
+        """Tell whether the database is away, busy or full, whatever statement it was given."""
+        if error is None or isinstance(error, KitError):
+            return True
+        return self.connections.trouble(error) is not None
 
     def _fixes(self, reason: str) -> Iterator[Fix]:
         """Yield the arguments with which the rows that the database has refused do not stop."""

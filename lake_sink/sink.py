@@ -30,6 +30,7 @@ from windowlog.contracts import (
     FollowsSource,
     KnowsColumns,
     MirrorsChanges,
+    NeedsRest,
     PreviewsRows,
     ProposedChange,
     RedoesRuns,
@@ -71,6 +72,9 @@ logger = logging.getLogger(__name__)
 _PART = r"(?:[\w-]+|`(?:[^`]|``)+`)"
 LOADS = ("auto", "driver", "executors")
 
+# One changed row rewrites a whole file, and the table keeps the old one for time travel.
+REWRITE_EVERY_S = 60.0
+
 
 class LakeSink(
     Sink,
@@ -81,6 +85,7 @@ class LakeSink(
     StartsOver,
     KnowsOwners,
     PreviewsRows,
+    NeedsRest,
     TakesWideWindows,
     UsesExecutors,
 ):
@@ -290,6 +295,10 @@ class LakeSink(
         findings.add("unchecked", "The right to commit, and any constraints, need a write to try.")
         if rows is not None:
             run.either_way(lambda: run.try_rows(window, rows))
+
+    def begin_rest(self) -> float:
+        """Ask for a pause after a window that may have rewritten files."""
+        return REWRITE_EVERY_S if self._mode.name != "append" and self.held_row_count() else 0.0
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

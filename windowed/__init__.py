@@ -10,7 +10,8 @@ import logging
 import windowed.own_packages  # noqa: F401
 
 # isort: split
-from windowed.engine.run import Run, drained, every, forever, windows
+from windowed.engine.pace import every
+from windowed.engine.run import Run, drained, forever, windows
 from windowed.errors import Refused
 from windowed.jobs.batch import RunResult, write_once
 from windowed.jobs.checking import check

@@ -19,7 +19,8 @@ from windowed.components import Parts, close_quietly
 from windowed.copying import Copy
 from windowed.engine import lifecycle, starting_over
 from windowed.engine.loop import Loop, opened_loop
-from windowed.engine.run import OwnRun, Run, Trigger, Until, drained
+from windowed.engine.pace import Trigger
+from windowed.engine.run import OwnRun, Run, Until, drained
 from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.recovery.table import decide
 from windowed.spark.frames import (
@@ -40,7 +41,7 @@ from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
 from windowlog.findings import Findings
 from windowlog.log import WindowLog
 from windowlog.ownership.protection import Protection
-from windowlog.retry import RetryPolicy
+from windowlog.retry import DEFAULT_POLICY, RetryPolicy
 from windowlog.window import Window
 
 if TYPE_CHECKING:
@@ -192,7 +193,8 @@ class Pipeline:
             for restoring a database backup. Default: 0.
         locator: What commands call this pipeline, such as "jobs.counts:pipeline". Default: found
             automatically if the pipeline is a variable of a module.
-        retry: How transient failures are retried. Default: `RetryPolicy()`.
+        retry: How transient failures are retried. Default: as by `RetryPolicy()`, except
+            that `forever()` waits for a source, a target or the log for as long as it takes.
         deterministic: Pass False if the transform may return other rows when it is called again,
             as with `uuid()` or a web service. Its results are then recorded in the log before any
             sink commits, so that all sinks and the state agree. Default: True.
@@ -258,7 +260,7 @@ class Pipeline:
         self.state = state
         self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
         self.keep = keep
-        self.retry = retry or RetryPolicy()
+        self.retry = retry or DEFAULT_POLICY
         self.deterministic = deterministic
         self.protection = protection
         self.wide_windows = wide_windows
@@ -307,14 +309,15 @@ class Pipeline:
     ) -> Summary:
         """Run in the calling thread and return a summary.
 
-        On the main thread, the first SIGTERM or SIGINT lets the current window finish, and a second
-        one stops at once. Errors of inputs, transform and sinks propagate; the next run replays the
-        unfinished window.
+        On the main thread, the first SIGTERM or SIGINT lets the current window finish unless it is
+        waiting, and a second one stops at once. Errors of inputs, transform and sinks propagate;
+        the next run replays the unfinished window.
 
         Args:
             spark: The session. Default: none, and frames are pyarrow tables.
             until: `drained()`, `windows(n)` or `forever()`. Default: `drained()`.
-            trigger: `every(seconds)`. Default: start each window as soon as possible.
+            trigger: `every(seconds)`. Default: start each window as soon as possible, except that
+                `forever()` spares a DuckDB file or a lake table once it has caught up.
             listeners: Listener objects to notify. Default: none.
             progress: Whether to show progress on standard error. Default: a status line on a
                 terminal, and elsewhere a line at most every 10 seconds.
@@ -367,7 +370,7 @@ class Pipeline:
             lambda: self._loop(spark, clock, all_listeners),
             make,
             until=validation.check_until(until),
-            trigger=validation.check_trigger(trigger if trigger is not None else Trigger()),
+            trigger=None if trigger is None else validation.check_trigger(trigger),
             pipeline=self.name,
             signalled=reporters[0].stopping if reporters else None,
         )

@@ -11,7 +11,8 @@ from dataclasses import dataclass
 from itertools import permutations
 from typing import TYPE_CHECKING, Any
 
-from windowed.engine.run import Trigger, Until
+from windowed.engine.pace import Trigger
+from windowed.engine.run import Until
 from windowed.progress import Listener
 from windowed.run_errors import RunsOnImport
 from windowed.spark.frames import frame_names, is_frame, refuse_streaming, rejects_of

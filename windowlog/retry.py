@@ -12,9 +12,10 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 
 from windowlog.arguments import check_count, known_arguments
+from windowlog.caller import caller, calling
 from windowlog.errors import BadArgument, is_on_terminal, tell
 from windowlog.waiting import current_waits, pause
-from windowlog.waits import SILENCE_TIMEOUT_S, Wait
+from windowlog.waits import SILENCE_TIMEOUT_S, Wait, Waits
 
 # A wait longer than this is reported, so that the run does not seem to hang.
 TOLD_S = 3.0
@@ -41,7 +42,7 @@ class RetryPolicy:
         window_attempts: Attempts to commit one window before the run fails. Default: 3.
         run_attempts: Failures in a row after which `forever()` or a job raises the error. A
             committed window or a successful idle poll resets the count. None never gives up.
-            Default: 10.
+            Default: 10. If a pipeline is given no policy, outages do not count.
         first_pause_s: Seconds before the first retry of a window or run. Each further pause is
             twice as long. It may not exceed `max_pause_s`. Default: 1, or that limit if it is less.
         max_pause_s: The longest pause in seconds, at any level. Default: 60.
@@ -92,10 +93,12 @@ class RetryPolicy:
 
     @contextmanager
     def applied(self) -> Iterator[None]:
-        """Make every `Backoff` that this thread creates inside the block follow this policy."""
+        """Make every `Backoff` and request of this thread inside the block follow this policy."""
+        waits = caller().waits or Waits(silence_timeout_s=self.silence_timeout_s)
         token = _applied.set(self)
         try:
-            yield
+            with calling(waits=waits):
+                yield
         finally:
             _applied.reset(token)
 
@@ -231,3 +234,7 @@ def check_seconds(argument: str, value: object) -> None:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < math.inf:
         allowed = "Pass a finite number of seconds, 0 or more"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+# A pipeline that was given no policy has this very object. An equal one is a choice of limits.
+DEFAULT_POLICY = RetryPolicy()

@@ -30,7 +30,7 @@ from benchmarks.queues.kafka_topic import (
 )
 from connectors import KafkaInput
 from jdbc_sink import JdbcSink, accumulate
-from windowed import Pipeline, forever
+from windowed import Pipeline, every, forever
 from windowlog.spark.versions import to_arrow
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ def _pipeline(spark: SparkSession, topic: Topic, database: Path) -> Iterator[Non
         transform=count_values,
         sinks={"counts": JdbcSink(f"duckdb:///{database}", table=TABLE, mode=mode)},
         log=database.with_suffix(".log"),
-    ).start(spark, until=forever())
+    ).start(spark, until=forever(), trigger=every(0))
     try:
         yield
     finally:

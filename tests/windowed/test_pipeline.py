@@ -184,10 +184,10 @@ def test_a_run_names_what_it_cannot_be_given(verb: str, given: Any, message: str
     assert made.log.storage.within("headers").list() == []
 
 
-@pytest.mark.parametrize("seconds", [0, -1, True, "5", None, 1e9, float("nan"), float("inf")])
+@pytest.mark.parametrize("seconds", [-1, True, "5", None, 1e9, float("nan"), float("inf")])
 def test_a_trigger_is_a_number_of_seconds(seconds: Any) -> None:
-    """Above zero, and finite."""
-    with pytest.raises(BadArgument, match=r"every\(seconds\)=.*seconds above 0"):
+    """Not negative, and finite."""
+    with pytest.raises(BadArgument, match=r"every\(seconds\)=.*seconds, 0 or more"):
         every(seconds)
 
 

@@ -18,6 +18,7 @@ from windowlog.contracts.asking import knows_columns
 from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 from windowlog.values import Bounds, Lag, Plan
+from windowlog.waiting import pause
 from windowlog.window import Window
 
 if TYPE_CHECKING:
@@ -122,7 +123,7 @@ def _plan_when_ready(source: Input, bounds: Bounds, findings: Findings) -> Plan 
     while (plan := source.plan(None, bounds)).empty and source.waiting(bounds):
         if time.monotonic() > deadline_s:
             return None
-        time.sleep(_POLL_S)
+        pause(_POLL_S)
     return plan
 
 

@@ -20,6 +20,11 @@ _PAUSE_PER_CPU = 150
 _PAUSE_PER_ELAPSED = 50
 # If the inputs report new data, polls only catch lost reports, and can be this much rarer.
 _WATCHED_FACTOR = 2
+# After this long without data, the pauses grow again, by this share of the further time.
+_QUIET_S = 30.0
+_QUIET_SHARE = 0.1
+# Where only a poll finds new data, they grow no further, or the next change would be late.
+QUIET_PAUSE_S = 1.0
 # Above this share of a core between two polls, the process is busy with other work.
 _BUSY = 0.1
 
@@ -53,6 +58,7 @@ class Pauses:
 
     def __init__(self) -> None:
         self._idle_s = 0.0
+        self._paused_s = 0.0
         self._recent_s: deque[float] = deque(maxlen=3)
 
     def after_poll(self, cpu_s: float, elapsed_s: float, *, watched: bool = False) -> float:
@@ -64,11 +70,14 @@ class Pauses:
         self._recent_s.append(max(cpu_s * _PAUSE_PER_CPU, for_server_s, MIN_PAUSE_S))
         # The median ignores one slow poll, such as one with a garbage collection.
         full_s = min(median_low(self._recent_s), MAX_PAUSE_S)
-        if watched:
-            return min(max(full_s * _WATCHED_FACTOR, SHORT_PAUSE_S), MAX_PAUSE_S)
         self._idle_s += elapsed_s
-        # However costly polls are, data waits no longer than the inputs had been quiet.
-        grown_s = min(full_s * self._idle_s / GROWTH_S, self._idle_s, full_s)
-        pause_s = max(grown_s, FIRST_PAUSE_S)
+        quiet_s = (self._paused_s - _QUIET_S) * _QUIET_SHARE
+        if watched:
+            pause_s = min(max(full_s * _WATCHED_FACTOR, SHORT_PAUSE_S, quiet_s), MAX_PAUSE_S)
+        else:
+            # However costly polls are, data waits no longer than the inputs had been quiet.
+            grown_s = min(full_s * self._idle_s / GROWTH_S, self._idle_s, full_s)
+            pause_s = max(grown_s, FIRST_PAUSE_S, min(quiet_s, QUIET_PAUSE_S))
+        self._paused_s += pause_s
         self._idle_s += pause_s
         return pause_s

@@ -16,7 +16,6 @@ than it has seen, which keeps a paused redo from overwriting the rows of a later
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -49,6 +48,7 @@ from windowlog.errors import (
 )
 from windowlog.log import RECORD_BYTES_MAX
 from windowlog.redos import Redo
+from windowlog.waiting import pause
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -320,7 +320,7 @@ class Redoer:
                 )
                 for name in names:
                     self._parts.sinks[name].abandon(window)
-                time.sleep(retry.pause_s(attempt))
+                pause(retry.pause_s(attempt))
 
     def _replace(self, window: Window, names: list[str]) -> None:
         parts, phases = self._parts, None

@@ -1,4 +1,4 @@
-"""Runs of a pipeline: triggers, end conditions, signals, restarts, and the user's own loop."""
+"""Runs of a pipeline: end conditions, signals, restarts, and the user's own loop."""
 
 from __future__ import annotations
 
@@ -17,7 +17,9 @@ from typing import TYPE_CHECKING, Any
 from windowed.accounts import Account
 from windowed.components import error_name
 from windowed.engine.loop import Loop, opened_loop
+from windowed.engine.pace import Pace, Trigger
 from windowed.engine.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
+from windowed.engine.restarts import Restarts
 from windowed.engine.timing import Timing
 from windowed.progress import Summary
 from windowed.run_errors import OutOfTurn, TimedOut
@@ -39,14 +41,7 @@ logger = logging.getLogger(__name__)
 
 
 # ----------------------------------------------------------------------------
-# Triggers and end conditions
-
-
-@dataclass(frozen=True, slots=True)
-class Trigger:
-    """The seconds between the starts of two windows; 0 means no pause. See `every`."""
-
-    interval_s: float = 0.0
+# End conditions
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,27 +59,6 @@ class Until:
     count: int | None = None
     timeout_s: float | None = None
     retry: bool = False
-
-
-@known_arguments
-def every(seconds: float) -> Trigger:
-    """Start a window at a fixed interval. If one takes longer, the next follows at once.
-
-    Args:
-        seconds: The interval, above 0.
-
-    Raises:
-        BadArgument: The interval is not a number above 0 and below 1e9.
-
-    Example:
-        >>> every(10)
-        Trigger(interval_s=10.0)
-    """
-    value: object = seconds
-    if isinstance(value, bool) or not isinstance(value, int | float) or not 0 < value < 1e9:
-        allowed = "Pass a number of seconds above 0 and below 1e9"
-        raise BadArgument(argument="every(seconds)", value=seconds, allowed=allowed)
-    return Trigger(float(value))
 
 
 @known_arguments
@@ -124,7 +98,7 @@ def windows(count: int, *, timeout_s: float | None = None) -> Until:
 
 @known_arguments
 def forever() -> Until:
-    """Run until stopped, and restart after transient failures as `Pipeline(retry=)` says."""
+    """Run until stopped, and outlast any outage unless `Pipeline(retry=)` sets a limit."""
     return Until(retry=True)
 
 
@@ -174,14 +148,15 @@ class Run:
         make: Callable[[Window, Mapping[str, Any], State | None], Made],
         *,
         until: Until,
-        trigger: Trigger,
+        trigger: Trigger | None,
         pipeline: str,
         signalled: Callable[[str], None] | None = None,
     ) -> None:
         self._make_loop = make_loop
         self._make = make
         self._until = until
-        self._trigger = trigger
+        # Only a run without an end leaves its pace to the sinks.
+        self._trigger = trigger or (None if until.retry else Trigger())
         self._stop = _WakingStop()
         self._waits = Waits(self._stop, is_service=until.retry)
         self._signalled = False
@@ -190,7 +165,8 @@ class Run:
         self._ended = threading.Event()
         self._error: BaseException | None = None
         self._new_windows = 0
-        self._failures = self._duplicates_before = 0
+        self._duplicates_before = 0
+        self._restarts = Restarts(pipeline, is_service=until.retry)
         self._in_flight: int | None = None
         self._timing = Timing()
         self._account = Account(pipeline)
@@ -247,7 +223,7 @@ class Run:
             loop = self._make_loop()
             loop.stop, loop.timing, loop.account = self._stop, self._timing, self._account
             loop.waits = self._waits
-            retry, self._duplicates_before = loop.parts.retry, self.progress.duplicates
+            self._duplicates_before = self.progress.duplicates
             try:
                 with opened_loop(loop), loop.working(), self._cut_short(loop):
                     self._run_or_correct(loop)
@@ -258,27 +234,23 @@ class Run:
                 self.progress = replace(self.progress, stopped=True, unheld=self._in_flight)
                 return
             except Exception as error:
-                self._failures += 1
-                restarts = self._until.retry and self._failures != retry.run_attempts
                 if isinstance(error, ExecutorLost):
                     store_twice_from_now(loop.spark)
-                    # Spark's own jobs outlast the loss of an executor, so every run does.
-                    restarts = self._failures != retry.run_attempts
-                if not restarts or not _is_transient(error):
+                pause_s = self._restarts.plan_restart(error, loop.parts.retry)
+                if pause_s is None:
                     raise
-                self._wait_to_restart(loop, error)
+                self._wait_to_restart(loop, error, pause_s)
             if self._stop.is_set():
                 self.progress = replace(self.progress, stopped=True, unheld=self._in_flight)
                 return
 
-    def _wait_to_restart(self, loop: Loop, error: Exception) -> None:
+    def _wait_to_restart(self, loop: Loop, error: Exception, pause_s: float) -> None:
         pipeline, cause = loop.parts.pipeline, error_name(error)
         if self._stop.is_set():
             logger.warning("%s: not restarting after %s: the run was stopped", pipeline, cause)
             return
-        pause_s = loop.parts.retry.pause_s(self._failures)
         message = "%s: restarting in %g s after %s (failure %d in a row)"
-        logger.warning(message, pipeline, pause_s, cause, self._failures)
+        logger.warning(message, pipeline, pause_s, cause, self._restarts.failures)
         loop.listener.retrying(error, pause_s)
         loop.clock.wait(pause_s, self._stop)
 
@@ -307,64 +279,63 @@ class Run:
 
     def _run_windows(self, loop: Loop) -> None:
         started_s = loop.clock.monotonic_s()
-        cache = _BoundsCache(loop, fixed=self._until.drain)
-        due_s = started_s
+        pace = Pace(self._trigger, loop.parts.sinks, loop.clock)
+        cache = _BoundsCache(loop, fixed=self._until.drain, reuses_once=pace.pauses_when_caught_up)
         # Only real pauses can end early, and neither a drain nor a trigger wants data sooner.
-        watches = isinstance(loop.clock, SystemClock) and not (
-            self._until.drain or self._trigger.interval_s
-        )
+        watches = isinstance(loop.clock, SystemClock) and not (self._until.drain or pace.interval_s)
         woken = self._stop.woken if watches else None
         idle = _IdlePeriod(loop, woken)
         while not self._stop.is_set():
             replayed = loop.replayed
             idle.begin_poll()
             window = loop.next(cache.bounds)
+            self._restarts.has_worked = True
             if window is None:
                 if (count := self._duplicates_before + loop.duplicates) > self.progress.duplicates:
                     self.progress = replace(self.progress, duplicates=count)
-                if not cache.reused and self._wait_for_more(loop, cache, idle):
+                if not cache.reused and self._wait_for_more(loop, cache, idle, pace):
                     return
                 cache.expire()
+                pause_s = pace.after_catching_up()
             else:
                 idle = _IdlePeriod(loop, woken)
                 self._in_flight = window.id
                 self._run_window(loop, window, fresh=loop.replayed == replayed)
                 if self._until.count is not None and self._new_windows >= self._until.count:
                     return
+                pause_s = pace.after_window()
             self._check_timeout(loop, started_s)
-            if self._trigger.interval_s:
-                due_s = self._pause(loop, cache, due_s)
+            self._pause(loop, cache, pause_s)
         self.progress = replace(self.progress, stopped=True)
 
     def _run_window(self, loop: Loop, window: Window, *, fresh: bool) -> None:
         def make() -> Made:
             frames = loop.read(window)
-            with loop.timing.step("transform"):
+            with loop.timing.step("transform"), self._restarts.transforming():
                 return self._make(window, frames, loop.state)
 
         loop.work(window, make)
         self._update_progress(loop, window, fresh=fresh)
 
-    def _wait_for_more(self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod) -> bool:
+    def _wait_for_more(
+        self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod, pace: Pace
+    ) -> bool:
         """Return True if the run is drained. Otherwise wait for new data and return False."""
         names = loop.waiting(cache.bounds())
         if self._until.drain and not names:
             loop.listener.polled(loop.lag())
             return True
-        expects_data = names or self._trigger.interval_s or self._until.timeout_s
+        expects_data = names or pace.interval_s or self._until.timeout_s
         idle.wait(names, SHORT_PAUSE_S if expects_data else math.inf)
-        self._failures = 0  # The inputs have answered, and no window is unfinished.
+        self._restarts.note_progress()  # The inputs have answered, and no window is unfinished.
         self._waits.note_progress()
         return False
 
-    def _pause(self, loop: Loop, cache: _BoundsCache, due_s: float) -> float:
-        now_s = loop.clock.monotonic_s()
-        due_s = max(due_s + self._trigger.interval_s, now_s)
-        if due_s > now_s:
+    def _pause(self, loop: Loop, cache: _BoundsCache, pause_s: float) -> None:
+        if pause_s:
             loop.idle()
-            loop.clock.wait(due_s - now_s, self._stop)
+            loop.clock.wait(pause_s, self._stop)
             cache.expire()
-        return due_s
 
     def _check_timeout(self, loop: Loop, started_s: float) -> None:
         limit_s = self._until.timeout_s
@@ -386,7 +357,7 @@ class Run:
         plans = window.plans.values()
         first = before.window_ids[0] if before.windows_run else window.id
         self._in_flight = None
-        self._failures = 0
+        self._restarts.note_progress()
         self._waits.note_progress()
         self._new_windows += fresh
         self.progress = Summary(
@@ -431,13 +402,6 @@ class Run:
         finally:
             for number, handler in old.items():
                 signal.signal(number, handler)
-
-
-def _is_transient(error: Exception) -> bool:
-    """Tell whether a restart may help. Of foreign errors, only I/O errors qualify."""
-    if isinstance(error, KitError):
-        return error.passing
-    return isinstance(error, OSError)
 
 
 class _WakingStop(StopFlag):
@@ -520,9 +484,14 @@ class _IdlePeriod:
 
 
 class _BoundsCache:
-    """Caches the inputs' bounds for at least BOUNDS_AGE_S, or for the whole run if `fixed`."""
+    """Caches the inputs' bounds for at least BOUNDS_AGE_S, or for the whole run if `fixed`.
 
-    def __init__(self, loop: Loop, *, fixed: bool) -> None:
+    With `reuses_once`, they also serve a second plan after a slow window. Otherwise a run on a busy
+    source would never see that a window had taken all of them.
+    """
+
+    def __init__(self, loop: Loop, *, fixed: bool, reuses_once: bool) -> None:
+        self._reuses_once = reuses_once
         self._loop = loop
         self._fixed = fixed
         self._bounds: Mapping[str, Bounds] | None = None
@@ -533,8 +502,9 @@ class _BoundsCache:
         """Return the cached bounds, refreshing them if they have expired."""
         now_s = self._loop.clock.monotonic_s()
         if self._bounds is not None:
+            is_kept = self._fixed or (self._reuses_once and not self.reused)
             self.reused = not self._fixed
-            if self._fixed or now_s < self._expires_s:
+            if is_kept or now_s < self._expires_s:
                 return self._bounds
         self._bounds, self.reused = self._loop.bounds(), False
         took_s = self._loop.clock.monotonic_s() - now_s

@@ -6,7 +6,6 @@ import logging
 import random
 import re
 import sys
-import time
 import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
@@ -57,6 +56,7 @@ from windowlog.errors import (
     RecordingLost,
     tell,
 )
+from windowlog.waiting import pause
 from windowlog.wiring import RowCounts
 
 if TYPE_CHECKING:
@@ -379,7 +379,7 @@ class _RunWrite:
                     raise
                 pause_s = planned_pause_s
             self._job.close()
-            time.sleep(pause_s)
+            pause(pause_s)
 
     def _attempt_write(self) -> None:
         """Write the sinks that need the run, publish it in all sinks, and delete its recording."""

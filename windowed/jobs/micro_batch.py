@@ -41,6 +41,7 @@ from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
 from windowlog.errors import Fenced, KitError
 from windowlog.values import Plan
+from windowlog.waiting import pause
 from windowlog.window import Window
 from windowlog.wiring import RowCounts
 
@@ -100,7 +101,7 @@ class Query:
             left_s = end_s - time.monotonic()
             if left_s <= 0:
                 return True
-            time.sleep(min(left_s, _STOP_POLL_S))
+            pause(min(left_s, _STOP_POLL_S))
         return False
 
 

@@ -6,7 +6,6 @@ import logging
 import os
 import sys
 import threading
-import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass, field, replace
@@ -33,6 +32,7 @@ from windowed.spark.frames import (
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, KitWarning, tell, warn
 from windowlog.spark.sessions import is_connect
+from windowlog.waiting import pause
 
 if TYPE_CHECKING:
     from windowed.jobs.micro_batch import MakeOutputs
@@ -604,7 +604,7 @@ class StreamWriter:
                 run.stop()
             if not was_active:
                 return
-            time.sleep(_COMMIT_POLL_S)
+            pause(_COMMIT_POLL_S)
 
     # ------------------------------------------------------------------------
     # The query

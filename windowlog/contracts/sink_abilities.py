@@ -97,6 +97,18 @@ class TakesWideWindows(Ability):
         """
 
 
+class NeedsRest(Ability):
+    """A sink whose target suffers from constant small windows, such as a file that they lock."""
+
+    @required
+    def begin_rest(self) -> float:
+        """Let go of the target, and return for how many seconds it should get no further window.
+
+        A run with `forever()` and without a trigger calls this after the window with which it has
+        caught up. It does not pause after a backlog.
+        """
+
+
 # ----------------------------------------------------------------------------
 # Mirrors
 

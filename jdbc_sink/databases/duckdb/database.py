@@ -21,6 +21,7 @@ class DuckDb(Database):
     """A DuckDB database in a file, in memory, or behind the user's own connection."""
 
     in_file = True
+    locks_readers_out = True
     dialect = "duckdb"
     types_class = DuckDbTypes
     catalog_class = DuckDbCatalog

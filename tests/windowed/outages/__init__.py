@@ -1,0 +1,1 @@
+"""Every networked connector behind a proxy that fails."""

@@ -1,0 +1,3 @@
+"""The rows for Kafka, the schema registry and RabbitMQ."""
+
+ROWS = {}

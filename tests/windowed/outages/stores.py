@@ -1,0 +1,3 @@
+"""The rows for buckets, HDFS and the lakes."""
+
+ROWS = {}

@@ -1,0 +1,82 @@
+"""Waits are visible and limited, and end when their run is stopped."""
+
+import threading
+
+import pytest
+
+from tests.sleeps import instead_of_sleep
+from windowlog.caller import calling
+from windowlog.retry import Backoff, RetryPolicy
+from windowlog.waiting import call_abandonable, pause
+from windowlog.waits import ConnectionSilent, Stopped, Waits
+
+
+@pytest.fixture
+def waits():
+    waits = Waits(threading.Event())
+    with calling(waits=waits):
+        yield waits
+
+
+@pytest.fixture
+def answer():
+    answer = threading.Event()
+    yield answer
+    answer.set()
+
+
+def test_a_stop_ends_a_long_pause(waits, monkeypatch):
+    slept = []
+    instead_of_sleep(monkeypatch, lambda seconds: (slept.append(seconds), waits.stop.set()))
+    with pytest.raises(Stopped):
+        pause(3600)
+    assert slept == [1]
+
+
+def test_a_stopped_run_still_retries_for_a_moment(waits, monkeypatch):
+    slept = []
+    instead_of_sleep(monkeypatch, slept.append)
+    waits.stop.set()
+    backoff = Backoff(3600)
+    with pytest.raises(Stopped):
+        all(backoff.wait("it is locked") for _ in range(99))
+    assert 1 < sum(slept) < 2
+
+
+def test_a_repeated_request_shows_until_the_run_makes_progress(waits):
+    Backoff(9, "the shop", sleep=lambda seconds: None).wait("it is locked")
+    assert (waits.longest().what, waits.longest().reason) == ("the shop", "it is locked")
+    waits.note_progress()
+    assert waits.longest() is None
+
+
+def test_a_silent_call_is_given_up_after_the_policys_time(answer):
+    with RetryPolicy(silence_timeout_s=0.05).applied(), pytest.raises(ConnectionSilent):
+        call_abandonable(lambda: answer.wait(30), "the shop")
+
+
+def test_a_stop_ends_a_silent_call(waits, answer, monkeypatch):
+    monkeypatch.setattr("windowlog.waits.STOP_GRACE_S", 0)
+    waits.stop.set()
+    with pytest.raises(Stopped):
+        call_abandonable(lambda: answer.wait(30), "the shop")
+    assert waits.longest() is None
+
+
+def test_a_call_with_signs_of_life_goes_on_and_shows(waits, answer):
+    waits.silence_timeout_s = 0.25
+    shown = []
+
+    def is_alive(wait):
+        shown.append(waits.longest().what)
+        if len(shown) == 4:
+            answer.set()
+        return True
+
+    assert call_abandonable(lambda: answer.wait(30), "the shop", is_alive) is True
+    assert set(shown) == {"the shop"}
+
+
+def test_a_calls_error_reaches_its_caller():
+    with pytest.raises(ZeroDivisionError):
+        call_abandonable(lambda: 1 // 0, "the shop")
