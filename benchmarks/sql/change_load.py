@@ -20,7 +20,7 @@ from benchmarks.harness.stats import median
 from benchmarks.sql.change_input import receiver
 from connectors import ChangeInput
 from jdbc_sink import JdbcSink, apply_changes
-from windowed import Pipeline, forever
+from windowed import Pipeline, every, forever
 from windowed.testing.services import PostgresService
 
 
@@ -74,7 +74,7 @@ def _following(url: str, tables: list[str], target: str, folder: Path) -> Iterat
     inputs = {"changes": ChangeInput(url, tables=tables)}
     pipeline = Pipeline("shop", inputs=inputs, sinks=sinks, log=tempfile.mkdtemp(dir=folder))
     pipeline.run(None, progress=False)
-    run = pipeline.start(None, until=forever(), progress=False)
+    run = pipeline.start(None, until=forever(), trigger=every(0), progress=False)
     try:
         yield lambda: run.progress.records
     finally:

@@ -38,6 +38,9 @@ def kit(source: str, *, follow: bool = False) -> None:
     from jdbc_sink import JdbcSink, accumulate
     from windowed import Pipeline, drained, forever
 
+    # Unlike `every(0)`, this also runs on the earlier versions that the kit is measured against.
+    from windowed.engine.run import Trigger  # type: ignore[attr-defined]
+
     mode = accumulate(key=["word"], add=["count"])
     Pipeline(
         "wordcount",
@@ -45,7 +48,7 @@ def kit(source: str, *, follow: bool = False) -> None:
         transform=_count,
         sinks={"counts": JdbcSink(f"duckdb:///{DATABASE}", table="word_counts", mode=mode)},
         log="log",
-    ).run(_session(), until=forever() if follow else drained())
+    ).run(_session(), until=forever() if follow else drained(), trigger=Trigger())
 
 
 def stream(source: str, *, follow: bool = False) -> None:

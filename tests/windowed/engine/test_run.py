@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, words
-from windowed import Listener, drained, every, forever, windows
+from windowed import Listener, RetryPolicy, drained, every, forever, windows
 from windowed.errors import TimedOut
 from windowed.testing.fakes import ListSink, ManualClock, RowsInput
 from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure, StorageFailed
@@ -138,11 +138,13 @@ def test_forever_waits_out_what_passes(error: Exception) -> None:
 
 
 def test_pauses_between_retries_grow_to_a_minute() -> None:
-    """1, 2, 4 … s; and ten failures without a window held are not passing."""
+    """1, 2, 4 … s; and a policy that was passed gives up after ten failures in a row."""
     sink = HeardSink("s", [], [UNKNOWN] * 99)
     clock = ManualClock()
     with pytest.raises(CommitUnknown):
-        pipeline(rows(["a"]), {"s": sink}).run(None, until=forever(), clock=clock)
+        pipeline(rows(["a"]), {"s": sink}, retry=RetryPolicy()).run(
+            None, until=forever(), clock=clock
+        )
     assert clock.waits == [1, 2, 4, 8, 16, 32, 60, 60, 60]
 
 
@@ -154,7 +156,7 @@ def test_each_retry_is_told_before_its_pause() -> None:
         def retrying(self, error: Exception, pause_s: float) -> None:
             told.append((type(error).__name__, pause_s))
 
-    made = pipeline(rows(["a"]), {"s": HeardSink("s", [], [UNKNOWN] * 99)})
+    made = pipeline(rows(["a"]), {"s": HeardSink("s", [], [UNKNOWN] * 99)}, retry=RetryPolicy())
     with pytest.raises(CommitUnknown):
         made.run(None, until=forever(), clock=ManualClock(), listeners=[Attempts()])
     assert told == [("CommitUnknown", n) for n in (1, 2, 4, 8, 16, 32, 60, 60, 60)]

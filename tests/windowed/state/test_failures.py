@@ -8,6 +8,7 @@ import pytest
 
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, count
+from windowed import RetryPolicy
 from windowed.engine.run import forever
 from windowed.progress import Listener, Summary, Tally
 from windowed.state import State
@@ -170,12 +171,12 @@ def test_a_service_goes_on_after_a_passing_fault_with_the_state_of_before() -> N
     world.is_right()
 
 
-def test_a_window_that_never_comes_through_ends_a_service() -> None:
+def test_a_window_that_never_comes_through_ends_a_service_with_a_limit() -> None:
     """Ten failures: what is replayed before it for the state is no progress."""
     world = HeardWorld("a", "b", "c")
     told, clock = _Told(), ManualClock()
     world.stage_fails = [None, None, ConnectionResetError("gone")] * 99
-    run = world.pipeline(10)._run(None, forever(), None, [told], False, clock)
+    run = world.pipeline(10, retry=RetryPolicy())._run(None, forever(), None, [told], False, clock)
     clock._on_wait = lambda clock: run.stop() if len(clock.waits) > 20 else None
     with pytest.raises(ConnectionResetError):
         run.execute()
