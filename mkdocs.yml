@@ -91,6 +91,7 @@ nav:
       - Commands: commands.md
       - Checking a job: check.md
       - Running: running.md
+      - Running as a service: service.md
       - Deploying: deploy.md
       - Monitoring: monitoring.md
       - Memory: memory.md

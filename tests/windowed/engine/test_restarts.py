@@ -5,6 +5,7 @@ import socket
 
 import pytest
 from py4j.clientserver import JavaClient, JavaParameters, PythonParameters
+from py4j.java_gateway import GatewayProperty
 
 from tests.windowed.made import HeardSink, On, pipeline, rows, words
 from windowed import RetryPolicy, forever
@@ -97,7 +98,11 @@ def test_a_jvm_that_has_ended_is_not_awaited():
     sink = ListSink()
     with socket.socket() as closed_port:
         closed_port.bind(("127.0.0.1", 0))
-        client = JavaClient(JavaParameters(port=closed_port.getsockname()[1]), PythonParameters())
+        client = JavaClient(
+            JavaParameters(port=closed_port.getsockname()[1]),
+            PythonParameters(),
+            GatewayProperty(False, None),
+        )
         sink.hold = lambda window: client.send_command("c")
         assert len(follow(pipeline(rows(["a"]), {"out": sink}), ConnectionRefusedError)) == 9
 
