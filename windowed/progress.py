@@ -289,6 +289,13 @@ class Listeners(Listener):
         self._listeners = tuple(listeners)
         self.warnings = deque() if warnings is None else warnings
 
+    def members(self) -> list[Listener]:
+        """Return the listeners that get the events in the end."""
+        found: list[Listener] = []
+        for listener in self._listeners:
+            found += listener.members() if isinstance(listener, Listeners) else [listener]
+        return found
+
     def report_warnings(self) -> None:
         """Forward the warnings that are waiting."""
         for warning in [self.warnings.popleft() for _ in range(len(self.warnings))]:

@@ -46,6 +46,7 @@ from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
 from windowed.engine.width import Width
 from windowed.monitoring.json_lines import history_listener
+from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Listeners, WindowMetrics, count_text, size_text
 from windowed.recovery.anew import may_be_unbound
 from windowed.run_errors import ReadDifferently
@@ -133,6 +134,7 @@ class Loop:
     duplicates: int = 0
     keeper: Keeper | None = None
     account: Account = field(init=False)
+    monitor: HealthMonitor = field(init=False)
     _positions: dict[str, Json] = field(default_factory=dict)
     _facts: Facts = field(init=False)
     _held: dict[str, int] = field(default_factory=dict)
@@ -151,6 +153,9 @@ class Loop:
     _bounds: Mapping[str, Bounds] | None = None
     # While an input has nothing to infer its columns from, no input is read.
     _without_columns: list[str] = field(default_factory=list)
+    # Whether the inputs last had nothing to plan, and which of them then had data to wait for.
+    _is_idle: bool = False
+    _unready: list[str] = field(default_factory=list)
     _has_checked_names: bool = False
     _seconds_before: dict[str, float] = field(default_factory=dict)
     _written: dict[str, RowCounts | None] = field(default_factory=dict)
@@ -160,6 +165,7 @@ class Loop:
 
     def __post_init__(self) -> None:
         self.account = Account(self.parts.pipeline)
+        self.monitor = HealthMonitor(self.parts.pipeline, self.waits)
         self._width = Width(self.parts, self.spark)
 
     # The steps in their order
@@ -173,6 +179,7 @@ class Loop:
             return self.entering(self._begin_replay(window_id))
         self._label_jobs(f"window {self.parts.log.newest + 1}")
         plans = self._plan_new(bounds)  # 1
+        self._is_idle = plans is None
         return None if plans is None else self.entering(self._append(plans))  # 2
 
     def work(self, window: Window, make: Callable[[], Made]) -> None:
@@ -215,12 +222,15 @@ class Loop:
     def open(self) -> Decision:
         """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
         given_listener = Listeners([self.listener]).for_pipeline(self.parts.pipeline)
-        self.listener = Listeners([given_listener], self._warnings)
+        listeners = [self.monitor.tracker, *given_listener.members()]
+        self.monitor.attach(self.parts, listeners)
+        self.listener = Listeners(listeners, self._warnings)
         self._label_jobs("start")
         with self.timing.step("decide"):
             decision = self._start(*starting_over.recover(self.parts, self.run_id, self.spark))
-        # Only now, because a refused start must leave the log's folder as it is.
-        self.listener = Listeners([history_listener(self.parts), given_listener], self._warnings)
+        # Only now, because a refused start must leave the history as it is.
+        self.listener = Listeners([history_listener(self.parts), *listeners], self._warnings)
+        self.monitor.note_recovery()
         self._announce(decision)
         return decision
 
@@ -308,6 +318,9 @@ class Loop:
         window = replace(window, plans={**window.plans, **withdrawn})
         self.replayed += 1
         self._log(logging.INFO, "replaying window %d (%s)", window.id, _describe(window))
+        if self._sinks_behind(window):
+            age_s = (self.clock.now() - window.planned_at).total_seconds()
+            self.monitor.tracker.note_window(window, age_s)
         self.listener.planned(window, replay=True)
         uneven = self._facts.sinks_with_skipped_rows(window)
         if uneven:
@@ -321,7 +334,9 @@ class Loop:
 
     def bounds(self) -> dict[str, Bounds]:
         """Return what each input's source holds now."""
-        return {name: source.bounds() for name, source in self.parts.inputs.items()}
+        found = {name: source.bounds() for name, source in self.parts.inputs.items()}
+        self.monitor.tracker.note_bounds()
+        return found
 
     def plan(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
         """Step 1: plan the next window of each input. Changes nothing."""
@@ -384,6 +399,8 @@ class Loop:
             window = self.parts.log.append(self.draft(plans))
         self._positions = window.positions
         self._log(logging.INFO, "planned window %d (%s)", window.id, _describe(window))
+        self.monitor.tracker.note_window(window)
+        self.monitor.publish_once()  # A new log has had no folder until now.
         self.listener.planned(window, replay=False)
         return window
 
@@ -584,6 +601,7 @@ class Loop:
             except NotHeld as error:
                 if attempt == attempts:
                     raise
+                self.monitor.tracker.failed(error)
                 self._abandon(window)
                 pause_s = 0.0 if self.stop.is_set() else self.parts.retry.pause_s(attempt)
                 when = f"in {pause_s:g} s" if pause_s else "at once"
@@ -644,11 +662,12 @@ class Loop:
 
     def waiting(self, bounds: Mapping[str, Bounds]) -> list[str]:
         """Name the data that exists but cannot be planned yet."""
-        return [
-            waits
+        by_input = {
+            name: list(self.parts.inputs[name].waiting(bounds[name]))
             for name in self._without_columns or self.parts.inputs
-            for waits in self.parts.inputs[name].waiting(bounds[name])
-        ]
+        }
+        self._unready = [name for name, items in by_input.items() if items]
+        return [item for items in by_input.values() for item in items]
 
     def lag(self) -> dict[str, Lag]:
         """Return what the inputs have left of the bounds that they last planned from."""
@@ -656,7 +675,8 @@ class Loop:
             name: self.parts.inputs[name].lag_behind(self._positions.get(name), bounds)
             for name, bounds in (self._bounds or {}).items()
         }
-        return {name: lag for name, lag in found.items() if lag is not None}
+        lags = {name: lag for name, lag in found.items() if lag is not None}
+        return self.monitor.tracker.note_lag(lags, is_idle=self._is_idle, unready=self._unready)
 
     def _label_jobs(self, subject: str) -> None:
         self.timing.spark = self.spark

@@ -6,8 +6,14 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
+from typing import Any
 
+from windowlog.codec import format_time, parse_time
 from windowlog.values import Lag
+
+READ_THE_ERROR = "The job's output has the full message. Remove the cause, and start the job again."
+# What reading JSON of another shape raises.
+DAMAGED_JSON = (ValueError, TypeError, KeyError, AttributeError, OverflowError)
 
 
 class JobState(StrEnum):
@@ -60,3 +66,80 @@ class Health:
         """Whether the job needs nobody's attention, as far as is known."""
         unwell = JobState.STALLED, JobState.FAILING, JobState.FAILED, JobState.KILLED
         return self.state not in unwell
+
+    @property
+    def is_running(self) -> bool:
+        """Whether the job is known to be running."""
+        others = JobState.ENDED, JobState.FAILED, JobState.KILLED, JobState.UNKNOWN
+        return self.state not in others
+
+    def to_json(self) -> dict[str, Any]:
+        """Return the attributes as JSON values, with `is_well` as "well"."""
+        return {
+            "pipeline": self.pipeline,
+            "state": self.state.value,
+            "well": self.is_well,
+            "since": _time_to_json(self.since),
+            "reason": self.reason,
+            "advice": self.advice,
+            "last_commit": _time_to_json(self.last_commit),
+            "rows": self.rows,
+            "lag": lags_to_json(self.lag),
+            "last_error": self.last_error,
+            "last_error_time": _time_to_json(self.last_error_time),
+        }
+
+    @classmethod
+    def from_json(cls, values: Any) -> Health:
+        """Read what `to_json` has returned."""
+        return cls(
+            pipeline=str(values["pipeline"]),
+            state=JobState(values["state"]),
+            since=_time_from_json(values["since"]),
+            reason=str(values["reason"]),
+            advice=str(values["advice"]),
+            last_commit=_time_from_json(values["last_commit"]),
+            rows=int(values["rows"]),
+            lag=lags_from_json(values["lag"]),
+            last_error=str(values["last_error"]),
+            last_error_time=_time_from_json(values["last_error_time"]),
+        )
+
+
+def lags_to_json(lags: Mapping[str, Lag]) -> dict[str, Any]:
+    """Return the inputs' lags as JSON values."""
+    return {
+        name: {
+            "records": as_count(lag.records),
+            "bytes": as_count(lag.bytes),
+            "seconds": None if lag.seconds is None else round(float(lag.seconds), 6),
+            **({"held_back": lag.held_back} if lag.held_back else {}),
+        }
+        for name, lag in lags.items()
+    }
+
+
+def lags_from_json(values: Any) -> dict[str, Lag]:
+    """Read the inputs' lags. Before version 0.5.0, they had only records and bytes."""
+    return {
+        name: Lag(
+            records=as_count(lag["records"]),
+            bytes=as_count(lag["bytes"]),
+            seconds=None if lag.get("seconds") is None else float(lag["seconds"]),
+            held_back=str(lag.get("held_back", "")),
+        )
+        for name, lag in values.items()
+    }
+
+
+def as_count(value: Any) -> int | None:
+    """Return a count as Python's own integer, or None if it is unknown."""
+    return None if value is None else int(value)
+
+
+def _time_to_json(moment: datetime | None) -> str | None:
+    return None if moment is None else format_time(moment)
+
+
+def _time_from_json(text: Any) -> datetime | None:
+    return None if text is None else parse_time(text)

@@ -7,7 +7,7 @@ import logging
 import math
 import os
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field
 from datetime import UTC, datetime
@@ -15,6 +15,8 @@ from pathlib import Path
 from typing import Any
 
 from windowed.components import Parts, error_name
+from windowed.monitoring.health import DAMAGED_JSON, Health, as_count, lags_from_json, lags_to_json
+from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowlog.access.local_paths import FILE_URL, expand_path
 from windowlog.access.urls import shown_place
@@ -31,6 +33,7 @@ logger = logging.getLogger(__name__)
 IDLE_EVERY_S = 300.0
 # About 2,500 windows. No more than this is read from the end of any file.
 HISTORY_BYTES = 2**20
+HISTORY_FILE = ".history.jsonl"
 
 
 # ----------------------------------------------------------------------------
@@ -39,7 +42,7 @@ HISTORY_BYTES = 2**20
 
 @known_arguments
 class JsonLinesListener(Listener):
-    """Appends a line of JSON to a file for each window, warning, failure and end of a run.
+    """Appends a line of JSON to a file for each window, warning, stall, failure and end of a run.
 
     A line that cannot be written, as on a full disk, is dropped with a logged warning and never
     fails the run. Lines are not synced. Several pipelines and processes may share a local file.
@@ -73,7 +76,7 @@ class JsonLinesListener(Listener):
 
     def for_pipeline(self, pipeline: str) -> Listener:
         """Return the listener that writes this pipeline's lines."""
-        return _Recorder(self._file, pipeline)
+        return EventLines(self._file.append, pipeline)
 
 
 def history_path(parts: Parts) -> Path | None:
@@ -83,7 +86,7 @@ def history_path(parts: Parts) -> Path | None:
     hides it from the log's listing, from a mirror and from FileInput.
     """
     folder = Storage.adapt(parts.log.storage).folder
-    return Path(folder, ".history.jsonl") if folder and os.path.isabs(folder) else None
+    return Path(folder, HISTORY_FILE) if folder and os.path.isabs(folder) else None
 
 
 def history_listener(parts: Parts) -> Listener:
@@ -91,7 +94,7 @@ def history_listener(parts: Parts) -> Listener:
     path = history_path(parts)
     if path is None:
         return Listener()
-    return _Recorder(_LineFile(path, HISTORY_BYTES, makes_folder=False), parts.pipeline)
+    return EventLines(_LineFile(path, HISTORY_BYTES, makes_folder=False).append, parts.pipeline)
 
 
 @dataclass
@@ -133,17 +136,31 @@ class _LineFile:
                 self.path.replace(f"{self.path}.1")
 
 
-class _Recorder(Listener):
-    """Turns the events of one run into lines."""
+class EventLines(WatchesHealth):
+    """Turns the events of one run into lines, and passes each to `append`."""
 
-    def __init__(self, file: _LineFile, pipeline: str) -> None:
-        self._file = file
+    def __init__(self, append: Callable[[bytes], None], pipeline: str) -> None:
+        self._append = append
+        self._tracker: HealthTracker | None = None
         self._pipeline = pipeline
         self._written_s = -math.inf
         self._last_event = ""
         self._duplicates = 0
 
+    def watch_health(self, tracker: HealthTracker) -> None:
+        """Keep the tracker, which also has a lag for inputs that report none."""
+        self._tracker = tracker
+
+    def stalled(self, health: Health) -> None:
+        """Write the event `stalled`."""
+        self._write("stalled", {"reason": health.reason, "lag": lags_to_json(health.lag)})
+
+    def resumed(self, health: Health) -> None:
+        """Write the event `resumed`."""
+        self._write("resumed", {"lag": lags_to_json(health.lag)})
+
     def measured(self, metrics: WindowMetrics) -> None:
+        """Write the event `window`."""
         self._record(
             "window",
             window_id=metrics.window_id,
@@ -155,27 +172,36 @@ class _Recorder(Listener):
             left_out=metrics.left_out,
             written=dict(metrics.written),
             counts={sink: asdict(counts) for sink, counts in metrics.counts.items()},
-            lag=_lag_json(metrics.lag),
+            lag=self._all_lags(metrics.lag),
             seconds={step: round(seconds, 6) for step, seconds in metrics.seconds.items()},
         )
 
     def dropped_duplicates(self, count: int) -> None:
+        """Keep the count for the next line."""
         self._duplicates += count
 
     def polled(self, lag: Mapping[str, Lag]) -> None:
-        if time.monotonic() - self._written_s >= IDLE_EVERY_S:
-            self._record("idle", lag=_lag_json(lag))
+        """Write the event `idle` if it is due. A stalled run is not idle."""
+        is_due = time.monotonic() - self._written_s >= IDLE_EVERY_S
+        if is_due and (self._tracker is None or self._tracker.health().is_well):
+            self._record("idle", lag=self._all_lags(lag))
 
     def warned(self, warning: KitWarning) -> None:
-        # As with errors, the text may quote rows.
+        """Write the event `warning`, without the text, which may quote rows."""
         self._write("warning", {"warning": type(warning).__name__})
 
     def failed(self, error: BaseException) -> None:
+        """Write the event `failed` or `interrupted`, without the message."""
         self._record("failed" if is_failure(error) else "interrupted", error=error_name(error))
 
     def ended(self) -> None:
+        """Write the event `ended` after a normal end."""
         if self._last_event not in ("failed", "interrupted"):
             self._record("ended")
+
+    def _all_lags(self, reported: Mapping[str, Lag]) -> dict[str, Any]:
+        tracked = self._tracker.health().lag if self._tracker else {}
+        return lags_to_json({**tracked, **reported})
 
     def _record(self, event: str, **values: object) -> None:
         self._written_s, self._last_event = time.monotonic(), event
@@ -185,13 +211,14 @@ class _Recorder(Listener):
         self._write(event, values)
 
     def _write(self, event: str, values: dict[str, object]) -> None:
-        head = {"time": format_time(datetime.now(UTC)), "pipeline": self._pipeline, "event": event}
-        # A user's input may count with NumPy's integers or with Decimal.
-        self._file.append(json.dumps(head | values, default=int).encode() + b"\n")
+        self._append(event_line(self._pipeline, event, values).encode())
 
 
-def _lag_json(lag: Mapping[str, Lag]) -> dict[str, object]:
-    return {name: {"records": one.records, "bytes": one.bytes} for name, one in lag.items()}
+def event_line(pipeline: str | None, event: str, values: dict[str, object]) -> str:
+    """Return the line of an event that happens now."""
+    head = {"time": format_time(datetime.now(UTC)), "pipeline": pipeline, "event": event}
+    # A user's input may count with NumPy's integers or with Decimal.
+    return json.dumps(head | values, default=int) + "\n"
 
 
 # ----------------------------------------------------------------------------
@@ -208,15 +235,16 @@ class Event:
     lag: Mapping[str, Lag] = field(default_factory=dict)
     error: str = ""
     warning: str = ""
+    reason: str = ""
 
 
 def read_events(path: Path, pipeline: str) -> Iterator[Event]:
     """Yield a pipeline's recent events from PATH.1 and PATH. Damaged lines are left out."""
     for line in [*_last_lines(Path(f"{path}.1")), *_last_lines(path)]:
-        with suppress(ValueError, TypeError, KeyError, AttributeError, OverflowError):
+        with suppress(*DAMAGED_JSON):
             values = json.loads(line)
             if values["pipeline"] == pipeline:
-                yield _event(values)
+                yield parse_event(values)
 
 
 def _last_lines(path: Path) -> list[bytes]:
@@ -228,18 +256,16 @@ def _last_lines(path: Path) -> list[bytes]:
         return []
 
 
-def _event(values: Any) -> Event:
-    lag = {
-        name: Lag(_count(one["records"]), _count(one["bytes"]))
-        for name, one in values.get("lag", {}).items()
-    }
+def parse_event(values: Any) -> Event:
+    """Return the event of a line's JSON."""
+    lag = lags_from_json(values.get("lag", {}))
     metrics = None
     if values["event"] == "window":
         metrics = WindowMetrics(
             pipeline=values["pipeline"],
             window_id=int(values["window_id"]),
-            rows=_count(values["rows"]),
-            bytes=_count(values["bytes"]),
+            rows=as_count(values["rows"]),
+            bytes=as_count(values["bytes"]),
             written={sink: int(rows) for sink, rows in values["written"].items()},
             lag=lag,
             seconds={step: float(seconds) for step, seconds in values["seconds"].items()},
@@ -254,9 +280,5 @@ def _event(values: Any) -> Event:
             },
         )
     moment = parse_time(values["time"]).astimezone(UTC)
-    error, warning = (str(values.get(name, "")) for name in ("error", "warning"))
-    return Event(moment, str(values["event"]), metrics, lag, error, warning)
-
-
-def _count(value: Any) -> int | None:
-    return None if value is None else int(value)
+    error, warning, reason = (str(values.get(name, "")) for name in ("error", "warning", "reason"))
+    return Event(moment, str(values["event"]), metrics, lag, error, warning, reason)

@@ -6,9 +6,12 @@ import importlib.util
 import logging
 import threading
 from collections.abc import Mapping
+from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
+from windowed.monitoring.health import JobState
+from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument, KitWarning
@@ -144,6 +147,9 @@ class _Families:
         self.warnings = counter("warnings_total", "Warnings, by their class.", "warning")
         self.lag_records = gauge("lag_records", "Records that an input has not read.", "input")
         self.lag_bytes = gauge("lag_bytes", "Bytes that an input has not read.", "input")
+        self.lag_seconds = gauge("lag_seconds", "How long an input's data has waited.", "input")
+        self.healthy = gauge("healthy", "0 if the job is stalled, failing or has failed, else 1.")
+        self.state = gauge("state", "1 for the job's current state, and 0 for others.", "state")
         self.window = gauge("last_window_id", "The last window committed.")
         self.commit = gauge("last_commit_timestamp_seconds", "When a window was last committed.")
         self.success = gauge(
@@ -158,17 +164,37 @@ class _Families:
         )
 
 
-class _Series(Listener):
+class _Series(WatchesHealth):
     """Updates the series of one pipeline."""
 
     def __init__(self, families: _Families, pipeline: str) -> None:
         self._families = families
         self._pipeline = pipeline
         self._failed = False
+        self._is_held_back = False
+        self._tracker: HealthTracker | None = None
         # Alerts need these from the start: `increase` misses the first value of a new series.
         counts = families.windows, families.aside, families.left_out, families.failures
         for family in (*counts, families.duplicates, families.success):
             family.labels(pipeline)
+
+    def watch_health(self, tracker: HealthTracker) -> None:
+        """Have each scrape ask the tracker, because a stuck run reports no events."""
+
+        def is_in(state: JobState) -> bool:
+            return tracker.health().state is state
+
+        def lag_s(name: str) -> float:
+            return tracker.health().lag[name].seconds or 0.0
+
+        self._tracker = tracker
+        families = self._families
+        families.healthy.labels(self._pipeline).set_function(lambda: tracker.health().is_well)
+        for state in JobState:
+            if state not in (JobState.KILLED, JobState.UNKNOWN):
+                families.state.labels(self._pipeline, state).set_function(partial(is_in, state))
+        for name in tracker.health().lag:
+            families.lag_seconds.labels(self._pipeline, name).set_function(partial(lag_s, name))
 
     def planned(self, window: Window, *, replay: bool) -> None:
         for sink in window.sinks:
@@ -194,13 +220,16 @@ class _Series(Listener):
         families.duration.labels(pipeline).observe(metrics.elapsed_s)
         families.window.labels(pipeline).set(metrics.window_id)
         families.commit.labels(pipeline).set_to_current_time()
-        self._succeeded(metrics.lag)
+        # One input may be held back for hours while another fills the windows.
+        self._is_held_back = self._tracker is not None and not self._tracker.health().is_well
+        self._note_progress(metrics.lag)
 
     def dropped_duplicates(self, count: int) -> None:
         self._families.duplicates.labels(self._pipeline).inc(count)
 
     def polled(self, lag: Mapping[str, Lag]) -> None:
-        self._succeeded(lag)
+        self._is_held_back = any(unread.held_back for unread in lag.values())
+        self._note_progress(lag)
 
     def warned(self, warning: KitWarning) -> None:
         self._families.warnings.labels(self._pipeline, type(warning).__name__).inc()
@@ -212,10 +241,11 @@ class _Series(Listener):
 
     def ended(self) -> None:
         if not self._failed:
-            self._succeeded({})
+            self._note_progress({})
 
-    def _succeeded(self, lag: Mapping[str, Lag]) -> None:
-        self._families.success.labels(self._pipeline).set_to_current_time()
+    def _note_progress(self, lag: Mapping[str, Lag]) -> None:
+        if not self._is_held_back:
+            self._families.success.labels(self._pipeline).set_to_current_time()
         for name, unread in lag.items():
             if unread.records is not None:
                 self._families.lag_records.labels(self._pipeline, name).set(unread.records)
