@@ -21,6 +21,8 @@ from windowed.engine.pace import Pace, Trigger
 from windowed.engine.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
 from windowed.engine.restarts import Restarts
 from windowed.engine.timing import Timing
+from windowed.monitoring.health import Health
+from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Summary
 from windowed.run_errors import OutOfTurn, TimedOut
 from windowed.spark.frames import outputs_by_sink
@@ -120,7 +122,7 @@ SIGNAL_POLL_S = 0.5
 class Run:
     """A run of a pipeline, as returned by `Pipeline.start`.
 
-    `stop` and `progress` may be used from any thread.
+    `stop`, `progress` and `health` may be used from any thread.
 
     Attributes:
         progress: A Summary of the windows committed so far.
@@ -159,6 +161,7 @@ class Run:
         self._trigger = trigger or (None if until.retry else Trigger())
         self._stop = _WakingStop()
         self._waits = Waits(self._stop, is_service=until.retry)
+        self._monitor = HealthMonitor(pipeline, self._waits)
         self._signalled = False
         self._on_signal = signalled
         self._thread: threading.Thread | None = None
@@ -171,6 +174,11 @@ class Run:
         self._timing = Timing()
         self._account = Account(pipeline)
         self.progress = Summary(pipeline, range(0), 0, 0, 0, 0)
+
+    @property
+    def health(self) -> Health:
+        """Whether the run is well now, how far behind it is, and what to do."""
+        return self._monitor.tracker.health()
 
     def start(self) -> None:
         """Run in a daemon thread. The process need not wait: unfinished work is replayed."""
@@ -212,7 +220,8 @@ class Run:
 
     def _work(self) -> None:
         try:
-            self._run_with_retries()
+            with self._monitor.running():
+                self._run_with_retries()
         except Exception as error:
             logger.error("%s: failed with %s", self.progress.pipeline, error_name(error))
             raise
@@ -224,6 +233,7 @@ class Run:
             loop.stop, loop.timing, loop.account = self._stop, self._timing, self._account
             loop.waits = self._waits
             self._duplicates_before = self.progress.duplicates
+            loop.monitor = self._monitor
             try:
                 with opened_loop(loop), loop.working(), self._cut_short(loop):
                     self._run_or_correct(loop)
