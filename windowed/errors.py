@@ -44,6 +44,7 @@ KitError
 │   └── LogServesOther      WD65  the log, and any slot, belong to another target
 ├── ReadsOwnTarget          WD66  source and target are one table
 ├── RowsDeleted             WD67  another job has deleted the rows of this copy
+├── CannotListen            WD68  the port of `--http` cannot be opened
 ├── RepeatsRows             WD63  a copy would append all rows of its source in each run
 └── WorkersUnfit            WD21  Spark's Python workers lack what the pipeline needs
 """
@@ -78,6 +79,7 @@ from windowed.recovery.refusals import (
     TargetLost,
 )
 from windowed.run_errors import (
+    CannotListen,
     CannotStartOver,
     ChangesDropped,
     ChoiceRefused,
@@ -121,6 +123,7 @@ __all__ = [
     "BatchDiffers",
     "BatchRefused",
     "BatchesMissing",
+    "CannotListen",
     "CannotStartOver",
     "ChangesDropped",
     "CheckpointBehind",

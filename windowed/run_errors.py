@@ -152,6 +152,13 @@ class RedoInterrupted(KitError):
     code = "WD61"
 
 
+class CannotListen(KitError):
+    """The status cannot be served on {endpoint} ({reason}). Nothing was changed. Check whether the
+    job is already running, or give --http a free port on an address of this machine."""
+
+    code = "WD68"
+
+
 class RowsWereDeleted(KitWarning):
     """Another job has deleted rows that this pipeline had written."""
 

@@ -8,9 +8,18 @@ from typing import Annotated, Any
 
 import typer
 
+from windowed.commands._service import (
+    Every,
+    Http,
+    LogFormat,
+    formatting_output,
+    parse_interval,
+    serving_status,
+)
 from windowed.commands.run import report
 from windowed.engine.run import forever
 from windowed.pipeline import Pipeline
+from windowed.progress import Listener
 from windowed_copy.corrections import remove_start_over
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
@@ -132,6 +141,9 @@ def copy(
     source_option: SourceOption = None,
     target_option: TargetOption = None,
     follow: Follow = False,
+    every: Every = "",
+    http: Http = "",
+    log_format: LogFormat = "",
     log: Log = "",
     name: Name = "",
     print_: Print = False,
@@ -183,14 +195,17 @@ def copy(
     line = _build_command_line(locals())
     shell = Shell(program=context.find_root().info_name or "windowed", variables=dict(os.environ))
     advisor = Advisor(line, shell)
-    try:
-        with calling(words=FlagWords(line)):
-            _copy_with_fallback(line, advisor)
-    except typer.Exit:
-        raise
-    except Exception as error:
-        tell(advisor.explain_stop(error))
-        raise typer.Exit(1) from error
+    # What --print writes is a program, and no log.
+    form = "" if print_ else log_format
+    with formatting_output(form, follows=line.keeps_running and not print_) as listeners:
+        try:
+            with calling(words=FlagWords(line)):
+                _copy_with_fallback(line, advisor, listeners)
+        except typer.Exit:
+            raise
+        except Exception as error:
+            tell(advisor.explain_stop(error))
+            raise typer.Exit(1) from error
 
 
 def _build_command_line(parameters: dict[str, Any]) -> CommandLine:
@@ -202,20 +217,20 @@ def _build_command_line(parameters: dict[str, Any]) -> CommandLine:
     return CommandLine(**fields)
 
 
-def _copy_with_fallback(line: CommandLine, advisor: Advisor) -> None:
+def _copy_with_fallback(line: CommandLine, advisor: Advisor, listeners: list[Listener]) -> None:
     """Run the command. If an argument is refused, the source may give another command to run."""
     source_connector = parse_request(line).source_connector
     try:
-        _run_command(line, advisor)
+        _run_command(line, advisor, listeners)
     except BadArgument as error:
         # The advisor's line lacks a --start-over that has already been done.
         fallback_line = source_connector.fall_back(advisor.line, error)
         if fallback_line is None:
             raise
-        _run_command(fallback_line, advisor)
+        _run_command(fallback_line, advisor, listeners)
 
 
-def _run_command(line: CommandLine, advisor: Advisor) -> None:
+def _run_command(line: CommandLine, advisor: Advisor, listeners: list[Listener]) -> None:
     """Print the job, show what a start-over would delete, or save the job and run it."""
     job = build_job(line)
     pipeline = job.load_pipeline()
@@ -227,18 +242,32 @@ def _run_command(line: CommandLine, advisor: Advisor) -> None:
     if line.print:
         _print_job(job)
         return
-    if line.start_over:
+    if line.start_over and not line.apply:
         _start_over(pipeline, line, advisor)
-        if not line.apply:
-            return
-    notices = _save_job(job, advisor) + _list_flag_notices(line)
+        return
+    # A port that is taken must stop the command before it deletes anything.
+    with serving_status(pipeline, line.http) as servers:
+        if line.start_over:
+            _start_over(pipeline, line, advisor)
+        notices = _save_job(job, advisor) + _list_flag_notices(line)
+        _run_job(pipeline, line, notices, [*listeners, *servers])
+
+
+def _run_job(
+    pipeline: Pipeline, line: CommandLine, notices: list[str], listeners: list[Listener]
+) -> None:
+    """Run the job, and print its notices and its summary."""
     # Notices come after the run, so that they do not hide an error. With --follow, it has no end.
-    if notices and line.follow:
+    if notices and line.keeps_running:
         tell("\n".join(notices))
-    summary = pipeline.run(until=forever() if line.follow else None)
-    if notices and not line.follow:
+    summary = pipeline.run(
+        until=forever() if line.keeps_running else None,
+        trigger=parse_interval(line.every) if line.every else None,
+        listeners=listeners,
+    )
+    if notices and not line.keeps_running:
         tell("\n".join(notices))
-    report(summary, follows=line.follow)
+    report(summary, follows=line.keeps_running)
 
 
 def _print_job(job: JobFile) -> None:
@@ -281,6 +310,10 @@ def _list_flag_notices(line: CommandLine) -> list[str]:
     """Return notices about flags that are valid, but may not do what the user expects."""
     request = parse_request(line)
     notices = []
+    if line.every and not line.follow:
+        notices.append(
+            "With --every, the copy keeps running until it is stopped, as with --follow."
+        )
     if line.cursor and not line.key and "mode" not in line.target_options:
         hint = "; see --key" if "--key" in request.target_connector.flags else ""
         notices.append(f"Rows are appended. If updates raise the cursor, each adds a row{hint}.")

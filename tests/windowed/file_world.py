@@ -179,9 +179,9 @@ class FileWorld:
         return self.state / "windows" / f"{window_id:012d}.json"
 
     def bytes(self) -> dict[str, bytes]:
-        """Every file there is, and what is in it."""
+        """Every file there is, and what is in it, except the report of how the last start went."""
         files = (path for path in self.root.rglob("*") if path.is_file())
-        return {str(path): path.read_bytes() for path in files}
+        return {str(path): path.read_bytes() for path in files if path.name != ".health"}
 
 
 def counted(*lines: str) -> dict[str, int]:

@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Annotated
 
 import typer
 
 from windowed.commands._common import Locator, SparkChoice, locate_with_module, session_for
+from windowed.commands._service import (
+    Every,
+    Http,
+    LogFormat,
+    formatting_output,
+    parse_interval,
+    serving_status,
+)
 from windowed.engine import run as engine
 from windowed.progress import Summary, count_text
-from windowlog.errors import KitError, KitWarning
+from windowlog.errors import KitError, KitWarning, tell
 from windowlog.redaction import in_message
 
 
@@ -20,24 +30,42 @@ def run(
         bool, typer.Option("--forever", help="Keep waiting for new data until a signal comes.")
     ] = False,
     spark: SparkChoice = None,
+    every: Every = "",
+    http: Http = "",
+    log_format: LogFormat = "",
 ) -> None:
     """Run a pipeline until its inputs are drained.
 
     If the job's file has the variables `listeners` and `trigger`, they are passed to the run. If it
     starts a Spark session, that one is used. The first Ctrl-C or SIGTERM lets the window finish.
     """
-    found, module = locate_with_module(pipeline)
-    given = {name: vars(module)[name] for name in ("listeners", "trigger") if name in vars(module)}
-    session = session_for(found, spark)
+    follows = forever or bool(every)
+    with formatting_output(log_format, follows=follows) as printers:
+        found, module = locate_with_module(pipeline)
+        if every and not forever:
+            tell("With --every, the job keeps running until it is stopped, as with --forever.")
+        with serving_status(found, http) as servers:
+            session = session_for(found, spark)
+            with _printing_traceback():
+                summary = found.run(
+                    session,
+                    until=engine.forever() if follows else None,
+                    trigger=parse_interval(every) if every else vars(module).get("trigger"),
+                    listeners=[*printers, *servers, *vars(module).get("listeners", ())],
+                )
+        report(summary, follows=follows)
+
+
+@contextmanager
+def _printing_traceback() -> Iterator[None]:
     try:
-        summary = found.run(session, until=engine.forever() if forever else None, **given)
+        yield
     except (KitError, KitWarning):
         raise
     except Exception as error:
         # A transform's author needs the line that failed.
         typer.echo(in_message(traceback.format_exc()), err=True, nl=False)
         raise typer.Exit(1) from error
-    report(summary, follows=forever)
 
 
 def report(summary: Summary, *, follows: bool) -> None:

@@ -17,7 +17,12 @@ DAMAGED_JSON = (ValueError, TypeError, KeyError, AttributeError, OverflowError)
 
 
 class JobState(StrEnum):
-    """What a job is doing. The first five are the states of a running job."""
+    """What a job is doing. The first five are the states of a running job.
+
+    Example:
+        >>> print(JobState.UP_TO_DATE)
+        up to date
+    """
 
     STARTING = "starting"
     WORKING = "working"
@@ -48,6 +53,10 @@ class Health:
         lag: What each input has left to read.
         last_error: The class and the code of the last error, even if the job has recovered.
         last_error_time: When that error happened.
+
+    Example:
+        >>> Health("orders", JobState.STALLED).is_well
+        False
     """
 
     pipeline: str

@@ -106,7 +106,8 @@ class _LineFile:
     makes_folder: bool
     _failing: bool = False
 
-    def append(self, line: bytes) -> None:
+    def append(self, text: str) -> None:
+        line = text.encode()
         try:
             try:
                 self._write(line)
@@ -139,7 +140,7 @@ class _LineFile:
 class EventLines(WatchesHealth):
     """Turns the events of one run into lines, and passes each to `append`."""
 
-    def __init__(self, append: Callable[[bytes], None], pipeline: str) -> None:
+    def __init__(self, append: Callable[[str], None], pipeline: str) -> None:
         self._append = append
         self._tracker: HealthTracker | None = None
         self._pipeline = pipeline
@@ -211,7 +212,7 @@ class EventLines(WatchesHealth):
         self._write(event, values)
 
     def _write(self, event: str, values: dict[str, object]) -> None:
-        self._append(event_line(self._pipeline, event, values).encode())
+        self._append(event_line(self._pipeline, event, values))
 
 
 def event_line(pipeline: str | None, event: str, values: dict[str, object]) -> str:

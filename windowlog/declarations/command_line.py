@@ -82,6 +82,9 @@ class CommandLine:
     source_option: Names = ()
     target_option: Names = ()
     follow: bool = False
+    every: str = ""
+    http: str = ""
+    log_format: str = ""
     log: str = ""
     name: str = ""
     print: bool = False
@@ -89,6 +92,11 @@ class CommandLine:
     if_deleted: str = ""
     start_over: bool = False
     apply: bool = False
+
+    @property
+    def keeps_running(self) -> bool:
+        """Whether the line has --follow or --every."""
+        return self.follow or bool(self.every)
 
     @property
     def replaces_rows(self) -> bool:

@@ -32,6 +32,7 @@ def test_windows_ends_and_failures_are_lines_without_the_message():
     assert [one["event"] for one in lines] == [*["window"] * 3, "ended", "idle", "ended", "failed"]
     expected = {"pipeline": "copy", "window_id": 1, "rows": 2, "bytes": 10, "written": {"out": 2}}
     assert expected.items() <= lines[0].items()
+    assert lines[0]["lag"]["lines"].pop("seconds") > 0
     assert lines[0]["lag"] == {"lines": {"records": None, "bytes": 15}}
     assert lines[-1]["error"] == "KeyError"
     assert "private" not in str(lines)
@@ -60,7 +61,7 @@ def test_the_history_is_bounded_and_keeps_the_newest_windows(monkeypatch):
     monkeypatch.setattr(json_lines, "HISTORY_BYTES", 2000)
     write("line\n" * 55)
     run()
-    assert sum(path.stat().st_size for path in Path("log").glob(".*")) < 4500
+    assert sum(path.stat().st_size for path in Path("log").glob(".history*")) < 4500
     assert window_ids(HISTORY)[-3:] == [28, 29, 30]
 
 

@@ -1,0 +1,121 @@
+"""The flags with which `copy` and `run` work as a service: --every, --http and --log-format."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Annotated, Any
+
+import typer
+
+from windowed.engine.run import Trigger, every
+from windowed.monitoring.output import JsonOutput, adding_timestamps
+from windowed.monitoring.server import Endpoint, StatusSite, serving
+from windowed.pipeline import Pipeline
+from windowed.progress import Listener
+from windowlog.access.urls import redacted
+from windowlog.errors import BadArgument, KitError, tell
+
+_LOOPBACK = "127.0.0.1"
+_UNIT_S = {"ms": 0.001, "": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
+_INTERVAL = re.compile(r"(\d*\.?\d+) ?([a-z]*)")
+_ENDPOINT = re.compile(r"(?:(?:\[(?P<v6>[\w:.%]+)\]|(?P<name>[\w.-]+)):)?(?P<port>\d+)", re.ASCII)
+
+
+def parse_interval(text: str) -> Trigger:
+    """Return the trigger for a value of --every."""
+    problem = typer.BadParameter("Pass a time above 0, such as 30s, 5m, 1h or 1d.")
+    found = _INTERVAL.fullmatch(text)
+    if found is None or found[2] not in _UNIT_S:
+        raise problem
+    try:
+        return every(float(found[1]) * _UNIT_S[found[2]])
+    except BadArgument as error:
+        raise problem from error
+
+
+def parse_endpoint(text: str) -> Endpoint:
+    """Return the address and the port in a value of --http."""
+    found = _ENDPOINT.fullmatch(text)
+    if found is None or int(found["port"]) >= 2**16:
+        raise typer.BadParameter(
+            "Pass a port such as 9464, which only this machine can reach, or an address and a port,"
+            " such as 0.0.0.0:9464 or [::1]:9464."
+        )
+    return Endpoint(found["v6"] or found["name"] or _LOOPBACK, int(found["port"]))
+
+
+def _check_log_format(text: str) -> None:
+    if text not in ("text", "json"):
+        raise typer.BadParameter("Pass text or json.")
+
+
+def _declare_option(metavar: str, help_text: str, check: Callable[[str], object]) -> Any:
+    """Declare a flag that is checked at once but stays text, for the commands that stops offer."""
+
+    def checked(text: str) -> str:
+        if text:
+            check(text)
+        return text
+
+    return typer.Option(metavar=metavar, help=help_text, show_default=False, callback=checked)
+
+
+Every = Annotated[
+    str, _declare_option("TIME", "Keep running, with a window every 30s, 5m or 1h.", parse_interval)
+]
+Http = Annotated[
+    str,
+    _declare_option("[ADDRESS:]PORT", "Serve /metrics, /health and a status page.", parse_endpoint),
+]
+LogFormat = Annotated[
+    str, _declare_option("text|json", "Print timestamps, or events as JSON.", _check_log_format)
+]
+
+
+@contextmanager
+def formatting_output(log_format: str, *, follows: bool) -> Iterator[list[Listener]]:
+    """Give the block's output and its error their form, and yield the listeners for the run.
+
+    Scripts read what a job that ends has printed, so that has timestamps only on request.
+    """
+    if log_format == "json":
+        output = JsonOutput()
+        with output.wrapping_text(), _printing_error():
+            yield [output]
+    elif log_format or follows:
+        with adding_timestamps(), _printing_error():
+            yield []
+    else:
+        yield []
+
+
+@contextmanager
+def _printing_error() -> Iterator[None]:
+    try:
+        yield
+    except typer.Exit:
+        raise
+    except Exception as error:
+        tell(error_text(error))
+        raise typer.Exit(1) from error
+
+
+def error_text(error: Exception) -> str:
+    """Return the message with which an error ends a command."""
+    if isinstance(error, KitError):
+        return str(error)
+    return f"{type(error).__name__}: {redacted(error)}"
+
+
+@contextmanager
+def serving_status(pipeline: Pipeline, http: str) -> Iterator[list[Listener]]:
+    """Serve the job's status if --http has a value, and yield the listeners for the run."""
+    if not http:
+        yield []
+        return
+    site = StatusSite(pipeline.parts)
+    with serving(site, parse_endpoint(http)) as endpoint:
+        tell(f"{pipeline.name}: its status is at http://{endpoint}/, with /health and /metrics.")
+        yield site.listeners
