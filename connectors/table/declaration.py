@@ -15,7 +15,7 @@ from windowlog.declarations import (
     ReadsManyTables,
     UsageError,
 )
-from windowlog.declarations.options import drop_empty
+from windowlog.declarations.options import drop_empty, parse_seconds
 from windowlog.declarations.places import DATABASE_SCHEMES, parse_database_file, split_url_words
 
 
@@ -81,6 +81,10 @@ class DatabaseSource(ReadsManyTables):
             options["tables"] = source.tables
         elif "query" not in source.options:
             options["table"] = source.tables[0]
+        interval_s = parse_seconds(request.line.every)
+        if interval_s and "cursor" not in source.options:
+            # The input's own pause between full loads must end before the next window is due.
+            options["refresh_s"] = interval_s / 10
         return Call("connectors.TableInput", (source.place,), options | source.options)
 
     def describe_frames(self, input_call: Call) -> Frames:

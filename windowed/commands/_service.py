@@ -15,24 +15,19 @@ from windowed.monitoring.server import Endpoint, StatusSite, serving
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowlog.access.urls import redacted
+from windowlog.declarations.options import parse_seconds
 from windowlog.errors import BadArgument, KitError, tell
 
 _LOOPBACK = "127.0.0.1"
-_UNIT_S = {"ms": 0.001, "": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
-_INTERVAL = re.compile(r"(\d*\.?\d+) ?([a-z]*)")
 _ENDPOINT = re.compile(r"(?:(?:\[(?P<v6>[\w:.%]+)\]|(?P<name>[\w.-]+)):)?(?P<port>\d+)", re.ASCII)
 
 
 def parse_interval(text: str) -> Trigger:
     """Return the trigger for a value of --every."""
-    problem = typer.BadParameter("Pass a time above 0, such as 30s, 5m, 1h or 1d.")
-    found = _INTERVAL.fullmatch(text)
-    if found is None or found[2] not in _UNIT_S:
-        raise problem
     try:
-        return every(float(found[1]) * _UNIT_S[found[2]])
+        return every(parse_seconds(text) or 0)
     except BadArgument as error:
-        raise problem from error
+        raise typer.BadParameter("Pass a time above 0, such as 30s, 5m, 1h or 1d.") from error
 
 
 def parse_endpoint(text: str) -> Endpoint:

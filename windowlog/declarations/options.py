@@ -12,12 +12,20 @@ from windowlog.redaction import as_argument
 
 _BOOLEANS = {"true": True, "false": False}
 _LITERAL_START = re.compile(r"""[\[{('"]|(None|-?(0|[1-9][\d_]*)(\.\d+)?)\Z""")
+_UNIT_S = {"ms": 0.001, "": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
+_INTERVAL = re.compile(r"(\d*\.?\d+) ?([a-z]*)")
 _ACCESS_ARGUMENTS = ("user", "password", "catalog", "storage", "storage_options")
 
 
 def argument_of(pair: str) -> str:
     """Return the argument that a pair sets: `options` for `options.sep=;`."""
     return pair.partition("=")[0].partition(".")[0]
+
+
+def parse_seconds(text: str) -> float | None:
+    """Return the seconds of a time such as `30s` or `1.5h`, or None if the text is no such time."""
+    found = _INTERVAL.fullmatch(text)
+    return float(found[1]) * _UNIT_S[found[2]] if found and found[2] in _UNIT_S else None
 
 
 def parse_value(text: str) -> Any:
