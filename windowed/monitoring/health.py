@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from datetime import datetime
+from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
@@ -151,4 +151,4 @@ def _time_to_json(moment: datetime | None) -> str | None:
 
 
 def _time_from_json(text: Any) -> datetime | None:
-    return None if text is None else parse_time(text)
+    return None if text is None else parse_time(text).astimezone(UTC)

@@ -199,7 +199,7 @@ def _read_report(path: Path) -> _Report | None:
         health = Health.from_json(values)
         # A writer also unlocks a file that it has just replaced.
         is_locked = health.is_running and (_may_be_locked(file) or not _is_at(file, path))
-        return _Report(health, parse_time(values["time"]), is_locked)
+        return _Report(health, parse_time(values["time"]).astimezone(UTC), is_locked)
     return None
 
 

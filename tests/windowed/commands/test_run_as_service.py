@@ -1,0 +1,59 @@
+"""--every, --http and --log-format of `run`."""
+
+import json
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.windowed.commands.test_run import folder, run, stored  # noqa: F401 (a fixture)
+
+CHATTER = """
+import sys
+print("two", "words", file=sys.stderr)
+print("2026-01-01 own time", file=sys.stderr)
+print('{"own": "json"}', file=sys.stderr)
+print("unfinished", end="")
+"""
+STOP = "signal.raise_signal(signal.SIGTERM); return rows"
+
+
+@pytest.mark.parametrize(
+    ("body", "status", "events", "text"),
+    [
+        ("return rows", 0, ["window", "window", "ended"], "windows 1 to 2"),
+        ("return 1 / 0", 1, ["failed"], "line 12, in transform\n"),
+        ("return None", 1, ["failed"], "[WD12]"),
+        ("not Python at all", 1, [], "SyntaxError"),
+    ],
+)
+def test_every_line_is_json(capsys, body, status, events, text):
+    streams = sys.stdout, sys.stderr
+    assert run(body, "--log-format", "json", more=CHATTER) == status
+    lines = [json.loads(line) for line in "".join(capsys.readouterr()).splitlines()]
+    assert [line["event"] for line in lines if line["event"] != "message"] == events
+    texts = "|".join(line.get("text", "") for line in lines)
+    assert text in texts
+    assert not events or ("|two words|" in texts and "unfinished" in texts)
+    assert (sys.stdout, sys.stderr) == streams
+
+
+def test_a_service_gives_the_time_only_to_messages_that_lack_one(capsys):
+    assert run(STOP, "--forever", more=CHATTER) == 0
+    out, errors = capsys.readouterr()
+    assert re.match(r'\S+Z two words\n2026-01-01 own time\n{"own": "json"}\n\S+Z numbers', errors)
+    assert out.startswith("unfinishednumbers: ")
+
+
+def test_a_terminal_gets_no_timestamps(capsys, monkeypatch):
+    monkeypatch.setattr(sys.stderr, "isatty", lambda: True)
+    assert run(STOP, "--forever", more=CHATTER) == 0
+    assert capsys.readouterr().err.startswith("two words\n")
+
+
+def test_the_flags_replace_the_trigger_of_the_file_and_keep_its_listeners():
+    body = "rows['n'][0].as_py() == 2 and signal.raise_signal(signal.SIGTERM); return rows"
+    assert run(body, "--every", "1ms", "--http", "0", more="trigger = 'not used'") == 0
+    assert stored() == [1, 2]
+    assert "numbers" in Path("events.jsonl").read_text()
