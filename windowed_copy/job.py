@@ -8,9 +8,10 @@ from functools import partial
 from uuid import uuid4
 
 from windowed.recovery.anew import bound_inputs
+from windowed.saved_copies import JOB_FILE
 from windowed_copy.combinations import check_flags, check_input_flags
 from windowed_copy.equal_names import separate_equal_names
-from windowed_copy.job_file import JOB_FILE, JobFile
+from windowed_copy.job_file import JobFile
 from windowed_copy.naming import LOG_FOLDER, CopyNames
 from windowed_copy.request import parse_request, resolve_tables, writes_own_source
 from windowlog.declarations import (

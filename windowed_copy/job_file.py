@@ -27,9 +27,6 @@ from windowlog.errors import KitError
 from windowlog.redaction import as_argument
 
 _WIDTH = 80  # This leaves room for the name in front of a value.
-JOB_FILE = "job.py"
-# FileInput ignores this name, so the working directory can be the source.
-COPIES_FOLDER = Path(".windowed")
 
 _TEMPLATE = '''\
 """Copy data exactly once. Run this file with `windowed run FILE`."""
@@ -184,11 +181,6 @@ class JobFile:
 def check_call_options(call: Call) -> None:
     """Raise UnknownArgument if the call has an option that its class or function lacks."""
     check_keywords(pkgutil.resolve_name(call.function), call.options)
-
-
-def list_saved_jobs() -> list[Path]:
-    """Return the job's file of each copy that has run in this working directory."""
-    return sorted(COPIES_FOLDER.glob(f"*/{JOB_FILE}"))
 
 
 def read_saved_target(path: Path) -> str | None:

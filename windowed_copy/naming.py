@@ -12,7 +12,8 @@ import os
 import re
 from pathlib import Path
 
-from windowed_copy.job_file import COPIES_FOLDER, JOB_FILE, list_saved_jobs, read_saved_target
+from windowed.saved_copies import COPIES_FOLDER, JOB_FILE, list_saved_jobs
+from windowed_copy.job_file import read_saved_target
 from windowed_copy.paths import is_same_place
 from windowed_copy.request import is_mirror
 from windowlog.access.local_paths import HOME

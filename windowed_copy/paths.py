@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 
-from windowed_copy.job_file import list_saved_jobs
+from windowed.saved_copies import list_saved_jobs
 from windowlog.access.hdfs.paths import is_hdfs
 from windowlog.access.local_paths import HOME, expand_path, is_file_url
 from windowlog.declarations import CommandLine, Declaration, UsageError

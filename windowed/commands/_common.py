@@ -29,6 +29,7 @@ from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
 from windowed.recovery.table import TABLE
 from windowed.run_errors import ChoiceRefused, NotLocated
+from windowed.saved_copies import copy_name, find_copies, is_locator, list_saved_jobs
 from windowed.spark.session import local_session
 from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
@@ -51,7 +52,10 @@ logger = logging.getLogger(__name__)
 
 Locator = Annotated[
     str,
-    typer.Argument(metavar="PIPELINE", help="The job's file, or FILE.py:NAME or MODULE:NAME."),
+    typer.Argument(
+        metavar="[PIPELINE]",
+        help="A copy's name, a job's file, FILE.py:NAME or MODULE:NAME. Default: the only copy.",
+    ),
 ]
 SparkChoice = Annotated[
     bool | None,
@@ -147,7 +151,7 @@ def windows_text(first: int, last: int) -> str:
 
 
 def locate(locator: str) -> Pipeline:
-    """Load the pipeline named by FILE.py, FILE.py:NAME, MODULE:NAME or MODULE:NAME(arguments).
+    """Load a pipeline by a copy's name, FILE.py, FILE.py:NAME, MODULE:NAME or MODULE:NAME(…).
 
     Arguments must be literals; they are never evaluated as code. The module can import from the
     working directory and from the folder of FILE.py.
@@ -165,8 +169,22 @@ def locate_with_module(locator: str) -> tuple[Pipeline, ModuleType]:
     return pipeline, module
 
 
+def resolve_copy_name(locator: str) -> str:
+    """Return the saved job's file for a copy's name, and any other locator as it is."""
+    if is_locator(locator):
+        return locator
+    jobs = find_copies(locator)
+    if len(jobs) == 1:
+        return str(jobs[0])
+    if names := ", ".join(map(copy_name, jobs or list_saved_jobs())):
+        reason = "several copies have that name" if jobs else "no copy in this folder has that name"
+        raise _problem(locator, reason, f"Pass a job's file, or one of: {names}.")
+    reason = f"no copy has run in {Path.cwd()}, and a module and a name need a colon between them"
+    raise _problem(locator, reason)
+
+
 def _find(locator: str) -> tuple[Pipeline, ModuleType]:
-    place, colon, words = locator.partition(":")
+    place, colon, words = resolve_copy_name(locator).partition(":")
     if not colon and place.endswith(".py"):
         with only_looked_at():
             module = _load(locator, place)

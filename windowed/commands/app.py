@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import importlib
+import inspect
 import sys
 import warnings
 from collections.abc import Sequence
@@ -13,6 +14,7 @@ from typing import Annotated, Any
 import typer
 
 from windowed import commands
+from windowed.commands._only_copy import PipelineCommand
 from windowed.own_packages import importing_own_packages
 from windowed.version import report
 from windowlog.access.urls import redacted
@@ -23,7 +25,8 @@ from windowlog.errors import KitError
 _HELP = """Copy data exactly once, and run, check, inspect or repair a pipeline.
 
 Name a pipeline as `job.py`, `job.py:pipeline` or `jobs.counts:pipeline`, or as a call with literal
-arguments: `"jobs.counts:build('in', keep=10)"`. Run the command in the job's working directory.
+arguments: `"jobs.counts:build('in', keep=10)"`. Name a copy as `status` lists it, or leave the name
+out if there is only one. Run the command in the job's working directory.
 
 Except for copy and run, commands that make changes do a dry run unless you pass --apply.
 """
@@ -72,7 +75,9 @@ def _build_app() -> typer.Typer:
                 f"{module.__file__} has no function {name}(). Define it,"
                 f" or rename the file to _{name}.py if it is not a command."
             )
-        built.command()(vars(module)[name])
+        function = vars(module)[name]
+        takes_pipeline = "pipeline" in inspect.signature(function).parameters
+        built.command(cls=PipelineCommand if takes_pipeline else None)(function)
     return built
 
 
@@ -90,7 +95,8 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
 
     Returns:
         0 for success, 1 for an error or a problem that a command has found, 2 for an invalid
-        command line, and 3 if `show` finds that the pipeline would refuse to start.
+        command line, and 3 if `show` finds that the pipeline would refuse to start, or if `status`
+        does not know a job's state.
     """
     usual_format, warnings.formatwarning = warnings.formatwarning, _warning_text
     command = next(iter(sys.argv[1:] if arguments is None else arguments), None)
