@@ -150,7 +150,8 @@ def test_the_wheel_has_the_packages_and_nothing_else(wheel: Path) -> None:
     ours = {
         str(path)
         for path in files()
-        if path.parts[0] in PRODUCT and path.suffix in (".py", ".html", ".properties", ".typed")
+        if path.parts[0] in PRODUCT
+        and path.suffix in (".py", ".html", ".js", ".properties", ".typed")
     }
     assert inside == ours | {"pytest_windowed.py"}
     assert {name.rpartition("/")[2] for name in names if "/licenses/" in name} == {"LICENSE"}

@@ -79,7 +79,8 @@ def test_commands_inspect_and_replace_a_log_without_showing_its_password(server_
     sink = ListSink()
     _run(server_url, sink, "ab")
     pipeline = _copy(server_url, sink, "abc")
-    answers = [command(pipeline, *words) for words in (["show"], ["show", "--json"], ["verify"])]
+    lines = (["show", "--details"], ["show", "--json"], ["verify"])
+    answers = [command(pipeline, *words) for words in lines]
     ask(server_url, "UPDATE window_log SET data = 'damaged' WHERE folder = '/windows'")
     answers.append(command(pipeline, "verify"))
     ask(server_url, "DROP TABLE window_log")

@@ -100,7 +100,7 @@ def test_show_and_verify_read_the_log_and_change_nothing(s3, on_s3, tmp_path, ca
     exec(f"{job.read_text()}\npipeline.run(None, progress=False)", {})
     before = objects(s3, on_s3)
     capsys.readouterr()
-    assert main(["show", f"{job}:pipeline"]) == 0
+    assert main(["show", f"{job}:pipeline", "--details"]) == 0
     shown = capsys.readouterr().out
     assert "the next run continues with window 3" in shown
     assert on_s3 in shown

@@ -81,7 +81,7 @@ def _check_needs_recovery(opened: Opened, name: str, words: list[str]) -> None:
         raise refuse(words, BAD_LOG, "Restore the log, or start a new one with `adopt --log`.")
     if not any(name in refusals.get(kind, ()) for kind in SINK_REFUSALS):
         reason = f"sink {name} needs no recovery, and moving it would lose or duplicate records"
-        raise refuse(words, reason, "Run `show` to see its position.")
+        raise refuse(words, reason, "Run `show --details` to see its position.")
 
 
 def _check_unpublished(opened: Opened, name: str, first: int, words: list[str]) -> None:

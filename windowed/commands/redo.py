@@ -97,7 +97,7 @@ def _range(text: str, words: list[str]) -> range:
     match = re.fullmatch(r"(\d{1,18})(?:\.\.(\d{1,18}))?", text)
     wanted = range(int(match[1]), int(match[2] or match[1]) + 1) if match else range(0)
     if not wanted or wanted[0] < 1:
-        remedy = "Pass the first and the last window, such as 3..7. `show` lists the windows."
+        remedy = "Pass the first and the last window, such as 3..7. `show --details` lists them."
         raise refuse(words, f"{text!r} is not a range of windows", remedy)
     return wanted
 

@@ -239,7 +239,7 @@ def test_show_and_reset(world, command):
     world.publish(names(0, 3))
     world.run()
     world.publish(names(2, 9))
-    shown = " ".join(command("show").split())
+    shown = " ".join(command("show", "--details").split())
     assert "3 messages read" in shown
     assert world.broker.password not in shown
     command("reset", "orders", "--to", "beginning", "--apply")

@@ -97,7 +97,7 @@ def test_the_tables_hold_the_same_as_text(
     monkeypatch.delenv("COLUMNS", raising=False)
     begin(world)
     capsys.readouterr()
-    assert command("show", world.locator) == 0
+    assert command("show", world.locator, "--details") == 0
     out = capsys.readouterr().out
     assert max(map(len, out.splitlines())) <= 80
     for text in ("continues with window 6", "log", "inputs", "sinks", "newest windows"):
@@ -117,7 +117,7 @@ def test_brackets_in_a_path_are_no_markup(
     monkeypatch.setenv("COLUMNS", "1000")
     world.folder("[bold]").mkdir()
     world.wiring["inputs"]["lines"] = "[bold]"
-    assert command("show", world.locator) == 0
+    assert command("show", world.locator, "--details") == 0
     assert "[bold]" in capsys.readouterr().out.replace("\n", "").replace(" ", "")
 
 

@@ -60,15 +60,15 @@ def test_show_tells_what_is_wrong_with_a_checkpoint(quick_folder: Path) -> None:
     begin_with_state(world)
     (newest,) = world.folder(KEPT).glob("*/checkpoints/000000000005.json")
     world.flip(newest)
-    shown = _output(world, "show")
+    shown = _output(world, "show", "--details")
     assert "replays window 5, then continues with window 6" in shown
     assert "cannot be read" in shown
     assert "usable for recovery" in shown
 
 
-def _output(world: FileWorld, verb: str) -> str:
+def _output(world: FileWorld, verb: str, *flags: str) -> str:
     with contextlib.redirect_stdout(io.StringIO()) as stream:
-        command(verb, world.locator)
+        command(verb, world.locator, *flags)
     return " ".join(stream.getvalue().split())
 
 
@@ -81,7 +81,7 @@ def test_show_of_a_pipeline_without_state_does_not_speak_of_it(
     capsys.readouterr()
     assert world.command("show", "--json") == 0
     assert "state" not in json.loads(capsys.readouterr().out)
-    assert world.command("show") == 0
+    assert world.command("show", "--details") == 0
     assert "checkpoints" not in capsys.readouterr().out
 
 
@@ -89,7 +89,7 @@ def test_show_before_the_first_checkpoint(capsys: pytest.CaptureFixture[str]) ->
     """There is a state, empty; and none is saved."""
     world = StateWorld("new", 1)
     assert _seen(world, capsys)["state"]["known_after"] == 0
-    assert world.command("show") == 0
+    assert world.command("show", "--details") == 0
     assert "none yet" in capsys.readouterr().out
 
 

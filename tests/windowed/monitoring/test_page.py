@@ -4,36 +4,20 @@ import json
 import os
 import secrets
 import shutil
-import subprocess
 from html.parser import HTMLParser
 from pathlib import Path
 
 import pytest
 
 from jdbc_sink import JdbcSink
-from tests.machine import absent
+from tests.browser import open_tab
 from tests.windowed.monitoring.jobs import build, lines_of, run, write
 from windowed import Refused
 from windowed.commands.app import main
 from windowed.monitoring import JsonLinesListener
-from windowed.testing.services.errors import ServiceUnavailable
-from windowed.testing.services.programs import find_program
 from windowlog.errors import KitError
 
 HISTORY = Path("log/.history.jsonl")
-FLAGS = [
-    "--headless",
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-first-run",
-    "--disable-background-networking",
-    "--disable-component-update",
-    "--disable-sync",
-    "--disable-dev-shm-usage",
-    "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND",
-    *(["--no-sandbox"] if os.geteuid() == 0 else []),
-]
 
 
 class Page(HTMLParser):
@@ -77,7 +61,7 @@ def test_dead_letters_and_ignored_rows_do_not_look_healthy():
     lines[0] |= {"written": {"shop": 800}, "counts": {"shop": counts}}
     rewrite_history(lines)
     text = show().text
-    assert "Health Dead letters Sinks set aside 700 rows" in text
+    assert "Rows Dead letters Sinks set aside 700 rows" in text
     assert "Dead letters of shop" in text
     assert "Rows ignored by shop" in text
     assert " 10 700 90 " in text
@@ -109,7 +93,7 @@ def test_a_failure_shows_until_a_run_succeeds():
     with pytest.raises(KeyError):
         run()
     text = show().text
-    assert "Health Last run failed KeyError" in text
+    assert "Health Last run failed It has failed with KeyError" in text
     assert "Sink out window 2 (1 behind the log)" in text
     assert "Caught up" not in text
     run(transform=lambda lines: lines.select(["value"]))
@@ -119,10 +103,11 @@ def test_a_failure_shows_until_a_run_succeeds():
 def test_a_run_without_an_end_is_active_and_later_silent():
     run()
     windows = lines_of(HISTORY)[:-1]
+    Path("log/.health").unlink()  # Version 0.4.0 kept only the history.
     rewrite_history(windows)
-    assert "Health Recently active It committed window 3" in show().text
+    assert "Health Working" in show().text
     rewrite_history(line | {"time": "2020-01-01T00:00:00Z"} for line in windows)
-    assert "Health No sign of life" in show().text
+    assert "Health Unknown It gives no sign of life" in show().text
 
 
 def test_a_run_that_dies_in_its_first_window_does_not_look_healthy():
@@ -175,7 +160,9 @@ def test_a_log_in_a_database_takes_its_history_from_a_listener():
     text = show(log=log).text
     assert "add --history FILE" in text
     assert "Newest windows in the log" in text
-    assert "Seconds by step" in show("--history", "events", log=log).text
+    text = show("--history", "events", log=log).text
+    assert "Seconds by step" in text
+    assert "Health Last run succeeded" in text
 
 
 @pytest.mark.parametrize("path", ["in", "missing/page.html"])
@@ -199,10 +186,6 @@ def test_a_password_in_the_locator_reaches_neither_errors_nor_the_page(emptied, 
 
 @pytest.mark.usefixtures("outside")
 def test_names_and_messages_stay_text_in_a_browser(tmp_path):
-    try:
-        chromium = find_program("chromium", packages=["chromium"])
-    except ServiceUnavailable as error:
-        absent(str(error))
     name, sink, folder = "</title><u>Ä &amp; {{ 1 }}", '" hidden="<script>1</script>', "<img alt=a>"
     names = {"name": name, "folder": folder}
     Path("in").rename(folder)
@@ -211,10 +194,10 @@ def test_names_and_messages_stay_text_in_a_browser(tmp_path):
     rewrite_history(line | {"written": {sink: 2}} for line in lines_of(HISTORY))
     Path("out.db").unlink()
     show(status=3, **names)
-    words = [f"--user-data-dir={tmp_path}/profile", "--dump-dom", (tmp_path / "page.html").as_uri()]
-    done = subprocess.run([chromium, *FLAGS, *words], capture_output=True, timeout=240, check=False)
-    assert done.returncode == 0, done.stderr
-    page = Page(done.stdout.decode())
+    with open_tab(tmp_path / "profile") as tab:
+        tab.visit((tmp_path / "page.html").as_uri())
+        tab.wait_for("Health")
+        page = Page(tab.evaluate("document.documentElement.outerHTML"))
     for text in (f"{name}: Refuses to start", f"Rows written to {sink}", folder, "windowed adopt"):
         assert text in page.text
     assert ("aria-label", f"Rows written to {sink}: at most 2") in page.attributes

@@ -97,7 +97,7 @@ def test_the_schema_is_shown_once_and_outlives_its_sample(job, capsys):
         assert job.run() == [{"id": str(number), "Full Name": "Bo", "note": 5}]
     widened = "Input orders: widened in the schema, to hold new values: note bigint\n"
     assert capsys.readouterr().err == widened
-    assert "id string, `Full Name` string" in job.command("show")
+    assert "id string, `Full Name` string" in job.command("show", "--details")
 
 
 @pytest.mark.parametrize(
