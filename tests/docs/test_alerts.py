@@ -17,7 +17,7 @@ from tests.windowed.monitoring.jobs import Heard
 from tests.windowed.monitoring.troubles import Troubled, build, following, skip_time
 from windowed.monitoring import PrometheusListener
 from windowed.testing.services import ServiceUnavailable
-from windowed.testing.services.programs import fetch_program
+from windowed.testing.services.programs import find_program
 
 [RULES] = re.findall(r"```yaml\n(.*?)```", (DOCS / "monitoring.md").read_text(), re.DOTALL)
 SCRAPE_EVERY_S = 240
@@ -29,9 +29,9 @@ STALLED = ["PipelineUnwell", "PipelineStuck", "PipelineFallsBehind"]
 def promtool(outside, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     try:
-        return fetch_program("promtool", package="prometheus")
+        return find_program("promtool", packages=["prometheus"])
     except ServiceUnavailable as error:
-        absent(f"promtool ({error})")
+        absent(str(error))
 
 
 class Attempts(Heard):

@@ -87,7 +87,7 @@ def test_a_full_load_is_repeated_at_the_interval(copy, monkeypatch):
 def test_a_stop_has_the_time_and_offers_a_command_with_the_flags(copy, pauses):
     flags = "--follow --every 1h --http 0 --log-format text"
     copy(ORDERS)
-    put("landing/b.csv", "id,item,colour\n3,pad,red\n")
+    put("landing/b.csv", "id,item\n3,pad\n4,cup,red,big\n")
     assert re.match(TIME, copy(f"{ORDERS} {flags}", 1))
     assert all(flags in command for command in copy.commands if command.startswith("copy"))
     assert not re.search(f"{TIME}.*windowed copy", copy.said)

@@ -15,12 +15,11 @@ import typer
 
 from windowed import commands
 from windowed.commands._only_copy import PipelineCommand
+from windowed.commands._service import error_text
 from windowed.own_packages import importing_own_packages
 from windowed.version import report
-from windowlog.access.urls import redacted
 from windowlog.caller import words
 from windowlog.discovery import module_names
-from windowlog.errors import KitError
 
 _HELP = """Copy data exactly once, and run, check, inspect or repair a pipeline.
 
@@ -105,10 +104,8 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
             _run(args=arguments, prog_name=program)
     except SystemExit as ended:
         return ended.code if isinstance(ended.code, int) else 0
-    except KitError as error:
-        typer.echo(str(error), err=True)
     except Exception as error:  # noqa: BLE001 (databases and disks raise their own)
-        typer.echo(f"{type(error).__name__}: {redacted(error)}", err=True)
+        typer.echo(error_text(error), err=True)
     finally:
         warnings.formatwarning = usual_format
     return 1

@@ -42,7 +42,7 @@ _LAST_EVENTS = ("failed", "interrupted", "ended")
 
 
 class HealthFile:
-    """One run's access to the file. Of two drivers, each may replace the other's report."""
+    """One run's access to the file."""
 
     def __init__(self, log_folder: Path) -> None:
         self.path = log_folder / HEALTH_FILE
@@ -69,10 +69,10 @@ class HealthFile:
         """Tell whether the file is the one that this run wrote last."""
         return self._file is not None and _is_at(self._file, self.path)
 
-    def has_other_writer(self) -> bool:
-        """Tell whether the file has the report of another driver that is still running."""
-        report = None if self.is_ours() else _read_report(self.path)
-        return report is not None and report.is_locked and not report.is_outdated
+    def read_running_driver(self) -> Health | None:
+        """Return the file's report if it is that of a driver that is still running."""
+        report = _read_report(self.path)
+        return _judge_report(report) if report is not None and report.is_locked else None
 
     def close(self) -> None:
         """Give up the lock."""
@@ -90,10 +90,6 @@ class _Report:
     health: Health
     time: datetime
     is_locked: bool
-
-    @property
-    def is_outdated(self) -> bool:
-        return datetime.now(UTC) - self.time > _OUTDATED_AFTER
 
 
 def read_health(log_folder: Path, pipeline: str) -> Health:
@@ -124,7 +120,7 @@ def _judge_report(report: _Report) -> Health:
             reason="Its process has gone without reporting an end.",
             advice="Start the job again. It continues after its last commit.",
         )
-    if report.health.is_running and report.is_outdated:
+    if report.health.is_running and datetime.now(UTC) - report.time > _OUTDATED_AFTER:
         return replace(
             report.health,
             state=JobState.STALLED,

@@ -143,19 +143,20 @@ class _Publisher:
     def _write_if_due(self, health: Health) -> None:
         if not self._may_write():
             return
-        # Readers add the time that has passed, so that alone is no news.
+        self.has_begun = True
+        # The start of a state is computed anew each time, and so it differs by microseconds.
         news = replace(health, since=None)
-        is_due = news != self._written or time.monotonic() - self._written_s >= REWRITE_EVERY_S
-        if self._file.has_other_writer():
-            # A second driver that is refused or ends must not hide the one that goes on.
-            is_due = is_due and self.has_recovered and health.is_running
-        elif not self._file.is_ours():
-            is_due = True
-        if is_due:
-            self.has_begun = True
+        if self._is_due(news):
             self._file.write(health)
             self._written = news
             self._written_s = time.monotonic()
+
+    def _is_due(self, news: Health) -> bool:
+        if self._file.is_ours():
+            return news != self._written or time.monotonic() - self._written_s >= REWRITE_EVERY_S
+        # Of two drivers, the first keeps the file, unless only the second gets anything done.
+        other = self._file.read_running_driver()
+        return other is None or (self.has_recovered and news.is_well and not other.is_well)
 
     def _may_write(self) -> bool:
         """Tell whether the folder is this job's. A mistaken start must leave no trace elsewhere."""

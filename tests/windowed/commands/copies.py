@@ -7,10 +7,9 @@ from io import StringIO
 from pathlib import Path
 from typing import NamedTuple
 
-from windowed.monitoring.health_file import HealthFile
-
 from windowed.commands.app import main
 from windowed.monitoring.health import Health
+from windowed.monitoring.health_file import HealthFile
 
 ORDERS = "shop.db-orders"
 SAVED = Path(".windowed", ORDERS, "job.py")

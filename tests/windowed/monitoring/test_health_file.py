@@ -1,11 +1,10 @@
 """What another process learns of a job's health from the log's folder."""
 
 import json
+from contextlib import closing
 from pathlib import Path
 
 import pytest
-from hypothesis import given, settings
-from hypothesis import strategies as st
 
 from tests.connectors.kafka.broker import until
 from tests.windowed.monitoring import troubles
@@ -108,7 +107,15 @@ def test_a_second_driver_does_not_hide_the_one_that_goes_on():
         assert read("orders").state == "up to date"
         second.sinks = pipeline.sinks
         second.run()
-        assert read("orders").state in ("up to date", "starting")
+        assert read("orders").state == "up to date"
+
+
+def test_a_driver_that_works_replaces_the_report_of_one_that_hangs():
+    LOG.mkdir()
+    with closing(HealthFile(LOG)) as hanging:
+        hanging.write(Health("orders", JobState.STALLED))
+        with troubles.following(troubles.build(troubles.Troubled())):
+            until(lambda: read("orders").state == "up to date")
 
 
 def test_a_new_service_shows_its_trouble_before_its_log_begins():
@@ -141,13 +148,10 @@ def test_an_unwritable_file_does_not_fail_the_run():
 
 def test_a_damaged_file_is_passed_over():
     run()
-    good = json.loads(FILE.read_text())
-    values = st.none() | st.floats() | st.text(max_size=3) | st.just("2020-01-01")
-
-    @settings(derandomize=True, max_examples=100, deadline=None, database=None)
-    @given(st.sampled_from(sorted(good)), values, st.none() | st.integers(0, 200))
-    def check(key, value, length):
-        FILE.write_text(json.dumps(good | {key: value})[:length])
+    text = FILE.read_text()
+    good = json.loads(text)
+    values = None, float("nan"), "x", "2020-01-01", {"lines": 1}
+    changed = [json.dumps(good | {key: value}) for key in good for value in values]
+    for damaged in ["", "[]", text[:50], *changed]:
+        FILE.write_text(damaged)
         assert read().state == "ended"
-
-    check()
