@@ -1,7 +1,7 @@
 """Listeners that export what a pipeline or job does. See docs/monitoring.md."""
 
-from windowed.monitoring.health import Health, JobState
+from windowed.monitoring.health import Health
 from windowed.monitoring.json_lines import JsonLinesListener
 from windowed.monitoring.prometheus import PrometheusListener
 
-__all__ = ["Health", "JobState", "JsonLinesListener", "PrometheusListener"]
+__all__ = ["Health", "JsonLinesListener", "PrometheusListener"]

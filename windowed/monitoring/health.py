@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
+from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
 from windowlog.values import Lag
 
@@ -17,12 +18,7 @@ DAMAGED_JSON = (ValueError, TypeError, KeyError, AttributeError, OverflowError)
 
 
 class JobState(StrEnum):
-    """What a job is doing. The first five are the states of a running job.
-
-    Example:
-        >>> print(JobState.UP_TO_DATE)
-        up to date
-    """
+    """What a job is doing. The first five are the states of a running job."""
 
     STARTING = "starting"
     WORKING = "working"
@@ -38,13 +34,14 @@ class JobState(StrEnum):
     UNKNOWN = "unknown"
 
 
+@known_arguments
 @dataclass(frozen=True)
 class Health:
     """A job's health at one moment. It has no rows and no secrets, so anybody may see it.
 
     Attributes:
         pipeline: The job's name.
-        state: What the job is doing.
+        state: What the job is doing. It equals a text such as "stalled"; see docs/monitoring.md.
         since: When that state began.
         reason: Why the job is not well, in full sentences.
         advice: What to do about it, in full sentences.

@@ -11,7 +11,7 @@ from tests.windowed.monitoring import troubles
 from tests.windowed.monitoring.jobs import build, lines_of, run, write
 from tests.windowed.snapshots import files
 from windowed import KitError, forever
-from windowed.monitoring import Health, JobState
+from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.health_file import HealthFile, read_health
 
 LOG = Path("log")
