@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 import typer
 
-from windowed.engine.run import Trigger, every
+from windowed.engine.pace import Trigger, every
 from windowed.monitoring.output import JsonOutput, adding_timestamps
 from windowed.monitoring.server import Endpoint, StatusSite, serving
 from windowed.pipeline import Pipeline
