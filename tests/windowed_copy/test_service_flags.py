@@ -34,7 +34,7 @@ def pauses(monkeypatch):
 
 
 def test_times_and_endpoints_are_read():
-    times = {"30": 30, "30s": 30, "500ms": 0.5, "1.5m": 90, "5min": 300, "2h": 7200, "1d": 86_400}
+    times = {"0": 0, "30s": 30, "500ms": 0.5, "1.5m": 90, "5min": 300, "2h": 7200, "1d": 86_400}
     assert {text: parse_interval(text).interval_s for text in times} == times
     assert parse_endpoint("9464") == ("127.0.0.1", 9464)
     for text in ("0.0.0.0:80", "localhost:80", "[::1]:80"):
@@ -44,7 +44,7 @@ def test_times_and_endpoints_are_read():
 @pytest.mark.parametrize(
     "flag",
     [
-        *(f"--every {text}" for text in ("0", "soon", "1M", "1w", "99999d")),
+        *(f"--every {text}" for text in ("-1", "soon", "1M", "1w", "99999d")),
         *(f"--http {text}" for text in ("localhost", ":80", "65536")),
         "--log-format xml",
     ],
@@ -66,6 +66,12 @@ def test_the_flags_continue_the_same_copy_and_every_keeps_it_running(copy, pause
     assert rows() == [*FIRST, (3, "pad")]
     events = [json.loads(line) for line in copy.said.splitlines()]
     assert [event["window_id"] for event in events if event["event"] == "window"] == [2]
+
+
+def test_a_backlog_does_not_wait_for_the_interval(copy, pauses):
+    put("landing/b.csv", "id,item\n3,pad\n")
+    assert "windows 1 to " in copy(f"{ORDERS} -s max_bytes_per_window=20 --every 1h")
+    assert rows() == [*FIRST, (3, "pad")]
 
 
 def test_a_full_load_is_repeated_at_the_interval(copy, monkeypatch):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Annotated, Any
 
 import typer
@@ -24,10 +24,11 @@ _ENDPOINT = re.compile(r"(?:(?:\[(?P<v6>[\w:.%]+)\]|(?P<name>[\w.-]+)):)?(?P<por
 
 def parse_interval(text: str) -> Trigger:
     """Return the trigger for a value of --every."""
-    try:
-        return every(parse_seconds(text) or 0)
-    except BadArgument as error:
-        raise typer.BadParameter("Pass a time above 0, such as 30s, 5m, 1h or 1d.") from error
+    seconds = parse_seconds(text)
+    if seconds is not None:
+        with suppress(BadArgument):
+            return every(seconds, catch_up=True)
+    raise typer.BadParameter("Pass a time such as 30s, 5m, 1h or 1d, or 0 for no pause.")
 
 
 def parse_endpoint(text: str) -> Endpoint:
@@ -58,7 +59,7 @@ def _declare_option(metavar: str, help_text: str, check: Callable[[str], object]
 
 
 Every = Annotated[
-    str, _declare_option("TIME", "Keep running, with a window every 30s, 5m or 1h.", parse_interval)
+    str, _declare_option("TIME", "Keep running, and catch up every 30s, 5m or 1h.", parse_interval)
 ]
 Http = Annotated[
     str,
