@@ -14,7 +14,13 @@ from tests.connectors.kafka.broker import until
 from tests.docs.blocks import DOCS
 from tests.machine import absent
 from tests.windowed.monitoring.jobs import Heard
-from tests.windowed.monitoring.troubles import Troubled, build, following, skip_time
+from tests.windowed.monitoring.troubles import (
+    Troubled,
+    build,
+    following,
+    short_intervals,  # noqa: F401 (a fixture)
+    skip_time,
+)
 from windowed.monitoring import PrometheusListener
 from windowed.testing.services import ServiceUnavailable
 from windowed.testing.services.programs import find_program
@@ -45,7 +51,6 @@ class Attempts(Heard):
 
 def scrape_job(trouble, monkeypatch):
     """Return each series' values over LENGTH_S. Times count from the start, as in promtool."""
-    monkeypatch.setattr("windowed.engine.run.STILL_IDLE_S", 0)
     source = Troubled()
     attempts = Attempts()
     registry = CollectorRegistry()

@@ -15,6 +15,7 @@ from tests.windowed.monitoring.troubles import (
     Troubled,
     build,
     following,
+    short_intervals,  # noqa: F401 (a fixture)
     skip_time,
 )
 from windowed import every
@@ -37,7 +38,6 @@ def metric(registry, name, **labels):
     ],
 )
 def test_trouble_shows_everywhere_until_it_ends(trouble, state, cause, monkeypatch):
-    monkeypatch.setattr("windowed.engine.run.STILL_IDLE_S", 0)
     source = Troubled()
     registry = CollectorRegistry()
     with following(build(source), PrometheusListener(registry=registry)) as run:

@@ -9,6 +9,7 @@ import pytest
 from tests.connectors.kafka.broker import until
 from tests.windowed.monitoring import troubles
 from tests.windowed.monitoring.jobs import build, lines_of, run, write
+from tests.windowed.monitoring.troubles import short_intervals  # noqa: F401 (a fixture)
 from tests.windowed.snapshots import files
 from windowed import KitError, forever
 from windowed.monitoring.health import Health, JobState

@@ -8,7 +8,13 @@ from http.client import HTTPConnection
 import pytest
 
 from tests.connectors.kafka.broker import until
-from tests.windowed.monitoring.troubles import PRIVATE, Troubled, build, following
+from tests.windowed.monitoring.troubles import (
+    PRIVATE,
+    Troubled,
+    build,
+    following,
+    short_intervals,  # noqa: F401 (a fixture)
+)
 from windowed.monitoring.server import Endpoint, StatusSite, serving
 
 ANY_PORT = Endpoint("127.0.0.1", 0)

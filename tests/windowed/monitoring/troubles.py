@@ -5,6 +5,8 @@ import time
 from contextlib import contextmanager
 from types import SimpleNamespace
 
+import pytest
+
 from tests.connectors.kafka.broker import until
 from windowed import Pipeline, RetryPolicy, forever
 from windowed.testing import ListSink, RowsInput
@@ -45,6 +47,15 @@ class Troubled(RowsInput):
     def _block(self):
         self.is_met.set()
         until(lambda: self.trouble is None)
+
+
+@pytest.fixture(autouse=True)
+def short_intervals(monkeypatch):
+    """Have the jobs of a module that imports this report and restart at once."""
+    monkeypatch.setattr("windowed.engine.run.STILL_IDLE_S", 0)
+    monkeypatch.setattr("windowed.engine.run.SIGNAL_POLL_S", 0.005)
+    monkeypatch.setattr("windowed.monitoring.monitor.LOOK_EVERY_S", 0.02)
+    monkeypatch.setattr("windowed.monitoring.monitor.REWRITE_EVERY_S", 0.05)
 
 
 def build(source, silence_timeout_s=0.04):
