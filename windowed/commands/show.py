@@ -181,7 +181,7 @@ def _read_reported(parts: Parts, history: Path | None) -> Status:
         events = list(read_events(path, parts.pipeline))
     except OSError as error:
         return Status(health, history_note=f"Cannot read {path}: {error.strerror}.")
-    if events and health.state is JobState.UNKNOWN:
+    if history is not None and health.state is JobState.UNKNOWN:
         health = health_from_events(events, parts.pipeline)
     note = f"Charts appear once this pipeline has recorded a window in {path}."
     return Status(health, events, history_note=note)

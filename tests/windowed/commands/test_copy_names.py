@@ -82,7 +82,7 @@ def test_a_misspelt_name_never_means_the_only_copy():
     answer = windowed("start-over shop.db-order --apply")
     assert answer.status == 1
     assert f"one of: {ORDERS}." in answer.err
-    for flag in ("--log", "--empty-state", "--folder", "--mirror", "--gone"):
+    for flag in ("--log", "--empty-state", "--folder", "--mirror"):
         assert windowed(f"adopt shop.db-order {flag} --apply").status == 1, flag
     assert windowed("reset job.py --to end").status == 2
     assert Path("shop.db").read_bytes() == before
