@@ -53,7 +53,7 @@ logger = logging.getLogger(__name__)
 Locator = Annotated[
     str,
     typer.Argument(
-        metavar="[PIPELINE]",
+        metavar="PIPELINE",
         help="A copy's name, a job's file, FILE.py:NAME or MODULE:NAME. Default: the only copy.",
     ),
 ]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 from windowed.commands._common import resolve_copy_name
@@ -15,7 +16,13 @@ from windowlog.log import WindowLog
 def health_in_log(log: WindowLog, pipeline: str) -> Health:
     """Return the health that the job keeps in its log's folder. The log need not be open."""
     folder = Path(log.storage.folder or "")
-    return read_health(folder, pipeline) if folder.is_absolute() else _not_local(pipeline)
+    if not folder.is_absolute():
+        return _not_local(pipeline)
+    health = read_health(folder, pipeline)
+    if health.state is JobState.UNKNOWN and not health.reason:
+        advice = "Run the job. If you have, read its output and check the working directory."
+        return replace(health, reason=f"No run has left a report in {folder}.", advice=advice)
+    return health
 
 
 def health_without_import(locator: str) -> Health | None:

@@ -111,12 +111,14 @@ def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> 
             # Counting a source of which nothing was read yet could take long.
             status = _check(status, parts, windows, measures_lag=health.last_commit is not None)
     except Exception as error:
-        if is_check_optional and isinstance(error, KitError) and error.passing:
-            typer.echo(f"The positions cannot be read just now. {error.summary}")
-            return status
         if not health.is_running:
             print_verdicts(_with_failed_check(status, parts, error))
-        raise
+        if details or not (isinstance(error, KitError) and error.passing):
+            raise
+        # The error's own remedy, a longer timeout in the job, would not change this wait.
+        typer.echo(f"The positions cannot be read just now. {error.summary} [{error.code}]")
+        typer.echo("Try again, or add --details, which waits as long as the connectors allow.")
+        raise typer.Exit(0 if is_check_optional else 1) from error
     if not health.is_running:
         print_verdicts(status)
     print_findings(status)
@@ -181,7 +183,7 @@ def _read_reported(parts: Parts, history: Path | None) -> Status:
         events = list(read_events(path, parts.pipeline))
     except OSError as error:
         return Status(health, history_note=f"Cannot read {path}: {error.strerror}.")
-    if history is not None and health.state is JobState.UNKNOWN:
+    if history and events and health.state is JobState.UNKNOWN:
         health = health_from_events(events, parts.pipeline)
     note = f"Charts appear once this pipeline has recorded a window in {path}."
     return Status(health, events, history_note=note)

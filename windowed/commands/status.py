@@ -27,7 +27,7 @@ _COLUMNS = ("NAME", "STATE", "LAST COMMIT", "ROWS", "LAG", "LAST ERROR")
 _Jobs = Annotated[
     list[str] | None,
     typer.Argument(
-        metavar="[PIPELINE]...",
+        metavar="PIPELINE",
         help="Copies' names or jobs' files. Default: every copy in this folder.",
         show_default=False,
     ),

@@ -64,7 +64,8 @@ def render(status: Status, window_count: int, *, is_live: bool = False) -> str:
         status=status,
         report=status.report,
         is_live=is_live,
-        verdicts=list_verdicts(status) | {"Speed": _speed(status)},
+        verdicts=list_verdicts(status),
+        speed=_speed(status),
         figures=list_figures(status),
         charts=_charts(status),
         windows=[event for event in newest if event.metrics][:window_count],
@@ -179,8 +180,9 @@ def _charts(status: Status) -> list[_Chart]:
     return charts
 
 
-def _figures(window: WindowMetrics) -> Iterable[tuple[str, Callable[[Any], str], int | None]]:
+def _figures(window: WindowMetrics) -> Iterable[tuple[str, Callable[[Any], str], float | None]]:
     for name, lag in window.lag.items():
+        yield f"Lag of input {name}, in time", span_text, lag.seconds
         yield f"Lag of input {name}, in records", _number_text, lag.records
         yield f"Lag of input {name}", size_text, lag.bytes
     yield "Rows read", _number_text, window.rows

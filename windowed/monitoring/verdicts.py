@@ -21,7 +21,6 @@ _DETAILS = {
     JobState.WORKING: "It is running, and is loading data.",
     JobState.UP_TO_DATE: "It is running, and waits for new data.",
     JobState.ENDED: "It is not running now.",
-    JobState.UNKNOWN: "No run has reported its health.",
 }
 
 
@@ -149,8 +148,8 @@ def _judge_check(status: Status) -> Verdict | None:
     if not health.is_well:
         return None
     if status.problems:
-        active = f" The job was last active {status.ago(health.since)}." if health.since else ""
-        return Verdict("warn", "Check incomplete", f"The error is below.{active}")
+        detail = f"The job's own state is '{health.state}'. The error of the check is below."
+        return Verdict("warn", "Check incomplete", detail)
     if not status.report["log"]["newest"]:
         return Verdict("plain", "Never run", f"There is no window in {status.report['folder']}.")
     if health.state is not JobState.ENDED:
@@ -181,7 +180,7 @@ def _judge_lag(status: Status) -> Verdict:
         if any(_is_growing(name, status.windows[-RECENT:]) for name in lags):
             detail = f"It grew over the last {RECENT} windows. {detail}"
             return Verdict("warn", f"{text} behind", detail)
-        return Verdict("plain", f"{text} behind", detail)
+        return Verdict("plain" if health.is_well else "warn", f"{text} behind", detail)
     if status.awaits_replay:
         return Verdict("plain", "Only logged windows left", detail)
     if unknown or not is_current:

@@ -161,5 +161,5 @@ def test_a_job_that_holds_its_duckdb_file_is_shown_as_well():
     ):
         process.stdout.readline()
         answer = windowed("show")
-    assert answer.status == 0
+    assert (answer.status, windowed("show --details").status) == (0, 0)
     assert re.match("Health: Working.* cannot be read just now.*shop.duckdb", answer.text)
