@@ -20,6 +20,7 @@ from windowed.commands.run import report
 from windowed.engine.run import forever
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
+from windowed.saved_copies import copy_name
 from windowed_copy.corrections import remove_start_over
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
@@ -302,7 +303,8 @@ def _save_job(job: JobFile, advisor: Advisor) -> list[str]:
         ]
     advisor.saved_job = job
     if is_new:
-        return [f"Other commands, such as `windowed show`, know this copy as {job.path}"]
+        name = copy_name(job.path)
+        return [f"Other commands, such as `windowed status`, know this copy as {name}"]
     return []
 
 

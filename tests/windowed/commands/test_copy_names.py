@@ -67,7 +67,7 @@ def test_each_command_loads_the_job_that_is_meant(line, saved_text, monkeypatch)
 
 
 def test_a_dry_run_prints_a_command_that_still_works_beside_a_second_copy():
-    copy()
+    assert f"know this copy as {ORDERS}\n" in copy().err
     answer = windowed("reset orders --to beginning")
     assert f"Using {ORDERS}" in answer.err
     copy("sqlite:///shop.db --table other --name second")
