@@ -90,7 +90,7 @@ def show(
         elif html is not None:
             status = _write_page(status, parts, window_count, html)
         else:
-            status = _check(status, parts, window_count, measures_lag=False)
+            status, _ = _check(status, parts, window_count)
     if as_json:
         typer.echo(json.dumps({**status.report, "health": status.health.to_json()}, indent=2))
     elif html is not None:
@@ -108,8 +108,10 @@ def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> 
     policy = _BESIDE_A_RUN if is_check_optional else IMPATIENT
     try:
         with nullcontext() if details else _waiting_briefly(policy):
+            status, opened = _check(status, parts, windows)
             # Counting a source of which nothing was read yet could take long.
-            status = _check(status, parts, windows, measures_lag=health.last_commit is not None)
+            if opened is not None and opened.facts.has_windows and not health.is_running:
+                status = _with_lag(status, opened)
     except Exception as error:
         if not health.is_running:
             print_verdicts(_with_failed_check(status, parts, error))
@@ -138,7 +140,9 @@ def _waiting_briefly(policy: RetryPolicy) -> Iterator[None]:
 def _write_page(status: Status, parts: Parts, windows: int, page: Path) -> Status:
     """Write the page even if the check fails, so that no older page still claims good health."""
     try:
-        status = _check(status, parts, windows, measures_lag=True)
+        status, opened = _check(status, parts, windows)
+        if opened is not None:
+            status = _with_lag(status, opened)
     except Exception as error:
         _save(page, render(_with_failed_check(status, parts, error), windows))
         raise
@@ -189,14 +193,14 @@ def _read_reported(parts: Parts, history: Path | None) -> Status:
     return Status(health, events, history_note=note)
 
 
-def _check(status: Status, parts: Parts, windows: int, *, measures_lag: bool) -> Status:
-    """Add what the log, the sinks and the sources say now."""
+def _check(status: Status, parts: Parts, windows: int) -> tuple[Status, Opened | None]:
+    """Add what the log and the sinks say. Also return the open pipeline, if it can start."""
     report, opened = _report(parts, windows)
     problems = [report["unfinished_redo"]["text"]] if "unfinished_redo" in report else []
     status = replace(status, report=report, problems=problems)
-    if opened is None or report["start"]["answer"] not in CAN_START:
-        return replace(status, refusal=report["start"]["text"])
-    return _with_lag(status, opened) if measures_lag and not status.health.is_running else status
+    if report["start"]["answer"] not in CAN_START:
+        return replace(status, refusal=report["start"]["text"]), None
+    return status, opened
 
 
 def _report(parts: Parts, windows: int) -> tuple[dict[str, Any], Opened | None]:

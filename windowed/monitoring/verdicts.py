@@ -166,17 +166,22 @@ def _judge_check(status: Status) -> Verdict | None:
 
 def _judge_lag(status: Status) -> Verdict:
     health = status.health
-    lags = status.lag or health.lag
+    # Only a running job knows for how long its data has been waiting.
+    measured = {} if health.is_running and health.lag else status.lag
+    lags = measured or health.lag
     if not lags:
         return Verdict("plain", "Unknown", "No input has reported its lag.")
-    is_current = bool(status.lag) or health.state is JobState.UP_TO_DATE
-    detail = "Measured at the sources just now." if status.lag else "As recorded by the job."
+    is_current = bool(measured) or health.state is JobState.UP_TO_DATE
+    detail = "Measured at the sources just now." if measured else "As recorded by the job."
     if not is_current:
         detail += " More may have arrived since."
     inputs = [source["name"] for source in status.report.get("inputs", ())]
     if unknown := [name for name in inputs if name not in lags]:
         detail += f" Unknown for {', '.join(unknown)}."
-    if text := lag_text(lags):
+    text = lag_text(lags)
+    if holds := " ".join(lag.held_back for lag in measured.values() if lag.held_back):
+        return Verdict("warn", f"{text} behind" if text else "Held back", holds)
+    if text:
         if any(_is_growing(name, status.windows[-RECENT:]) for name in lags):
             detail = f"It grew over the last {RECENT} windows. {detail}"
             return Verdict("warn", f"{text} behind", detail)

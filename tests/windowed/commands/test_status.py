@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from connectors import FileInput
 from jdbc_sink import JdbcSink
 from tests.windowed.commands.copies import ORDERS, copy, need_password, reporting, windowed
 from windowed.monitoring.health import JobState
@@ -132,6 +133,12 @@ def test_show_measures_what_came_after_the_last_run_and_keeps_its_tables_for_a_f
     assert not re.search("low-water|[{…│]", text)
     for flag in ("--details", "--windows 1"):
         assert "low-water mark" in windowed(f"show {flag}").out
+
+
+def test_show_says_what_holds_back_the_data_of_a_job_with_a_remote_log(monkeypatch):
+    copy("sqlite:///shop.db --table orders --log sqlite:///log.db")
+    monkeypatch.setattr(FileInput, "lag_behind", lambda *_: Lag(held_back="End the upload."))
+    assert "Lag: Held back. End the upload." in windowed("show").text
 
 
 def test_show_answers_while_the_target_is_away(monkeypatch):
