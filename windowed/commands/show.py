@@ -16,7 +16,6 @@ from windowed.commands._common import (
     Locator,
     Opened,
     exclusive_parts,
-    locate,
     open_input,
 )
 from windowed.commands._health import health_in_log, health_without_import
@@ -75,22 +74,22 @@ def show(
     and its mirror are synchronized, as at the start of a run.
     """
     is_text = html is None and not as_json
+    has_details = details or windows is not None
     window_count = _USUAL_WINDOWS if windows is None else windows
     try:
-        loaded = locate(pipeline)
+        with exclusive_parts(pipeline) as parts:
+            status = _read_reported(parts, history)
+            if is_text:
+                status = _show_text(status, parts, window_count, details=has_details)
+            elif html is not None:
+                status = _write_page(status, parts, window_count, html)
+            else:
+                status, _ = _check(status, parts, window_count)
     except NotLocated:
         # The job's file may lack only a password, which its health does not need.
         if is_text and (health := health_without_import(pipeline)):
             print_verdicts(Status(health))
         raise
-    with exclusive_parts(pipeline, loaded) as parts:
-        status = _read_reported(parts, history)
-        if is_text:
-            status = _show_text(status, parts, window_count, details=details or windows is not None)
-        elif html is not None:
-            status = _write_page(status, parts, window_count, html)
-        else:
-            status, _ = _check(status, parts, window_count)
     if as_json:
         typer.echo(json.dumps({**status.report, "health": status.health.to_json()}, indent=2))
     elif html is not None:

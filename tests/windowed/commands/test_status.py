@@ -55,7 +55,7 @@ def test_status_show_and_the_page_agree_on_every_state():
             assert (answer.cells[0][4] == "0 s") == (state == "up to date")
             text = windowed("show").text
             assert text.startswith(f"Health: {headline}.")
-            assert ("Caught up" in text) == (state == "up to date")
+            assert ("Caught up. As recorded" in text) == (state == "up to date")
             assert json.loads(windowed("show --json --html page").out)["health"]["state"] == state
             assert f"<title>copy-orders: {headline}<" in Path("page").read_text()
 
