@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -19,10 +20,16 @@ from jdbc_sink.errors import (
     DatabaseUnusable,
     TargetUnsuitable,
 )
-from windowlog.access.sql.server_errors import STILL_RUNNING, UNREACHABLE, Trouble, diagnose
-from windowlog.access.sql.servers import describe_engine, discard_connection
+from windowlog.access.sql.server_errors import (
+    STILL_RUNNING,
+    UNREACHABLE,
+    Trouble,
+    diagnose,
+    outage_of_unknown,
+)
+from windowlog.access.sql.servers import describe_engine, discard_connection, open_connection
 from windowlog.access.urls import redacted
-from windowlog.errors import BadArgument, KitError
+from windowlog.errors import BadArgument, KitError, Outage
 from windowlog.retry import Backoff, RetryPolicy
 
 if TYPE_CHECKING:
@@ -148,14 +155,14 @@ class Connections:
             holder = f"another session ({reason})"
             raise self._locked(holder, waited_s, trouble.remedy.rstrip(".")) from None
         if not trouble.transient:
-            raise self._unusable(reason, trouble.remedy) from None
+            raise self._unusable(reason, trouble.remedy).may_be(trouble.outage) from None
         raise DatabaseUnavailable(
             database=self.name,
             waited_s=waited_s,
             reason=reason,
             remedy=trouble.remedy,
             option=_waiting_option(),
-        ) from None
+        ).may_be(trouble.outage) from None
 
     @contextmanager
     def transaction(self, *, reads: bool = False) -> Iterator[Connection]:
@@ -214,14 +221,13 @@ class Connections:
     def _open(self) -> Connection:
         if self.missing and not self._engine.url.query:
             self._database.sessions.create_file(Path(str(self._engine.url.database)))
-        connection = self._engine.connect()
+        connection = open_connection(self._engine)
         try:
             flaw = self._database.sessions.check_settings(connection, self._schemas)
             if flaw is not None:
                 raise self._unusable(*flaw)
         except BaseException:
-            connection.invalidate()
-            connection.close()
+            discard_connection(connection)
             raise
         return connection
 
@@ -235,7 +241,13 @@ class Connections:
             self.raise_if_known(error)
             reason = _driver_message(error)
             remedy = _REMEDY_KEPT if self._keep else self._database.errors.remedy(reason)
-            raise self._unusable(reason, remedy) from self._cause(error)
+            raise self._unusable(reason, remedy).may_be(self._outage(error)) from self._cause(error)
+
+    def _outage(self, error: Exception) -> Outage | None:
+        if not self._database.in_file:
+            return outage_of_unknown(error)
+        has_folder = os.path.isdir(Path(self._engine.url.database or "").parent)
+        return None if has_folder else Outage.MISSING
 
     def _retry_on_lock(self, attempt: Callable[[], _Result]) -> _Result:
         """Repeat the attempt for as long as the retry policy allows waiting for a lock."""

@@ -169,7 +169,8 @@ class Committer:
                 " be created by hand (see docs/connecting.md), or put elsewhere with ledger_table=."
             )
             database, reason = error.values["database"], error.values["reason"]
-            raise DatabaseUnusable(database=database, reason=reason, remedy=remedy) from None
+            explained = DatabaseUnusable(database=database, reason=reason, remedy=remedy)
+            raise explained.may_be(error.outage) from None
 
     def hold(self, window: Window, staged: Staged, begun: Begun | None = None) -> None:
         """Advance the ledger and write the rows in one transaction; see `Sink.hold`.

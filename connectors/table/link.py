@@ -8,6 +8,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import CancelledError
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import TypeVar
 
@@ -15,11 +16,18 @@ import sqlalchemy as sql
 
 from connectors.table.errors import TableUnavailable, TableUnreadable
 from windowlog.access.sql.locating import KnownDatabase, locate_by_asking, locate_by_url
-from windowlog.access.sql.server_errors import STILL_RUNNING, UNREACHABLE, Trouble, diagnose
-from windowlog.access.sql.servers import describe_engine, discard_connection
+from windowlog.access.sql.server_errors import (
+    STILL_RUNNING,
+    UNREACHABLE,
+    Trouble,
+    diagnose,
+    outage_of_unknown,
+)
+from windowlog.access.sql.servers import describe_engine, discard_connection, open_connection
 from windowlog.access.urls import redacted
-from windowlog.errors import KitError
+from windowlog.errors import KitError, Outage
 from windowlog.retry import Backoff
+from windowlog.waiting import current_waits
 
 logger = logging.getLogger(__name__)
 
@@ -56,8 +64,7 @@ class Link:
         """Ask the server who it is, on a connection of its own, since this one may be streaming."""
         if not self._in_file:
             with suppress(Exception):  # A replay needs no source, and a read reports any trouble.
-                # The user's pool may have no second connection.
-                connection = sql.Connection(self.engine, self.engine.pool.recreate().connect())
+                connection = open_connection(self.engine, beside_pool=True)
                 try:
                     return locate_by_asking(connection)
                 finally:
@@ -93,7 +100,7 @@ class Link:
         self, action: str, work: Callable[[sql.Connection], _Result], *, commits: bool = False
     ) -> _Result:
         """Do repeatable work in a transaction, or raise TableUnavailable or TableUnreadable."""
-        backoff = Backoff(self._wait_s, self.name, logger, sleep=self._cancelled.wait)
+        backoff = Backoff(self._wait_s, self.name, logger, sleep=self._pause)
         while not self._cancelled.is_set():
             reused = self._connection is not None
             self._reading = ""
@@ -113,6 +120,10 @@ class Link:
                 self._pause_or_raise(backoff, trouble, action, reason.rstrip(" .!"))
         raise CancelledError
 
+    def _pause(self, seconds: float) -> None:
+        current_waits().check_pause(seconds)
+        self._cancelled.wait(seconds)
+
     @contextmanager
     def once(self, action: str) -> Iterator[sql.Connection]:
         """Lend the connection for work that cannot be repeated, and close it afterwards."""
@@ -123,7 +134,8 @@ class Link:
                 raise
             trouble, reason = self._trouble(error, reason), reason.rstrip(" .!")
             if not trouble.transient:
-                raise self.unreadable(action, reason, trouble.remedy) from None
+                refusal = self.unreadable(action, reason, trouble.remedy)
+                raise refusal.may_be(trouble.outage) from None
             raise self.unavailable(0, reason, trouble.remedy) from None
         finally:
             self.drop()
@@ -139,12 +151,12 @@ class Link:
     def _trouble(self, error: BaseException, reason: str) -> Trouble:
         if self._in_file:
             return _LOCKED if _FILE_BUSY.search(reason) else _UNKNOWN
-        return diagnose(error) or _UNKNOWN
+        return diagnose(error) or replace(_UNKNOWN, outage=outage_of_unknown(error))
 
     def _pause_or_raise(self, backoff: Backoff, trouble: Trouble, action: str, reason: str) -> None:
         if not trouble.transient:
             action = f"read {self._reading}" if self._reading else action
-            raise self.unreadable(action, reason, trouble.remedy)
+            raise self.unreadable(action, reason, trouble.remedy).may_be(trouble.outage)
         if self._reading and trouble is not UNREACHABLE:
             reason = f"{reason} (while reading {self._reading})"
         if not backoff.wait(reason):
@@ -169,8 +181,9 @@ class Link:
             # Connecting would create the file. A name with a colon is a URI or a service.
             is_path = self._in_file and ":" not in name.partition("/")[0]
             if is_path and not Path(name).expanduser().exists():
-                raise self.unreadable(action, "there is no such file", "Correct the path.")
-            self._connection = self.engine.connect()
+                refusal = self.unreadable(action, "there is no such file", "Correct the path.")
+                raise refusal.may_be(Outage.MISSING)
+            self._connection = open_connection(self.engine)
             self._set_up(self._connection)
         return self._connection
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -16,10 +15,12 @@ from windowlog.access.sql.server_errors import (
     Trouble,
     diagnose,
 )
+from windowlog.access.sql.servers import discard_connection, open_connection
 from windowlog.access.urls import redacted
-from windowlog.errors import StorageFailed, StorageUnsuitable
+from windowlog.errors import Outage, StorageFailed, StorageUnsuitable
 from windowlog.findings import Findings
 from windowlog.retry import Backoff
+from windowlog.waiting import current_waits
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine, Table
@@ -145,7 +146,9 @@ def _defect(connection: Connection, table: Table) -> tuple[str, str] | None:
 _SQLITE = {
     "SQLITE_BUSY": Trouble(True, "End the transaction that holds the file's lock."),
     "SQLITE_FULL": FULL,
-    "SQLITE_CANTOPEN": Trouble(False, "Create the file's folder, and let this user write to it."),
+    "SQLITE_CANTOPEN": Trouble(
+        False, "Create the file's folder, and let this user write to it.", outage=Outage.MISSING
+    ),
 }
 _NO_RIGHTS = Trouble(
     False,
@@ -216,6 +219,7 @@ class RecordTable:
         self._recent = _Recent()
         # Once the table was seen, its absence is an error instead of an empty log.
         self._seen = False
+        self._was_ever_seen = False
 
     def select(self, column: str, key: Mapping[str, str]) -> list[Any]:
         """Return a column of the rows with this key. Creates nothing."""
@@ -273,7 +277,7 @@ class RecordTable:
         """Disconnect. The next statement connects and checks the table again."""
         self._seen = False
         self._recent = _Recent()
-        self._disconnect(broken=False)
+        self._disconnect()
 
     def _retry(self, doing: str, key: Mapping[str, Any], work: Callable[[], _Result]) -> _Result:
         import sqlalchemy as sql
@@ -289,7 +293,8 @@ class RecordTable:
             record = f"{key['at_folder']}/{key.get('at_name', '')}".strip("/")
             reason = f"{doing} {record or 'the log'} failed ({cause})"
             if not trouble.transient:
-                raise StorageUnsuitable(where=self._where, reason=reason, remedy=trouble.remedy)
+                refusal = StorageUnsuitable(where=self._where, reason=reason, remedy=trouble.remedy)
+                raise refusal.may_be(trouble.outage)
             # Servers close idle connections, which must not fail even a run without patience.
             if was_connected and trouble is UNREACHABLE:
                 logger.info("Window log %s: %s; retrying", self._where, reason)
@@ -303,7 +308,7 @@ class RecordTable:
                 self._connection.commit()
         except BaseException:
             # After a failover, only a new connection reaches the new primary.
-            self._disconnect(broken=True)
+            self._disconnect()
             raise
         return result
 
@@ -332,7 +337,7 @@ class RecordTable:
     def _connect(self) -> Connection:
         if self._connection is not None:
             return self._connection
-        connection = self._connection = self._engine.connect()
+        connection = self._connection = open_connection(self._engine)
         # Reflection ignores an engine's map of schemas, so the statements must ignore it too.
         connection.execution_options(schema_translate_map=None)
         if self._dialect in ("postgresql", *_MYSQL):
@@ -341,6 +346,8 @@ class RecordTable:
         if self._dialect in _MYSQL:
             self._packet_bytes = connection.exec_driver_sql("SELECT @@max_allowed_packet").scalar()
         if self._dialect == "sqlite":
+            # Longer waits are left to `_retry`, where they can be interrupted.
+            connection.exec_driver_sql("PRAGMA busy_timeout = 250")
             # With FULL, a power cut can bring back the journal, which would undo the commit.
             connection.exec_driver_sql("PRAGMA synchronous = EXTRA")
         self._restore(connection)
@@ -368,21 +375,19 @@ class RecordTable:
             connection.commit()
             logger.warning("Window log %s: wrote %d lost record(s) again", self._where, len(lost))
 
-    def _disconnect(self, *, broken: bool) -> None:
-        import sqlalchemy as sql
-
+    def _disconnect(self) -> None:
+        """Close the connection. It has settings of its own, so it never returns to a pool."""
         connection, self._connection = self._connection, None
         self._cursors.clear()
         if connection is not None:
-            with suppress(sql.exc.DBAPIError), connection:
-                if broken:
-                    connection.invalidate()
+            discard_connection(connection)
 
     def _exists(self) -> bool:
         """Return whether the table exists, and check it when it is first seen."""
         if self._seen:
             return True
         if self._file is not None and not self._file.exists():
+            self._refuse_lost_folder(self._file.parent)
             return False
         connection = self._connect()
         if not connection.dialect.has_table(connection, self._table.name, self._table.schema):
@@ -391,7 +396,15 @@ class RecordTable:
             raise StorageUnsuitable(where=self._where, reason=defect[0], remedy=defect[1])
         self._warn_if_unsafe(connection)
         self._seen = True
+        self._was_ever_seen = True
         return True
+
+    def _refuse_lost_folder(self, folder: Path) -> None:
+        """Keep a service that restarts from taking an unmounted log for an empty one."""
+        if self._was_ever_seen and current_waits().is_service and not folder.exists():
+            remedy = "Mount or restore the folder."
+            error = StorageUnsuitable(where=self._where, reason="its folder is gone", remedy=remedy)
+            raise error.may_be(Outage.MISSING)
 
     def _warn_if_unsafe(self, connection: Connection) -> None:
         query = _UNSAFE_SETTING.get(self._dialect)
@@ -407,7 +420,7 @@ class RecordTable:
             connection.commit()
         except sql.exc.DBAPIError:
             # Another driver may have been faster. On PostgreSQL, IF NOT EXISTS fails then too.
-            self._disconnect(broken=True)
+            self._disconnect()
             if not self._exists():
                 raise
         self._exists()

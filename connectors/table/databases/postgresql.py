@@ -41,7 +41,7 @@ from windowlog.access.sql.databases.postgresql.catalog import PostgreSqlCatalog
 from windowlog.access.sql.databases.postgresql.types import PostgreSqlTypes
 from windowlog.access.sql.databases.types import ResultColumn
 from windowlog.access.threads import ThreadPool
-from windowlog.errors import KitWarning
+from windowlog.errors import KitWarning, Outage
 from windowlog.retry import Backoff
 
 # These last for one transaction, so they also work behind pgbouncer.
@@ -73,7 +73,7 @@ class PostgreSqlSession(Session):
                 "Read from the primary, or pass lag_s= with the seconds that the longest writing"
                 " transaction and the replication may take together.",
             )
-            raise error.fixed_by(WAITING)
+            raise error.fixed_by(WAITING).may_be(Outage.MISSING)
 
     def begin(self, connection: sql.Connection) -> None:
         """Fix how values are printed, and how long a lock is waited for."""

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-import selectors
 import tempfile
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from types import SimpleNamespace
 from typing import Any
 
@@ -53,33 +52,37 @@ def copy_in_pieces(driver: Any, select: str) -> Iterator[bytes | bytearray]:
 def copy_psycopg(driver: Any, statement: str, values: object) -> Iterator[bytearray]:
     """Yield pieces of whole rows. psycopg's own loop costs several times as much per row."""
     import psycopg
+    from psycopg import generators
 
     line = driver.pgconn
     text = psycopg.ClientCursor(driver).mogrify(statement, values)  # type: ignore[arg-type]
-    result = line.exec_(text.encode(driver.info.encoding))
+    line.send_query(text.encode(driver.info.encoding))
+    # All waiting is left to `driver.wait`, which notices a silent server.
+    result = driver.wait(generators.execute(line))[0]
     piece = bytearray(_FIRST_LINE)
     take = line.get_copy_data
-    with selectors.DefaultSelector() as socket:
-        socket.register(line.socket, selectors.EVENT_READ)
-        while result.status == psycopg.pq.ExecStatus.COPY_OUT:
+    while result.status == psycopg.pq.ExecStatus.COPY_OUT:
+        size, row = take(1)
+        while size > 0:
+            piece += row
             size, row = take(1)
-            while size > 0:
-                piece += row
-                size, row = take(1)
-            if size < 0:
-                result = line.get_result()
-            elif len(piece) >= PIECE_BYTES:
-                yield piece
-                piece = bytearray(_FIRST_LINE)
-            else:
-                socket.select()
-                line.consume_input()
+        if size < 0:
+            result = driver.wait(generators.fetch_many(line))[0]
+        elif len(piece) >= PIECE_BYTES:
+            yield piece
+            piece = bytearray(_FIRST_LINE)
+        else:
+            driver.wait(_until_ready(psycopg.waiting.Wait.R))
+            line.consume_input()
     if result.status != psycopg.pq.ExecStatus.COMMAND_OK:
         error = psycopg.errors.error_from_result(result, driver.info.encoding)
         raise error if error.sqlstate else psycopg.OperationalError(str(error))
-    while line.get_result() is not None:
-        pass
     yield piece
+
+
+def _until_ready(event: int) -> Generator[int, int, None]:
+    while not (yield event):
+        pass
 
 
 def copy_psycopg2(driver: Any, statement: str, values: object, parse: _Parse) -> None:

@@ -20,7 +20,7 @@ from jdbc_sink.databases.parts.transactions import (
 from windowlog.access.sql.databases.mysql.catalog import error_number
 from windowlog.access.sql.databases.names import TableName, execute
 from windowlog.access.sql.server_errors import diagnose
-from windowlog.access.sql.servers import discard_connection
+from windowlog.access.sql.servers import discard_connection, open_connection
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -142,7 +142,7 @@ class MySqlTransactions(Transactions):
     @contextmanager
     def newest_view(self, connection: Connection) -> Iterator[Connection]:
         """Open a second connection. A locking read of the ledger on the first would deadlock."""
-        second = connection.engine.connect()
+        second = open_connection(connection.engine)
         try:
             yield second
         finally:

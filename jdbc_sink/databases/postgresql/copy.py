@@ -6,7 +6,6 @@ encoded here and passed as bytes.
 
 from __future__ import annotations
 
-import selectors
 import struct
 from collections.abc import Iterable, Iterator
 from typing import Any
@@ -61,18 +60,16 @@ def _copy(
         else:
             with cursor.copy(statement) as copy:
                 for piece in pieces:
-                    _drain(driver.pgconn)
+                    _drain(driver)
                     copy.write(piece)
         return int(cursor.rowcount)
 
 
-def _drain(libpq: Any) -> None:
+def _drain(driver: Any) -> None:
     """Wait until all is sent. libpq would buffer whatever the server cannot take yet."""
-    while libpq.flush():
-        with selectors.DefaultSelector() as selector:
-            selector.register(libpq.socket, selectors.EVENT_READ | selectors.EVENT_WRITE)
-            selector.select()
-        libpq.consume_input()
+    from psycopg import generators
+
+    driver.wait(generators.send(driver.pgconn))
 
 
 class _Psycopg2File:

@@ -19,6 +19,7 @@ from jdbc_sink.databases.parts.transactions import (
 from jdbc_sink.databases.postgresql.sessions import driver_of
 from windowlog.access.sql.databases.names import TableName, execute
 from windowlog.access.sql.databases.postgresql.catalog import ask_about_table, table_query
+from windowlog.access.sql.watching.engines import pooled_label
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -33,6 +34,10 @@ SELECT set_config('lock_timeout', '{wait_ms}', true), set_config('extra_float_di
     set_config('tcp_keepalives_interval', '10', true),
     CASE current_setting('synchronous_commit')
     WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END
+"""
+# Behind a pooler, only this shows which session has the transaction. A name has at most 63 bytes.
+_LABEL = """,
+set_config('application_name', left(current_setting('application_name'), 40) || ' {label}', true)
 """
 _TRANSACTION_ID = "SELECT CAST(pg_current_xact_id() AS text)"
 # libpq's PQTRANS_INERROR
@@ -68,7 +73,9 @@ class PostgreSqlTransactions(Transactions):
     def begin(self, connection: Connection, lock_wait_s: float) -> None:
         """Limit lock waits and make the commit durable, for this transaction only."""
         wait_ms = math.ceil(min(max(lock_wait_s * 1000, 1), _TIMEOUT_MS_MAX))  # 0 waits forever
-        execute(connection, _BEGIN.format(wait_ms=wait_ms))
+        label = pooled_label(connection)
+        statement = _BEGIN + _LABEL if label else _BEGIN
+        execute(connection, statement.format(wait_ms=wait_ms, label=label))
 
     def widest_window_bytes(self, connection: Connection) -> int:
         """Stay well within the timeouts, and within the limit on the files of a sort."""

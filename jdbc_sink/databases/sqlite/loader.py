@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import os
+import sqlite3
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pyarrow
+import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.loader import RELATION, Loader
 from jdbc_sink.databases.sqlite.times import shorten_times, shortened_sql
@@ -17,6 +20,14 @@ from windowlog.access.sql.databases.sqlite.types import SHORT_TIMES
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
+
+# Inserting this much takes about as long as the sink waits for a lock.
+UNWRITTEN_BYTES_MAX = 256 * 2**20
+_PAGES = """
+SELECT file, journal_mode, page_count, page_size
+FROM pragma_database_list, pragma_journal_mode, pragma_page_count, pragma_page_size
+WHERE name = 'main'
+"""
 
 
 class SqliteLoader(Loader):
@@ -64,10 +75,23 @@ class SqliteLoader(Loader):
 
 def _insert(connection: Connection, batches: Iterable[pyarrow.RecordBatch], table: str) -> int:
     taken = 0
-    for batch in batches:
+    for number, batch in enumerate(batches):
+        if number:
+            _refuse_unwritten_pages(connection)
         names = ", ".join(quote(connection, name) for name in batch.schema.names)
         marks = ", ".join("?" * batch.num_columns)
         if rows := list(zip(*map(sqlite_values, batch.columns), strict=True)):
             statement = f"INSERT INTO {table} ({names}) VALUES ({marks})"
             taken += connection.exec_driver_sql(statement, rows).rowcount
     return taken
+
+
+def _refuse_unwritten_pages(connection: Connection) -> None:
+    """Fail before the rows fill the memory, where SQLite keeps them while a reader has the file."""
+    file, journal, pages, page_bytes = execute(connection, _PAGES).one()
+    cached_pages = execute(connection, "PRAGMA cache_spill").scalar_one()
+    if not (file and cached_pages) or journal == "wal":
+        return
+    if (pages - cached_pages) * page_bytes - os.path.getsize(file) > UNWRITTEN_BYTES_MAX:
+        cause = sqlite3.OperationalError("database is locked by a reader")
+        raise sql.exc.OperationalError(None, None, cause)

@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.parts.transactions import Transactions
+from windowlog.access.sql.watching.engines import hook_dialect
+from windowlog.access.urls import redacted
+from windowlog.waiting import pause, waiting_for
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
+
+_COMMIT_WAIT = "windowed_commit_wait"
+_READER_POLL_S = 0.01
 
 
 class SqliteTransactions(Transactions):
@@ -29,8 +35,8 @@ class SqliteTransactions(Transactions):
             driver.execute("ROLLBACK")
         driver.execute("PRAGMA busy_timeout = 0")
         driver.execute("BEGIN IMMEDIATE")
-        # COMMIT has to wait for readers, unless the journal is wal.
-        driver.execute(f"PRAGMA busy_timeout = {int(lock_wait_s * 1000)}")
+        connection.info[_COMMIT_WAIT] = redacted(connection.engine.url.database), lock_wait_s
+        hook_dialect(connection.dialect, "do_commit", _commit_after_readers)
 
     @contextmanager
     def guard(self, connection: Connection) -> Iterator[None]:
@@ -52,6 +58,28 @@ class SqliteTransactions(Transactions):
         finally:
             with suppress(sqlite3.ProgrammingError):  # closed
                 driver.set_authorizer(None)
+
+
+def _commit_after_readers(commit: Callable[[Any], None], pooled: Any) -> None:
+    """Wait for readers, as a COMMIT must unless the journal is wal.
+
+    SQLite's own waiting cannot be interrupted. A COMMIT that fails as busy leaves its transaction
+    open, and keeps new readers out.
+    """
+    if _COMMIT_WAIT not in pooled.info:
+        commit(pooled)
+        return
+    file, limit_s = pooled.info[_COMMIT_WAIT]
+    with waiting_for(file, "the commit is waiting for the file's readers") as wait:
+        while True:
+            try:
+                commit(pooled)
+                return
+            except sqlite3.OperationalError as error:
+                is_busy = "database is locked" in str(error) and pooled.in_transaction
+                if not is_busy or wait.elapsed_s >= limit_s:
+                    raise
+            pause(_READER_POLL_S)
 
 
 def _in_transaction(driver: Any) -> bool:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import socket
 import ssl
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from importlib import import_module
 from typing import Any
+
+from windowlog.access.sql.watching.drivers import WATCHES, connect_in_time
+from windowlog.access.sql.watching.mysql import PyMySqlWatch
 
 # A server that vanished is noticed after minutes instead of two hours. The probes also keep an
 # idle connection in the tables of firewalls and load balancers.
@@ -28,17 +31,36 @@ class Login:
         self.options = options
 
     def connect(self) -> Any:
-        """Return a new DB-API connection."""
+        """Return a new DB-API connection, which is given up if its server falls silent."""
         driver = import_module(self.driver)
-        if self.driver != "pymysql":
+        if self.driver not in WATCHES:
             return driver.connect(*self.arguments, **self.options)
-        if "," in self.options.get("host", ""):
-            return _first_writable(driver, self.options)
-        return _connect_mysql(driver, dict(self.options))
+        plain = connect_pymysql if self.driver == "pymysql" else driver.connect
+        # In the user's engine, the end of a password with an @ may have become part of the host.
+        what = str(self.options.get("host", "the database")).rpartition("@")[2]
+
+        def connect_to(place: dict[str, Any]) -> Any:
+            """Connect with these options in place of the login's."""
+            return connect_in_time(self.driver, plain, self.arguments, self.options | place, what)
+
+        with ExitStack() as opened:
+            connection = opened.enter_context(closing(connect_to({})))
+            watch = WATCHES[self.driver](connection, what)
+            watch.allow_long_statements(lambda place: closing(connect_to(place)))
+            opened.pop_all()
+        return connection
 
     def try_out(self) -> None:
         """Connect and disconnect, or raise the driver's error."""
         self.connect().close()
+
+
+def connect_pymysql(**options: Any) -> Any:
+    """Like PyMySQL's `connect`, with several hosts and the modes of TLS."""
+    driver = import_module("pymysql")
+    if "," in options.get("host", ""):
+        return _first_writable(driver, options)
+    return _connect_mysql(driver, options)
 
 
 def _first_writable(driver: Any, options: dict[str, Any]) -> Any:
@@ -75,9 +97,7 @@ def _connect_mysql(driver: Any, options: dict[str, Any]) -> Any:
     if isinstance(options.get("password"), str):
         # PyMySQL would use Latin-1, unlike the client that set the password.
         options["password"] = options["password"].encode()
-    # PyMySQL's connect_timeout ends before the server's greeting, so a hung server would block it.
-    connection = driver.connect(**options | {"read_timeout": options.get("connect_timeout")})
-    connection._read_timeout = options.get("read_timeout")
+    connection = PyMySqlWatch.connect(driver.connect, options)
     if mode not in ("DISABLED", "PREFERRED") and not isinstance(connection._sock, ssl.SSLSocket):
         # Old versions of PyMySQL fall back to plain text.
         connection.close()

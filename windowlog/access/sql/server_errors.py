@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
+from windowlog.errors import Outage
+
 
 class PasswordUnavailable(ConnectionError):
     """The user's password function failed."""
@@ -18,11 +20,13 @@ class Trouble:
         transient: It may pass without anybody's help.
         remedy: What the user should do, in full sentences.
         lock: The server has already waited for another session's lock.
+        outage: It is a mistake at a run's start, but an outage once the run has worked.
     """
 
     transient: bool
     remedy: str
     lock: bool = False
+    outage: Outage | None = None
 
 
 # The reason for a wait inside a statement, which has no error yet.
@@ -31,9 +35,12 @@ UNREACHABLE = Trouble(True, "Check the host and the port, and that the server is
 READ_ONLY = Trouble(
     True,
     "The server is read-only, as a replica is. Point the URL at the primary, or list all hosts.",
+    outage=Outage.MISSING,
 )
 CROWDED = Trouble(True, "Close other connections, or raise the server's limit on connections.")
 FULL = Trouble(True, "Free disk space or memory on the server.")
+DISK = Trouble(True, "Check the server's disks and its log.")
+OLD_SNAPSHOT = Trouble(True, "If this repeats, raise the server's old_snapshot_threshold.")
 CONFLICT = Trouble(
     True, "Another transaction changed the same rows. If this repeats, find the other writer."
 )
@@ -56,15 +63,20 @@ TOO_SLOW = Trouble(
 )
 NO_PASSWORD = Trouble(True, "Check the password function and the service that it asks.")
 LOGIN = Trouble(
-    False, "Check the user and the password, and that the server admits this user from this host."
+    False,
+    "Check the user and the password, and that the server admits this user from this host.",
+    outage=Outage.LOGIN,
 )
 PASSWORD_MISSING = Trouble(
     False,
     "No password was sent. Put it in the URL, or set PGPASSWORD (PostgreSQL) or MYSQL_PWD (MySQL,"
     " MariaDB). A sink's password= does not apply to the log, which needs"
     " log=DatabaseStorage(url, password=…).",
+    outage=Outage.LOGIN,
 )
-NO_DATABASE = Trouble(False, "Check the database's name in the URL, or create the database.")
+NO_DATABASE = Trouble(
+    False, "Check the database's name in the URL, or create the database.", outage=Outage.MISSING
+)
 NO_SCHEMA = Trouble(False, "Create the schema and grant this user USAGE on it, or name another.")
 RIGHTS = Trouble(False, "Grant this user the missing right; docs/connecting.md lists the rights.")
 TEMPORARY_RIGHT = Trouble(False, "Grant this user CREATE TEMPORARY TABLES on the database.")
@@ -84,15 +96,17 @@ _DATABASE_DENIED = 1044
 # Each trouble with PostgreSQL's SQLSTATEs or their classes, and MySQL's error numbers.
 _CODES: tuple[tuple[Trouble, tuple[str, ...], tuple[int, ...]], ...] = (
     (UNREACHABLE, ("08", "57P"), (0, 1047, 1053, 1158, 1159, 1160, 1161, 1927, 4031)),
-    (UNREACHABLE, (), (2002, 2003, 2005, 2006, 2013, 2055)),
+    (UNREACHABLE, ("40003",), (1152, 1154, 1156, 1184, 2002, 2003, 2005, 2006, 2013, 2055)),
     (READ_ONLY, ("25006",), (1290, 1792, 1836)),
-    (CROWDED, ("53300",), (1040, 1203, 1226)),
+    (CROWDED, ("53300",), (1040, 1135, 1203, 1226)),
     (FULL, ("53",), (1021, 1037, 1041, 1114)),
+    (DISK, ("58030",), ()),
+    (OLD_SNAPSHOT, ("72000",), ()),
     (CONFLICT, ("40001", "40P01"), (1020, 1213, 1412, 3101)),
     (LOCKED_POSTGRESQL, ("55P03",), ()),
     (LOCKED_MYSQL, (), (1205,)),
     (TOO_SLOW, ("57014", "25P03", "25P04"), (1317, 1969, 3024)),
-    (LOGIN, ("28",), (1045, 1130, 1698, 1820, 1862, 3118, 4151)),
+    (LOGIN, ("28",), (1045, 1129, 1130, 1698, 1820, 1862, 3118, 4151)),
     (NO_DATABASE, ("3D000",), (1046, 1049)),
     (NO_SCHEMA, ("3F000",), ()),
     (RIGHTS, ("42501",), (_DATABASE_DENIED, 1142, 1143, 1227, 1370)),
@@ -102,7 +116,7 @@ _CODES: tuple[tuple[Trouble, tuple[str, ...], tuple[int, ...]], ...] = (
 # libpq reports no SQLSTATE for a failed connection, and PyMySQL one number for all of them.
 _WORDS = (
     (LOGIN, "authentication failed|no password supplied|pg_hba|not permitted to log|no such user"),
-    (LOGIN, 'role ".*" does not exist'),
+    (LOGIN, 'role ".*" does not exist|init_connect command failed'),
     (NO_DATABASE, 'database ".*" does not exist|no such database'),
     (RIGHTS, "permission denied for"),
     (TLS, "certificate|does not support SSL|private key|channel binding"),
@@ -130,6 +144,14 @@ def diagnose(error: BaseException) -> Trouble | None:
     if found is None and getattr(error, "connection_invalidated", False):
         return UNREACHABLE
     return found
+
+
+def outage_of_unknown(error: BaseException) -> Outage | None:
+    """Classify an error that `diagnose` does not know, such as one of another driver.
+
+    An error without a statement is one of connecting. It could be a refused login.
+    """
+    return Outage.LOGIN if getattr(error, "statement", "") is None else None
 
 
 def _by_code(error: BaseException) -> Trouble | None:

@@ -17,10 +17,12 @@ from windowlog.access.sql.login import (
     KEEPALIVE_INTERVAL_S,
     UNACKNOWLEDGED_MS,
     Login,
+    connect_pymysql,
 )
 from windowlog.access.sql.oracle_urls import WALLET_ONLY, descriptor_place
 from windowlog.access.sql.server_errors import PasswordUnavailable
 from windowlog.access.sql.server_urls import server_url
+from windowlog.access.sql.watching.engines import connect_watched, note_closing
 from windowlog.access.urls import redacted
 from windowlog.errors import BadArgument
 
@@ -31,6 +33,7 @@ __all__ = [
     "Password",
     "describe_engine",
     "discard_connection",
+    "open_connection",
     "server_engine",
     "server_url",
     "task_login",
@@ -99,12 +102,8 @@ def server_engine(
         _ask_at_each_connection(engine, password)
     if engine.driver == "pymysql":
         # Unlike a listener that connects, this lets later listeners change the arguments.
-        engine.dialect.connect = _connect_pymysql  # type: ignore[method-assign]
+        engine.dialect.connect = connect_pymysql  # type: ignore[method-assign, assignment]
     return engine
-
-
-def _connect_pymysql(*arguments: Any, **options: Any) -> Any:
-    return Login("pymysql", arguments, options).connect()
 
 
 def _bad_password(allowed: str) -> BadArgument:
@@ -222,7 +221,7 @@ def task_login(engine: Engine) -> Login | None:
     # Only a listener sees `connect_args` and what the user's own listeners add.
     event.listen(engine, "do_connect", capture)
     try:
-        engine.pool.recreate().connect().invalidate()
+        discard_connection(open_connection(engine, beside_pool=True))
         return None
     except _Captured as captured:
         login: Login = captured.args[0]
@@ -260,8 +259,29 @@ def _found_by_libpq(engine: Engine, login: Login) -> dict[str, str]:
     return {name: value for name, value in found.items() if value and not login.options.get(name)}
 
 
+def open_connection(engine: Engine, *, beside_pool: bool = False) -> Connection:
+    """Connect so that no request waits for ever. End the connection with `discard_connection`.
+
+    A request to a silent server fails as on a broken connection, or raises Stopped. With
+    `beside_pool`, the connection is a new one, since the user's pool may have none to spare.
+    """
+    import sqlalchemy as sql
+
+    def connect() -> Connection:
+        """Take the connection from the engine."""
+        if beside_pool:
+            return sql.Connection(engine, engine.pool.recreate().connect())
+        return engine.connect()
+
+    if engine.dialect.name in ("duckdb", "sqlite"):
+        return connect()
+    return connect_watched(engine, connect, describe_engine(engine))
+
+
 def discard_connection(connection: Connection) -> None:
     """Close a connection, even a broken one, without returning it to its pool. Never raises."""
+    with suppress(Exception):
+        note_closing(connection)
     with suppress(Exception):
         connection.invalidate()
     with suppress(Exception):

@@ -1,0 +1,1 @@
+"""Keeps every connection to a database server from waiting for ever."""
