@@ -34,6 +34,8 @@ Reconnect = Callable[[dict[str, Any]], AbstractContextManager[Any]]
 _INQUIRIES_PER_TIMEOUT = 10
 _LONGEST_INQUIRY_PAUSE_S = 6.0
 _INQUIRY_PAUSE_AT_STOP_S = STOP_GRACE_S / 5
+# A login and a query take their time on a busy server, however short the silence timeout is.
+_SHORTEST_INQUIRY_TIMEOUT_S = 4.0
 # How long a connection that is given up waits for the end of its session.
 _ENDING_S = 0.5
 
@@ -247,7 +249,7 @@ class _Silence:
     def _new_answer(self, inquirer: _Inquirer) -> Activity | None:
         """Start an inquiry if one is due, or return the answer of one that has just ended."""
         now_s = time.monotonic()
-        timeout_s = self._waits.silence_timeout_s
+        timeout_s = max(self._waits.silence_timeout_s, _SHORTEST_INQUIRY_TIMEOUT_S)
         inquiry = self._inquiry
         if inquiry is None and now_s - self._asked_s >= self._pause_s():
             # A pooler may have queued the statement for a while before it began.

@@ -1,0 +1,367 @@
+"""Requests without an answer: which are given up, which go on, and what a stop does to them."""
+
+import socket
+import sqlite3
+import subprocess
+import sys
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager
+from dataclasses import replace
+from functools import partial
+
+import pyarrow
+import pytest
+import sqlalchemy
+
+from connectors.table.databases.postgresql_copy import copy_in_pieces
+from jdbc_sink.databases.mysql import load
+from jdbc_sink.databases.postgresql import copy
+from tests.jdbc_sink.connecting.conftest import WORD, User, changed, either, numbers, wait_until
+from tests.pgbouncer import pooled
+from tests.proxy import LIMIT_S, Proxy
+from tests.servers import ask, connect, run
+from windowed.testing.sink_story import SCHEMA, hold
+from windowlog.access.sql.servers import (
+    discard_connection,
+    open_connection,
+    server_engine,
+    task_login,
+)
+from windowlog.access.sql.watching.drivers import WATCHES
+from windowlog.access.sql.watching.sessions import Activity, MySqlSession, PostgreSqlSession
+from windowlog.caller import calling
+from windowlog.errors import NotHeld
+from windowlog.spark.shipping import pickled
+from windowlog.waits import Stopped, Waits
+
+SHORT_S = 0.1
+LONG_S = 0.5
+SCHEMES = {"psycopg": "postgresql", "psycopg2": "postgresql", "pymysql": "mysql"}
+each_driver = pytest.mark.parametrize(
+    ("server_url", "driver"),
+    [("postgresql", "psycopg"), ("postgresql", "psycopg2"), ("mariadb", "pymysql")],
+    indirect=["server_url"],
+)
+
+
+def using(driver, url):
+    return changed(url, drivername=f"{SCHEMES[driver]}+{driver}")
+
+
+def sleeping(url):
+    return either(url, f"SELECT pg_sleep({LONG_S})", f"SELECT sleep({LONG_S})")
+
+
+@pytest.fixture
+def waits():
+    with calling(waits=(waits := Waits(threading.Event()))):
+        yield waits
+    assert not waits._open
+
+
+@pytest.fixture
+def opened():
+    with ExitStack() as stack:
+
+        def open_one(given, **options):
+            connection = open_connection(server_engine(given, **options))
+            stack.callback(discard_connection, connection)
+            return connection
+
+        yield open_one
+
+
+@contextmanager
+def once_waiting(waits, reason, action):
+    """Act in another thread as soon as the run's health would give this reason."""
+
+    def act():
+        wait_until(lambda: any(reason in wait.reason for wait in waits._open.copy()))
+        action()
+
+    with ThreadPoolExecutor() as pool:
+        acting = pool.submit(act)
+        yield
+        acting.result()
+
+
+@pytest.fixture
+def stop(waits, monkeypatch):
+    """Stops the run with little grace. Until then, the server is asked at every opportunity."""
+    monkeypatch.setattr("windowlog.waits.STOP_GRACE_S", SHORT_S)
+    monkeypatch.setattr("windowlog.access.sql.watching.watch._LONGEST_INQUIRY_PAUSE_S", 0)
+    return waits.stop.set
+
+
+@pytest.fixture
+def impatient(monkeypatch):
+    """Gives requests, but not new connections, a short timeout."""
+    check = Waits.check_request
+
+    def check_request(waits, wait):
+        is_request = wait.reason == "no answer yet" and any(
+            shown.reason in (Activity.IDLE.value, Activity.GONE.value)
+            for shown in waits._open.copy()
+        )
+        check(replace(waits, silence_timeout_s=SHORT_S) if is_request else waits, wait)
+
+    monkeypatch.setattr(Waits, "check_request", check_request)
+    monkeypatch.setattr("windowlog.access.sql.watching.watch._LONGEST_INQUIRY_PAUSE_S", 0)
+
+
+# ----------------------------------------------------------------------------
+# Silence
+
+
+def recovers(story, proxy, sign, url):
+    story.sink.prepare(SCHEMA)
+    window = story.window()
+    proxy.let_pass(b"UPDATE window_ledger")
+    proxy.pause_before(sign)
+    with pytest.raises(NotHeld, match="no answer for"):
+        hold(story.sink, window, (WORD, 1))
+    hold(story.sink, window, (WORD, 1))
+    return numbers(url) == [1]
+
+
+@each_driver
+@pytest.mark.usefixtures("waits", "impatient")
+def test_the_session_of_a_lost_commit_is_ended(server_url, driver, proxy, user, story_on):
+    url = changed(using(driver, proxy.url), username=user.name, password=user.password)
+    engine = sqlalchemy.create_engine(url, pool_size=1, max_overflow=0)
+    engine.connect().close()
+    assert recovers(story_on(engine), proxy, b"COMMIT", server_url)
+
+
+@pytest.mark.usefixtures("impatient")
+def test_pgbouncer_hides_neither_silence_nor_work(
+    postgresql, postgresql_url, story_on, opened, waits
+):
+    with pooled(postgresql, postgresql_url) as url, Proxy(url) as proxy, connect(url) as other:
+        run(other, "BEGIN")
+        assert recovers(story_on(proxy.url), proxy, WORD.encode(), postgresql_url)
+        run(other, "COMMIT")
+        connection = opened(url)
+        waits.silence_timeout_s = SHORT_S
+        connection.exec_driver_sql(sleeping(url))
+
+
+def test_a_session_is_ended_once_its_server_is_back(server_url, proxy, opened, waits):
+    ask(server_url, "CREATE TABLE words (n int PRIMARY KEY)")
+    connection = opened(proxy.url)
+    connection.exec_driver_sql("INSERT INTO words VALUES (1)")
+    proxy.pause_before(b"ROLLBACK")
+    proxy.refusing = True
+    waits.silence_timeout_s = SHORT_S
+    with pytest.raises(sqlalchemy.exc.OperationalError, match="no answer for"):
+        connection.rollback()
+    discard_connection(connection)
+    proxy.refusing = False
+    waits.silence_timeout_s = LIMIT_S
+    opened(proxy.url).exec_driver_sql("INSERT INTO words VALUES (1)")
+
+
+def test_a_session_with_the_same_number_is_not_ended(server_url):
+    kind = either(server_url, PostgreSqlSession, MySqlSession)
+    with connect(server_url) as other, connect(server_url) as own:
+        query = WATCHES[either(server_url, "psycopg", "pymysql")](own, "the server").query
+        [(number,)] = run(
+            other, either(server_url, "SELECT pg_backend_pid()", "SELECT connection_id()")
+        )
+        session = kind.identify(partial(run, other), number)
+        wait_until(lambda: session.own_activity(query) is Activity.IDLE)
+        for namesake in (replace(session, server="1"), replace(session, seen_s=1.0)):
+            assert namesake.own_activity(query) is Activity.GONE
+            namesake.end_if_idle(query)
+        assert run(other, "SELECT 1") == [(1,)]
+
+
+@each_driver
+@pytest.mark.parametrize("stops", [False, True])
+def test_a_task_leaves_a_load_that_nobody_reads(server_url, driver, proxy, waits, stop, stops):
+    ask(server_url, "CREATE TABLE words (word text)")
+    batch = pyarrow.record_batch({"word": [WORD * 100] * 1000})
+    proxy.pause_before(WORD.encode())
+    with closing(task_login(server_engine(using(driver, proxy.url))).connect()) as connection:
+        end = stop if stops else partial(setattr, waits, "silence_timeout_s", SHORT_S)
+        failure = Stopped if stops else connection.OperationalError
+        with once_waiting(waits, Activity.IDLE.value, end), pytest.raises(failure):
+            either(server_url, copy, load).load_rows(
+                connection, "words", batch.schema, [batch] * 99
+            )
+
+
+class Truncating(Proxy):
+    """Passes on only the beginning of the answer to a query with `repeat`."""
+
+    def _breaks(self, data, client, server):
+        if b"repeat" not in data:
+            return False
+        server.sendall(data)
+        client.sendall(server.recv(2**17, socket.MSG_WAITALL))
+        client.recv(1)
+        return True
+
+
+@each_driver
+@pytest.mark.usefixtures("waits", "impatient")
+def test_a_server_that_is_blocked_in_writing_is_not_working(server_url, driver, opened):
+    ask(server_url, "CREATE TABLE words (n int)")
+    ask(server_url, "INSERT INTO words VALUES " + ", ".join(["(50000)"] * 1000))
+    query = "SELECT repeat('x', n) FROM words"
+    with Truncating(server_url) as proxy:
+        connection = opened(using(driver, proxy.url))
+        if driver == "pymysql":
+            rows = connection.execution_options(stream_results=True).exec_driver_sql(query)
+        else:
+            rows = copy_in_pieces(connection.connection.driver_connection, query)
+        with pytest.raises(Exception, match="no answer for"):
+            list(rows)
+
+
+@each_driver
+def test_the_ping_of_the_users_pool_ends(server_url, driver, proxy, opened, waits, stop):
+    engine = sqlalchemy.create_engine(using(driver, proxy.url), pool_pre_ping=True)
+    engine.connect().close()
+    proxy.pause_before(b"")
+    stop()
+    with pytest.raises(Stopped):
+        opened(engine)
+
+
+@pytest.mark.parametrize("driver", SCHEMES)
+@pytest.mark.parametrize("has_creator", [False, True])
+def test_a_login_of_the_users_engine_ends(driver, has_creator, opened, waits):
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        url = using(driver, f"any://u@127.0.0.1:{silent.getsockname()[1]}/d")
+        options = {"creator": sqlalchemy.create_engine(url).raw_connection} if has_creator else {}
+        waits.silence_timeout_s = SHORT_S / 2
+        with pytest.raises(sqlalchemy.exc.OperationalError, match="no answer for"):
+            opened(sqlalchemy.create_engine(url, **options))
+
+
+def test_the_users_read_timeout_holds(mariadb_url, opened):
+    connection = opened(mariadb_url)
+    connection.connection.driver_connection._read_timeout = SHORT_S
+    with pytest.raises(sqlalchemy.exc.OperationalError, match="timed out"):
+        connection.exec_driver_sql("SELECT sleep(5)")
+
+
+# ----------------------------------------------------------------------------
+# Slow work
+
+
+@each_driver
+def test_a_long_statement_goes_on_at_its_own_host(server_url, driver, user, opened, waits):
+    with socket.socket() as first:
+        first.bind(("127.0.0.1", 0))
+        url = using(driver, user.url).replace("@", f"@127.0.0.1:{first.getsockname()[1]},")
+        connection = opened(url, password=user.password)
+        first.listen()
+        waits.silence_timeout_s = SHORT_S
+        connection.exec_driver_sql(sleeping(url))
+        first.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            first.accept()
+
+
+def test_a_task_needs_no_kit_to_wait_for_a_long_statement(server_url):
+    task = (
+        "import pickle, sys; sys.modules['windowlog'] = None;"
+        "connection = pickle.load(sys.stdin.buffer).connect();"
+        "connection.cursor().execute(sys.argv[1])"
+    )
+    login = pickled(task_login(server_engine(server_url)))
+    subprocess.run([sys.executable, "-c", task, sleeping(server_url)], input=login, check=True)
+
+
+def test_a_long_statement_outlasts_a_stop(postgresql_url, opened, waits):
+    connection = opened(postgresql_url)
+    waits.stop.set()
+    connection.exec_driver_sql("SELECT pg_sleep(2.4)")
+
+
+def test_a_long_statement_goes_on_at_the_connection_limit(server_url, user, opened, waits):
+    limit = either(server_url, "CONNECTION LIMIT 1", "WITH MAX_USER_CONNECTIONS 1")
+    ask(server_url, f"ALTER USER {user.name} {limit}")
+    connection = opened(user.url, password=user.password)
+    waits.silence_timeout_s = SHORT_S
+    connection.exec_driver_sql(sleeping(server_url))
+
+
+def test_a_refused_login_is_not_repeated_for_a_long_statement(postgresql_url, opened, waits):
+    user = User(postgresql_url)
+    passwords = ["wrong"] * 9 + [user.password]
+    connection = opened(user.url, password=passwords.pop)
+    waits.silence_timeout_s = SHORT_S
+    connection.exec_driver_sql(sleeping(postgresql_url))
+    assert len(passwords) >= 8
+
+
+@each_driver
+def test_the_time_to_produce_rows_is_no_silence(server_url, driver, opened, waits):
+    ask(server_url, "CREATE TABLE words (n bigint)")
+    batch = pyarrow.record_batch({"n": range(1000)})
+
+    def batches():
+        yield batch
+        waits.silence_timeout_s = SHORT_S
+        time.sleep(LONG_S)
+        waits.silence_timeout_s = LIMIT_S
+        yield batch
+
+    connection = opened(using(driver, server_url)).connection.driver_connection
+    loader = either(server_url, copy, load)
+    assert loader.load_rows(connection, "words", batch.schema, batches()) == 2000
+
+
+# ----------------------------------------------------------------------------
+# Locks
+
+
+@each_driver
+def test_a_wait_for_a_lock_shows_and_stops(server_url, driver, user, story_on, waits, stop):
+    story = story_on(using(driver, user.url), password=user.password)
+    story.sink.prepare(SCHEMA)
+    with connect(server_url) as other:
+        run(other, "BEGIN")
+        run(other, "SELECT * FROM window_ledger FOR UPDATE")
+        with once_waiting(waits, "another session's lock", stop), pytest.raises(Stopped):
+            hold(story.sink, story.window(), (WORD, 1))
+
+
+@pytest.fixture
+def read_file(tmp_path, story_on):
+    """The story of a SQLite file, and a connection that is reading it."""
+    story = story_on(f"sqlite:///{tmp_path}/a.db")
+    story.sink.prepare(SCHEMA)
+    with closing(sqlite3.connect(tmp_path / "a.db", check_same_thread=False)) as reader:
+        reader.execute("BEGIN").execute("SELECT * FROM words")
+        yield story, reader
+
+
+def test_a_wait_for_sqlites_readers_shows_and_stops(read_file, waits, stop):
+    story, _ = read_file
+    with once_waiting(waits, "readers", stop), pytest.raises(Stopped):
+        hold(story.sink, story.window(), (WORD, 1))
+
+
+def test_sqlite_commits_after_its_readers(read_file, waits):
+    story, reader = read_file
+    with once_waiting(waits, "readers", reader.rollback):
+        hold(story.sink, story.window(), (WORD, 1))
+    assert reader.execute("SELECT n FROM words").fetchall() == [(1,)]
+
+
+def test_a_reader_does_not_make_sqlite_fill_the_memory(read_file, monkeypatch):
+    monkeypatch.setattr("jdbc_sink.databases.sqlite.loader.UNWRITTEN_BYTES_MAX", 2**20)
+    monkeypatch.setattr("jdbc_sink.rows.ROWS_PER_BATCH", 10)
+    story, reader = read_file
+    window = story.window()
+    rows = [(WORD * 5000, n) for n in range(100)]
+    with pytest.raises(NotHeld, match="locked by a reader"):
+        hold(story.sink, window, *rows)
+    reader.rollback()
+    hold(story.sink, window, *rows)
