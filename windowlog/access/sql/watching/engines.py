@@ -59,11 +59,16 @@ _left_behind: dict[tuple[str, str | None], dict[Session, float]] = {}
 
 def hook_dialect(dialect: Dialect, method: str, hook: Callable[..., Any]) -> None:
     """Replace a method with `hook`, which gets the method as its first argument. Idempotent."""
+
+    def inherited(*arguments: Any, **options: Any) -> Any:
+        """Call the class's present method, which a tracing tool may replace later."""
+        return getattr(type(dialect), method)(dialect, *arguments, **options)
+
     with _hooking:
         hooked = vars(dialect).setdefault("_windowed_hooks", set())
         if method not in hooked:
             hooked.add(method)
-            setattr(dialect, method, partial(hook, getattr(dialect, method)))
+            setattr(dialect, method, partial(hook, vars(dialect).get(method, inherited)))
 
 
 def connect_watched(engine: Engine, connect: Callable[[], Connection], what: str) -> Connection:
