@@ -88,10 +88,11 @@ def _insert(connection: Connection, batches: Iterable[pyarrow.RecordBatch], tabl
 
 def _refuse_unwritten_pages(connection: Connection) -> None:
     """Fail before the rows fill the memory, where SQLite keeps them while a reader has the file."""
-    file, journal, pages, page_bytes = execute(connection, _PAGES).one()
+    main = execute(connection, _PAGES).one()
     cached_pages = execute(connection, "PRAGMA cache_spill").scalar_one()
-    if not (file and cached_pages) or journal == "wal":
+    if not (main.file and cached_pages) or main.journal_mode == "wal":
         return
-    if (pages - cached_pages) * page_bytes - os.path.getsize(file) > UNWRITTEN_BYTES_MAX:
+    due_bytes = (main.page_count - cached_pages) * main.page_size
+    if due_bytes - os.path.getsize(main.file) > UNWRITTEN_BYTES_MAX:
         cause = sqlite3.OperationalError("database is locked by a reader")
         raise sql.exc.OperationalError(None, None, cause)

@@ -102,7 +102,7 @@ def server_engine(
         _ask_at_each_connection(engine, password)
     if engine.driver == "pymysql":
         # Unlike a listener that connects, this lets later listeners change the arguments.
-        engine.dialect.connect = connect_pymysql  # type: ignore[method-assign, assignment]
+        engine.dialect.connect = connect_pymysql  # type: ignore[method-assign]
     return engine
 
 

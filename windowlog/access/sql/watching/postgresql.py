@@ -24,6 +24,7 @@ from windowlog.waiting import CHECK_EVERY_S
 _NO_TRANSACTION = 0
 # Where Linux's struct tcp_info counts the acknowledged and the received bytes.
 _BYTE_COUNTS = slice(120, 136)
+_COPIES = ("copy_expert", "copy_from", "copy_to")
 _Steps = Generator[Any, Any, Any]
 
 
@@ -199,7 +200,7 @@ class Psycopg2Watch(_LibpqWatch):
         self.call(partial(getattr(connection.__class__, how), connection))
 
     def _cursor_class(self, base: type) -> type:
-        requests = "execute", "executemany", "callproc", "copy_expert", "copy_from", "copy_to"
+        requests = "execute", "executemany", "callproc", *_COPIES
         # These ask the server only if the cursor has a name.
         fetches = "fetchone", "fetchmany", "fetchall", "scroll", "close"
 
@@ -208,7 +209,7 @@ class Psycopg2Watch(_LibpqWatch):
                 work = partial(getattr(base, name), cursor, *arguments, **options)
                 if name in fetches and cursor.name is None:
                     return work()
-                return self.call(work, calls_back=name.startswith("copy"))
+                return self.call(work, calls_back=name in _COPIES)
 
             return method
 
@@ -216,10 +217,9 @@ class Psycopg2Watch(_LibpqWatch):
 
     def _is_calling_back(self) -> bool:
         """Look at the thread's stack, since a wrapper around the file would slow down each row."""
-        frame = sys._current_frames()[self._thread.ident or 0]
-        return frame.f_code is not _Call.make.__code__ and not frame.f_code.co_name.startswith(
-            ("copy_expert", "copy_from", "copy_to")
-        )
+        code = sys._current_frames()[self._thread.ident or 0].f_code
+        # The user's cursor class may wrap these methods in Python.
+        return code is not _Call.make.__code__ and code.co_name not in _COPIES
 
     def _has_traffic(self) -> bool:
         """Return whether bytes are waiting to be read, or have moved since the last look."""
@@ -250,7 +250,8 @@ class _Call:
     """A call for another thread. A Future would take several times as long."""
 
     def __init__(self, work: Callable[[], Any]) -> None:
-        self._work = partial(contextvars.copy_context().run, work)
+        self._work = work
+        self._context = contextvars.copy_context()
         self.result: Any = None
         self.error: BaseException | None = None
         self.ended = threading.Lock()
@@ -259,7 +260,7 @@ class _Call:
     def make(self) -> None:
         """Keep the result or the error, and release `ended`."""
         try:
-            self.result = self._work()
+            self.result = self._context.run(self._work)
         except BaseException as error:  # noqa: BLE001 (the caller raises it)
             self.error = error
         self.ended.release()
