@@ -28,12 +28,13 @@ def _table(server, world):
     url = world.fixture(f"{server}_url")
     _make_source(world, url)
     proxied = _through_proxy(world, url)
-    world.source = f"connectors.TableInput({proxied!r}, table='orders', cursor='id')"
+    lag_s = 0 if server == "mariadb" else None
+    world.source = f"connectors.TableInput({proxied!r}, table='orders', cursor='id', {lag_s=})"
 
 
 def _log(server, world):
     url = world.fixture(f"{server}_url")
-    world.log = f"windowlog.DatabaseStorage({_through_proxy(world, url)!r})"
+    world.log = repr(_through_proxy(world, url))
 
 
 def _changes(world):
