@@ -43,6 +43,7 @@ from windowlog.contracts import (
     RecordCounts,
     ReleasesData,
     ReportsNews,
+    WatchesSource,
 )
 from windowlog.errors import BadArgument, OtherRowsKept, pipeline_command, warn
 from windowlog.findings import Findings
@@ -54,6 +55,7 @@ from windowlog.wiring import InputIdentity
 if TYPE_CHECKING:
     from sqlalchemy import Engine
 
+    from connectors.table.changes.lag import LagMeter
     from connectors.table.changes.tables import Tables
     from connectors.table.changes.window.planner import Planner
     from connectors.table.changes.window.rows import TableRows
@@ -84,6 +86,7 @@ class ChangeInput(
     ChecksOtherInputs,
     ReadsTables,
     FeedsMirror,
+    WatchesSource,
 ):
     """Copies tables of PostgreSQL 14 or later, and then reads their inserts, updates and deletes.
 
@@ -167,6 +170,7 @@ class ChangeInput(
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
         self._meanings = Meanings()
         self._tables: Tables
+        self._lag: LagMeter
         self._positions = Positions()
         self._frames = Frames(None)
         self._context: InputContext | None = None
@@ -178,7 +182,7 @@ class ChangeInput(
         self._committed: Position | None = None
         self._advanced_lsn: int | None = None
         self._next_advance_s = 0.0
-        self._warned_frames: set[str] = set()
+        self._had_unrelated_news = False
 
     @property
     def _open_context(self) -> InputContext:
@@ -214,12 +218,15 @@ class ChangeInput(
 
     def open(self, context: InputContext) -> None:
         """Begin a run. The connection is made on first use."""
+        from connectors.table.changes.lag import LagMeter
         from connectors.table.changes.tables import Tables
 
         self.close()
         self._context = context
         self._server.input = context.name
         self._server.in_run = context.in_run
+        self._server.notices.open()
+        self._lag = LagMeter(self._server)
         self._tables = Tables(
             server=self._server,
             selection=self._selection,
@@ -240,6 +247,14 @@ class ChangeInput(
     def waiting(self, bounds: Bounds) -> list[str]:
         """Name what held rows back from the last plan, such as an open transaction."""
         return self._waiting
+
+    def watch(self, wake: Callable[[], None]) -> bool:
+        """Have the replication stream report the next change or migration."""
+        change_query = self._tables.catalog.change_query()
+        # A run that is often woken for other tables reacts later and later, so it polls instead.
+        if change_query is None or self._had_unrelated_news:
+            return False
+        return self._server.watch(wake, change_query)
 
     # ------------------------------------------------------------------------
     # Planning
@@ -286,6 +301,7 @@ class ChangeInput(
         from connectors.table.changes.slot.server import MIGRATING
 
         before = self._read_position(after)
+        change_query = self._tables.catalog.change_query()
         for attempts_left in reversed(range(_ATTEMPTS)):
             try:
                 planner = self._fetch_window(before, bounds)
@@ -303,6 +319,10 @@ class ChangeInput(
             if planner is not None:
                 self._waiting = [*self._tables.waiting, *planner.waiting]
                 plan = self._record_window(planner, before) or Plan((), after, bytes=0, records=0)
+                self._lag.note_plan(planner)
+                has_read = planner.rows.message_count > 0 and not planner.is_cut
+                has_new_catalog = change_query != self._tables.catalog.change_query()
+                self._had_unrelated_news = plan.empty and (has_read or has_new_catalog)
                 return replace(plan, end=self._with_mark(plan.end, after))
         self._waiting = ["the end of a migration, or of another lock on a table"]
         return Plan((), after, bytes=0, records=0)
@@ -407,8 +427,9 @@ class ChangeInput(
         """Warn once for each table that a transform gets NULL for large unchanged values."""
         context = self._open_context
         runs_transform = context.in_run and not context.is_copy
-        if rows.unchanged and runs_transform and frame not in self._warned_frames:
-            self._warned_frames.add(frame)
+        notice = UnchangedValues, frame
+        if rows.unchanged and runs_transform and notice not in self._server.notices:
+            self._server.notices.add(notice)
             text = (
                 f"Input {context.name}: updates of table {frame} lack the large values of"
                 f" {', '.join(sorted(rows.unchanged))}, which they have not changed. The transform"
@@ -543,15 +564,19 @@ class ChangeInput(
         return self._last_committed
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
-        """Return the bytes of the server's log that the slot holds back."""
-        try:
-            return Lag(bytes=self._server.held_back_bytes(self._read_position(after).slot))
-        except ChangesLost:
-            return None  # The slot is not made yet, or the next plan reports its loss.
+        """Return the bytes of the log if it has unread changes, and a copy's remaining rows."""
+        position = self._read_position(after)
+        if position.lsn is None:
+            return None
+        assert isinstance(bounds.detail, int)
+        if self._open_context.in_run:
+            return self._lag.after_plan(position, bounds.detail, self._waiting)
+        return self._lag.by_peeking(position, bounds.detail)
 
     def held_back_bytes(self, position: Json) -> int | None:
         """Return how much of its log the server keeps for the slot."""
-        return self._server.held_back_bytes(self._slot or self._positions.read(position).slot)
+        stored: Any = position
+        return self._server.held_back_bytes(self._slot or stored["slot"])
 
     def original_frames(self, position: Json) -> Sequence[str]:
         """Name the tables that a run would follow now."""

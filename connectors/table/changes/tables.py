@@ -53,6 +53,7 @@ class Tables:
     """The tables of one run. With `manages_publication`, they may be added to the publication.
 
     Attributes:
+        catalog: Reads the tables' definitions, and tells whether they have changed.
         copiers: A copier for each table whose changes are read, by its frame.
         leaving: For each dropped or renamed table, the LSN up to which its changes are still read.
         waiting: What keeps tables from joining.
@@ -71,7 +72,7 @@ class Tables:
         self._selection = selection
         self._limits = limits
         self._manages_publication = manages_publication
-        self._catalog = Catalog(server, selection, log_id)
+        self.catalog = Catalog(server, selection, log_id)
         self._detector = MigrationDetector(server)
         self._notices = Notices(server, selection)
         self._snapshot: CatalogSnapshot | None = None
@@ -94,7 +95,7 @@ class Tables:
             ChangesRefused: A table that is given by name does not suit, and never did.
             ChangesLost: The publication was dropped or altered.
         """
-        if self._catalog.has_changed():
+        if self.catalog.has_changed():
             self._refresh(position, publishes=publishes)
         assert self._snapshot is not None
         states = dict(position.tables)
@@ -148,12 +149,12 @@ class Tables:
         A table is read by its name, so rows that were read during a migration must be discarded.
         """
         before = self._wanted
-        if not self._catalog.has_changed():
+        if not self.catalog.has_changed():
             return False
         if frames is None:
             return True
         self._refresh(position, publishes=False)
-        self._catalog.invalidate()  # The next plan must still update the publication.
+        self.catalog.invalidate()  # The next plan must still update the publication.
         return any(_tables_differ(before.get(frame), self._wanted.get(frame)) for frame in frames)
 
     def check_publishing(self, position: Position) -> None:
@@ -163,9 +164,9 @@ class Tables:
 
     def initial_state(self, frame: str, position: Position) -> TableState:
         """Return the state that a table would have before its first copy, to learn its columns."""
-        if self._catalog.has_changed():
+        if self.catalog.has_changed():
             self._refresh(position, publishes=False)
-            self._catalog.invalidate()
+            self.catalog.invalidate()
         table = self._wanted.get(frame)
         if table is None:
             raise self._server.refusal_error(
@@ -189,7 +190,7 @@ class Tables:
                 publication = self._read_catalog(position)
             self._warn_of_left_out_tables(position)
         except BaseException:
-            self._catalog.invalidate()
+            self.catalog.invalidate()
             raise
         if publishes:
             self._postpone_unpublished(publication, position)
@@ -198,7 +199,7 @@ class Tables:
     def _read_catalog(self, position: Position) -> Publication:
         """Take a new snapshot of the catalog, check it, and decide which tables are followed."""
         excluded = position.excluded if self._snapshot is None else self._snapshot.excluded
-        snapshot = self._catalog.read(position.publication, excluded)
+        snapshot = self.catalog.read(position.publication, excluded)
         self._snapshot = snapshot
         self._wanted = {}
         self._obstacles = {}
@@ -304,7 +305,7 @@ class Tables:
         self, position: Position, table: Table, connection: sql.Connection
     ) -> bool:
         """Tell whether the open transaction has published this very table, and it still suits."""
-        current = self._catalog.reread_table(
+        current = self.catalog.reread_table(
             connection, table, position.publication, position.excluded
         )
         if current is None or find_obstacle(current, position.publication, self._server.version):
@@ -330,7 +331,7 @@ class Tables:
                 ]
                 self._wanted[table.frame] = table.with_partitions(published)
         if locked_tables or publication.needless_names(tables):
-            self._catalog.invalidate()
+            self.catalog.invalidate()
 
     def _warn_of_left_out_tables(self, position: Position) -> None:
         """Warn of missing tables, of those with an obstacle, and of rows that differ."""

@@ -96,3 +96,13 @@ def step(run):
         return []
     run.hold(window, window.frames["orders"])
     return window.frames["orders"]["id"].to_pylist()
+
+
+def noted_lags(monkeypatch, input_class):
+    """Return a list that gets each lag that an input of this class reports."""
+    lags = []
+    lag_behind = input_class.lag_behind
+    monkeypatch.setattr(
+        input_class, "lag_behind", lambda *a: lags.append(lag_behind(*a)) or lags[-1]
+    )
+    return lags

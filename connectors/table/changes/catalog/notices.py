@@ -34,7 +34,7 @@ class Notices:
     def __init__(self, server: Server, selection: Selection) -> None:
         self._server = server
         self._selection = selection
-        self._warned_keys: set[object] = set()
+        self._warned_keys = server.notices
         self._reported_obstacles: Mapping[str, Obstacle] = {}
 
     def _warn_once(self, category: type[KitWarning], text: str, key: object = None) -> None:
@@ -49,7 +49,7 @@ class Notices:
         lines = "".join(
             f"\n  {name} {obstacle.reason}. {obstacle.remedy}"
             for name, obstacle in obstacles.items()
-            if self._reported_obstacles.get(name) != obstacle
+            if (name, obstacle) not in self._warned_keys
         )
         if lines:
             option = words().passing(Fix("", source={"exclude": ["TABLE"]}))
@@ -58,6 +58,8 @@ class Notices:
                 f" the sinks keep any earlier rows. To do without one, pass {option}.{lines}"
             )
             warn(TableLeftOut(text))
+        self._warned_keys.difference_update(self._reported_obstacles.items())
+        self._warned_keys.update(obstacles.items())
         self._reported_obstacles = obstacles
 
     def warn_of_other_rows(

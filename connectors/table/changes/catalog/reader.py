@@ -108,21 +108,23 @@ _PUBLICATION = sql.text("""
 """)
 _COMPOSITES = sql.text("SELECT oid::bigint FROM pg_class WHERE relkind = 'c'")
 # Every migration that matters writes or deletes one of these rows, and so changes their checksum.
+_CHECKSUM = """
+    SELECT sum(hashtextextended(xmin::text, 0)) FROM (
+        SELECT xmin FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'
+          AND relkind IN ('r', 'p', 'c', 'f')
+        UNION ALL SELECT xmin FROM pg_attribute
+          WHERE attrelid = ANY (CAST(:oids AS oid[])) AND attnum > 0
+        UNION ALL SELECT xmin FROM pg_index WHERE indrelid = ANY (CAST(:oids AS oid[]))
+        UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_'
+        UNION ALL SELECT xmin FROM pg_inherits
+        UNION ALL SELECT xmin FROM pg_enum
+        UNION ALL SELECT xmin FROM pg_publication
+        UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass
+    ) AS written
+"""
 # The rows are not read while the server's snapshot is the same, because nothing was committed.
-_VERSION = sql.text("""
-    SELECT snapshot, CASE WHEN snapshot <> :snapshot THEN (
-        SELECT sum(hashtextextended(xmin::text, 0)) FROM (
-            SELECT xmin FROM pg_class WHERE oid >= 16384 AND relpersistence <> 't'
-              AND relkind IN ('r', 'p', 'c', 'f')
-            UNION ALL SELECT xmin FROM pg_attribute
-              WHERE attrelid = ANY (CAST(:oids AS oid[])) AND attnum > 0
-            UNION ALL SELECT xmin FROM pg_index WHERE indrelid = ANY (CAST(:oids AS oid[]))
-            UNION ALL SELECT xmin FROM pg_namespace WHERE nspname !~ '^pg_'
-            UNION ALL SELECT xmin FROM pg_inherits
-            UNION ALL SELECT xmin FROM pg_enum
-            UNION ALL SELECT xmin FROM pg_publication
-            UNION ALL SELECT xmin FROM pg_depend WHERE refclassid = 'pg_publication'::regclass
-        ) AS written) END
+_VERSION = sql.text(f"""
+    SELECT snapshot, CASE WHEN snapshot <> :snapshot THEN ({_CHECKSUM}) END
     FROM CAST(pg_current_snapshot() AS text) AS snapshot
 """)
 
@@ -285,6 +287,13 @@ class Catalog:
             if version is not None and version != self._version:
                 self.invalidate()
         return self._version is None
+
+    def change_query(self) -> str | None:
+        """Return a query that tells what `has_changed` would, or None if that is true already."""
+        if self._version is None:
+            return None
+        checksum = _CHECKSUM.replace(":oids", f"'{self._watched_oids}'")
+        return f"SELECT ({checksum}) <> {self._version}"
 
     def invalidate(self) -> None:
         """Count the catalog as changed until the next `read`."""

@@ -16,14 +16,18 @@ import sqlalchemy as sql
 
 from connectors.table.changes.position.coverage import visibility_test
 from connectors.table.changes.position.state import Position, lsn_text
-from connectors.table.changes.slot.stream import NoReplication, Session, Stream
+from connectors.table.changes.slot.session import LoginRefused, NoReplication, Session
+from connectors.table.changes.slot.stream import Sender, Stream, Watch
 from connectors.table.databases.postgresql import fix_settings
 from connectors.table.databases.postgresql_copy import sent_encoding
-from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind
+from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind, TableUnreadable
 from connectors.table.link import Link
+from connectors.table.notices import GivenNotices
 from windowlog.access.sql.server_errors import RIGHTS, Trouble
-from windowlog.errors import pipeline_command, tell, warn
+from windowlog.errors import Outage, pipeline_command, tell, warn
 from windowlog.retry import Backoff
+from windowlog.waiting import current_waits, pause, waiting_for
+from windowlog.waits import ConnectionSilent
 
 logger = logging.getLogger(__name__)
 
@@ -44,6 +48,11 @@ _SLOT = sql.text(
     " plugin = 'pgoutput' AND database = current_database(), active_pid,"
     " pg_current_wal_flush_lsn() - '0/0', pg_walfile_name(pg_current_wal_flush_lsn())"
     " FROM pg_replication_slots WHERE slot_name = :slot"
+)
+# A sender whose socket is full hangs while it reports the first signal, and keeps the slot.
+_END_SENDER = sql.text(
+    "SELECT pg_terminate_backend(pid, 300) OR pg_terminate_backend(pid, 1000) FROM pg_stat_activity"
+    " WHERE pid = :pid AND backend_start <= to_timestamp(:seen_at_s) AND usename = current_user"
 )
 _FAILS_OVER = sql.text("SELECT failover FROM pg_replication_slots WHERE slot_name = :slot")
 # What `begin` and the user's engine have set, by which a stream must print its values too.
@@ -87,6 +96,8 @@ _FAILOVER_FROM = 17
 _OWN_SLOT = re.compile(r"windowed_\w*_[0-9a-f]{8}")
 # After a refused replication connection, the slot is peeked at for this long.
 _STREAM_AGAIN_S = 60.0
+# Refused passwords can lock the account.
+_LOGIN_AGAIN_S = 3600.0
 # The session of a job that has just ended may still hold the slot.
 _FREED_S = 1.0
 _POLL_S = 0.01
@@ -116,11 +127,13 @@ class Messages:
     Attributes:
         is_cut: Whether they ended before the place that was asked for.
         waiting: What has held the rest back.
+        unread_since_s: When the next transaction was committed, by `time.monotonic`, if known.
     """
 
     iterator: Iterator[bytes]
     is_cut: bool = False
     waiting: list[str] = field(default_factory=list)
+    unread_since_s: float | None = None
 
     def __iter__(self) -> Iterator[bytes]:
         return self.iterator
@@ -135,6 +148,7 @@ class Server(Link):
         declares: Whether the frames' columns carry the source's types. Old logs have none.
         in_run: Whether the slot is held, and read as a stream. Otherwise it is only peeked at.
         timeline: That of the server's log, when the slot was last made or checked.
+        notices: What the run has told the user already.
     """
 
     def __init__(self, engine: sql.Engine, wait_s: float) -> None:
@@ -145,8 +159,11 @@ class Server(Link):
         self.declares = True
         self.in_run = False
         self.timeline: int | None = None
+        self.notices = GivenNotices()
         self._grant: Callable[[], str] | None = None
         self._stream: Stream | None = None
+        # The processes of ended streams that may still hold the slot, also after a restart.
+        self._old_senders: list[Sender] = []
         # The slot, the publication and `declares` with which the stream was started.
         self._stream_options: tuple[str, str, bool] | None = None
         self._next_stream_attempt_s = 0.0
@@ -166,7 +183,8 @@ class Server(Link):
                 reason, f"Upgrade it to {_VERSION_MIN} or later, or use TableInput."
             )
         if server.is_standby:
-            raise self.refusal_error("it is a standby", "Point the URL at the primary.")
+            remedy = "Point the URL at the primary, or promote this server."
+            raise self.refusal_error("it is a standby", remedy).may_be(Outage.MISSING)
         if server.wal_level != "logical":
             remedy = "Run ALTER SYSTEM SET wal_level = logical, and restart the server."
             raise self.refusal_error(f"its wal_level is {server.wal_level}", remedy)
@@ -215,8 +233,17 @@ class Server(Link):
 
     def run_on_slot(self, action: str, work: Callable[[sql.Connection], _Result]) -> _Result:
         """Like `run_with_settings`, for work that needs the right to replicate."""
-        with self.suggest_grant(lambda: f"ALTER ROLE {self.role} REPLICATION"):
-            return self.run_with_settings(action, work)
+
+        def grant() -> str:
+            return f"ALTER ROLE {self.role} REPLICATION"
+
+        try:
+            with self.suggest_grant(grant):
+                return self.run_with_settings(action, work)
+        except TableUnreadable as error:
+            if grant() in str(error.values["remedy"]):
+                error.may_be(Outage.LOGIN)
+            raise
 
     def flushed_lsn(self) -> int:
         """Return the end of the log that is on disk, up to which changes can be read."""
@@ -238,9 +265,18 @@ class Server(Link):
         )
         if self.flushed_lsn() < lsn:
             self._commit_empty_transaction()  # The server flushes its log up to each commit.
-        while self.flushed_lsn() < lsn:
-            time.sleep(_POLL_S)
+            self._await_flush(lsn)
         return lsn
+
+    def _await_flush(self, lsn: int) -> None:
+        with waiting_for(self.name, "its log is not on disk yet") as wait:
+            while self.flushed_lsn() < lsn:
+                try:
+                    current_waits().check_request(wait)
+                except ConnectionSilent:
+                    waited_s = round(wait.elapsed_s)
+                    raise self.unavailable(waited_s, wait.reason, "Check its disks.") from None
+                self._cancelled.wait(_POLL_S)
 
     def _commit_empty_transaction(self) -> int:
         """Commit a transaction that only takes an id, and return that id."""
@@ -322,7 +358,7 @@ class Server(Link):
                 f"another program or driver has moved slot {name} to"
                 f" {lsn_text(slot.confirmed_lsn)}, past the position {lsn_text(lsn)}"
             )
-            stream_pid = self._stream.pid if self._stream else None
+            stream_pid = self._stream.sender.pid if self._stream else None
             # Another driver has logged what it confirms, so the next run can go on from there.
             if self._saw_other_reader or slot.pid not in (None, stream_pid):
                 raise self.unavailable(0, reason, "Run again, or stop the other one first.")
@@ -349,7 +385,7 @@ class Server(Link):
         """
         fork_lsn = 0
         try:
-            with closing(Session(self.engine)) as session:
+            with closing(Session(self.engine, self.name)) as session:
                 if new_timeline > old_timeline:
                     fork_lsn = session.timeline_ends(new_timeline).get(old_timeline, 0)
         except NoReplication as refusal:
@@ -376,7 +412,7 @@ class Server(Link):
             if time.monotonic() > deadline_s:
                 reason = f"a running job is using slot {name} (server process {slot.pid})"
                 raise self.refusal_error(reason, "Stop the job first.")
-            time.sleep(_POLL_S)
+            pause(_POLL_S)
 
     def check_slot_rights(self, name: str, *, is_new: bool) -> None:
         """Raise what creating or reading the slot would, without touching any slot."""
@@ -421,7 +457,11 @@ class Server(Link):
 
     def held_back_bytes(self, name: str) -> int:
         """Return how much of the log is kept for the slot, or raise ChangesLost."""
-        slot = self.run(f"read slot {name}", partial(self._usable_slot, name=name))
+        # Another thread may be using this connection, and the user's pool may have no second one.
+        engine = sql.Engine(self.engine.pool.recreate(), self.engine.dialect, self.engine.url)
+        with closing(Server(engine, self._wait_s)) as server:
+            server.input = self.input
+            slot = server.run(f"read slot {name}", partial(server._usable_slot, name=name))
         return max(0, slot.end_lsn - slot.restart_lsn)
 
     def copy_slot(self, name: str, copy_name: str) -> None:
@@ -467,6 +507,7 @@ class Server(Link):
         def advance_by_query(connection: sql.Connection) -> None:
             slot = self.find_slot(connection, name)
             if slot is not None and not slot.is_lost and slot.confirmed_lsn <= lsn:
+                self._end_old_sender(connection, slot)
                 connection.exec_driver_sql(
                     f"SELECT pg_replication_slot_advance('{name}', '{lsn_text(lsn)}')"
                 )
@@ -496,6 +537,8 @@ class Server(Link):
             stream = self._stream_from(connection, start, slot)
         except NoReplication as error:
             refusal = error
+            if isinstance(error, LoginRefused):
+                self._postpone_streaming(start.slot, error)
         if stream is None:
             with self._peek_messages(connection, start, slot, up_to, count_max) as messages:
                 yield messages
@@ -505,16 +548,21 @@ class Server(Link):
             messages.is_cut = stream.reached_lsn < up_to
             if stream.is_late:
                 messages.waiting.append("the server, which decodes its log or waits for a standby")
+            if messages.is_cut and (committed_us := stream.next_commit_us()) is not None:
+                messages.unread_since_s = time.monotonic() - age_s(connection, committed_us)
+            stream.rest()
         # Only a peek that has worked shows that the server was not simply away.
         if refusal is not None:
             self._postpone_streaming(start.slot, refusal)
 
     def _postpone_streaming(self, slot: str, refusal: NoReplication) -> None:
         """Try no replication connection for a while. The first time, tell the user why."""
-        if not self._next_stream_attempt_s:
+        if "reads by queries" not in self.notices:
             text = f"reads slot {slot} by queries, which costs the server more CPU"
             tell(f"Input {self.input} {text}, because {refusal}.", logger)
-        self._next_stream_attempt_s = time.monotonic() + _STREAM_AGAIN_S
+            self.notices.add("reads by queries")
+        pause_s = _LOGIN_AGAIN_S if isinstance(refusal, LoginRefused) else _STREAM_AGAIN_S
+        self._next_stream_attempt_s = time.monotonic() + pause_s
 
     def _stream_from(
         self, connection: sql.Connection, start: Position, slot: Slot
@@ -525,17 +573,24 @@ class Server(Link):
         if (
             stream is not None
             and stream.continues_at(start.lsn or 0)
-            and stream.pid == slot.pid
+            and stream.sender.pid == slot.pid
             and self._stream_options == options
         ):
             return stream
         self._end_stream()
+        self._end_old_sender(connection, slot)
         if not self.in_run or time.monotonic() < self._next_stream_attempt_s:
             return None
         self._start_stream(connection, start)
         self._stream_options = options
         self._saw_other_reader = False
         return self._stream
+
+    def _end_old_sender(self, connection: sql.Connection, slot: Slot) -> None:
+        """Free the slot from an earlier stream of this input, whose end the server has missed."""
+        self._old_senders = [sender for sender in self._old_senders if sender.pid == slot.pid]
+        for sender in self._old_senders:
+            connection.execute(_END_SENDER, sender._asdict())
 
     def _start_stream(self, connection: sql.Connection, start: Position) -> None:
         """Open a stream with the settings of `connection`, and check that it holds the slot."""
@@ -545,13 +600,13 @@ class Server(Link):
         enables_failover = False
         if self.version >= _FAILOVER_FROM and _OWN_SLOT.fullmatch(start.slot):
             enables_failover = not connection.scalar(_FAILS_OVER, {"slot": start.slot})
-        stream = Stream(self.engine)
+        stream = Stream(self.engine, self.name)
         self._stream = stream
         try:
             stream.start(start.slot, start.publication, lsn, settings, fails_over=enables_failover)
             # The server would start at a slot that was moved meanwhile, without an error.
             slot = self.check_slot(connection, start.slot, lsn)
-            if slot.pid != stream.pid:
+            if slot.pid != stream.sender.pid:
                 raise NoReplication("the URL leads to several servers. Point it at the primary")
         except BaseException:
             self._end_stream()
@@ -597,6 +652,10 @@ class Server(Link):
             # A slot that was moved just before the peek would have left changes out.
             self.check_slot(connection, slot_name, lsn)
 
+    def watch(self, wake: Callable[[], None], news_query: str) -> bool:
+        """Call `wake` at the next change, or once the query returns true. False if it cannot."""
+        return self._stream is not None and self._stream.watch(Watch(wake, news_query))
+
     def pass_over(self, start_lsn: int | None, end_lsn: int | None) -> None:
         """Note that the transactions between these places are not worth reading again."""
         if self._stream is not None and start_lsn is not None and end_lsn is not None:
@@ -614,6 +673,7 @@ class Server(Link):
         stream = self._stream
         self._stream = None
         if stream is not None:
+            self._old_senders.append(stream.sender)
             stream.close()
 
     def close(self) -> None:
@@ -629,6 +689,11 @@ def _current_lsn(connection: sql.Connection, kind: str) -> int:
     """Return the log's position of this kind: "flush" or "insert"."""
     select = f"SELECT pg_current_wal_{kind}_lsn() - '0/0'"
     return int(connection.exec_driver_sql(select).scalar_one())
+
+
+def age_s(connection: sql.Connection, time_us: int) -> float:
+    """Return the seconds since a time of the server's clock, which may differ from ours."""
+    return max(0, int(connection.execute(_CLOCK).scalar_one()) - time_us) / 1e6
 
 
 def current_visibility_test(connection: sql.Connection) -> Callable[[int], bool]:

@@ -6,13 +6,13 @@ because it confirms places by itself that the window log has not recorded.
 
 from __future__ import annotations
 
-import selectors
+import itertools
 import threading
 import time
 from collections import deque
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager, suppress
-from typing import Any, cast
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
+from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
@@ -30,7 +30,9 @@ from connectors.table.changes.slot.pgoutput import (
     table_id_of,
     unwrap_packet,
 )
-from windowlog.access.urls import redacted
+from connectors.table.changes.slot.session import NoReplication, Session, error_of
+from windowlog.waiting import CHECK_EVERY_S, current_waits, pause, waiting_for
+from windowlog.waits import ConnectionSilent, Stopped
 
 _START = (
     "START_REPLICATION SLOT \"{slot}\" LOGICAL {lsn} (proto_version '1',"
@@ -46,131 +48,76 @@ _FLUSH = (
     "SELECT pg_current_xact_id() WHERE pg_current_wal_flush_lsn() < pg_current_wal_insert_lsn()"
 )
 _HOLDS_SLOT = "SELECT true FROM pg_replication_slots WHERE active_pid = {pid}"
+# A sender that waits for its log or for its client would have answered at once.
+_IS_DECODING = """
+    SELECT coalesce(wait_event_type, '') NOT IN ('Client', 'Activity') FROM pg_stat_activity
+    WHERE pid = {pid} AND state IS NOT NULL
+"""
 # The session of a driver that has vanished frees the slot before the default lock_wait_s is over.
 _TIMEOUT = "20s"
 _HEARTBEAT_S = 1.0
+# While the server's log stands still, only one of so many heartbeats comes with a query.
+_QUIET_HEARTBEATS = 10
+# A server that is busy with other tables sends a keepalive for nearly every commit.
+_GATHER_KEEPALIVES_S = 0.01
 # Waking up for each message of a backlog would cost both sides more than the message does.
 _GATHER_S = 0.002
 # A server that is busy with other tables says how far it is only if it is asked.
 _ASK_S = 0.05
-# After this long without a message, a read makes the server flush its log.
-_FLUSH_S = 0.3
+# After this long without a message, a read turns to the ordinary connection.
+_PROBE_S = 0.3
 # After this long without a transaction, a read ends early, so that the run can report or stop.
 _PATIENCE_S = 5.0
 _CLOSE_S = 2.0
 _CLOSE_POLL_S = 0.002
 
 
-class NoReplication(Exception):
-    """A replication connection cannot be used. The text has the reason and the remedy."""
+class Sender(NamedTuple):
+    """The server's process behind a stream. A later one with its pid has a later start."""
+
+    pid: int
+    seen_at_s: float
 
 
-class Session:
-    """A replication connection, and an ordinary one to the same server.
+class Watch(NamedTuple):
+    """Whom to wake at the next transaction, or once `news_query` returns true."""
 
-    Raises:
-        NoReplication: One of them cannot be made.
-    """
-
-    def __init__(self, engine: sql.Engine) -> None:
-        try:
-            import psycopg
-        except ImportError:
-            raise NoReplication('psycopg is missing. Run: pip install "psycopg[binary]"') from None
-        try:
-            with ExitStack() as opened:
-                # Only a new connection has the present password, and what listeners have added.
-                self._pooled = engine.pool.recreate().connect()
-                opened.callback(self._pooled.invalidate)
-                self._ordinary = cast("Any", self._pooled.driver_connection)
-                self._ordinary.rollback()
-                self._ordinary.autocommit = True
-                options: Any = _connection_options(self._ordinary) | {"replication": "database"}
-                self._replication = psycopg.connect(
-                    **options, autocommit=True, prepare_threshold=None
-                )
-                opened.callback(self._replication.close)
-                # A pooler may have ignored the option.
-                self._replication.execute("IDENTIFY_SYSTEM")
-                opened.pop_all()
-        except (psycopg.Error, engine.dialect.loaded_dbapi.Error, OSError) as error:
-            raise NoReplication(
-                f"a replication connection failed ({' '.join(redacted(error).split())}). Connect"
-                " without a pooler, as a role with REPLICATION, and leave room in max_wal_senders"
-            ) from None
-        self._errors = psycopg.Error, self._ordinary.Error
-
-    @contextmanager
-    def _close_on_error(self) -> Iterator[None]:
-        """Close after an error, and raise it as one of the engine, whatever its driver is."""
-        try:
-            yield
-        except self._errors as error:
-            self.close()
-            raise sql.exc.DBAPIError(None, None, error) from None
-
-    def _query_is_true(self, statement: str) -> bool:
-        """Run a query on the ordinary connection, and tell whether it returns a true value."""
-        with self._ordinary.cursor() as cursor:
-            cursor.execute(statement)
-            return any(row[0] for row in cursor.fetchall())
-
-    def _run_command(self, command: str) -> Any:
-        """Run a command on the replication connection, and return libpq's result."""
-        result = self._replication.pgconn.exec_(command.encode())
-        if result.error_message:
-            raise _error_of(result)
-        return result
-
-    def timeline_ends(self, timeline: int) -> dict[int, int]:
-        """Return the LSN at which the server's log has left each timeline before this one."""
-        with self._close_on_error():
-            history = bytes(self._run_command(f"TIMELINE_HISTORY {timeline}").get_value(0, 1))
-        end_lsns = {}
-        for line in history.splitlines():
-            # An entry looks like "1  0/3000158  no recovery target specified".
-            words = line.split()
-            if words and words[0].isdigit():
-                high, low = words[1].split(b"/")
-                end_lsns[int(words[0])] = int(high, 16) << 32 | int(low, 16)
-        return end_lsns
-
-    def close(self) -> None:
-        """Close both connections."""
-        self._replication.close()
-        if self._pooled.is_valid:
-            self._pooled.invalidate()
+    wake: Callable[[], None]
+    news_query: str
 
 
 class Stream(Session):
     """The transactions of a slot, which it holds until it is closed.
 
     A thread keeps the session alive. It ends the session once the ordinary connection fails,
-    because a server that shuts down would wait until all that it has sent is confirmed.
+    because a server that shuts down would wait until all that it has sent is confirmed. Between two
+    reads it receives up to the next transaction, and all that follows stays with the server.
 
     Attributes:
-        pid: The server's process.
+        sender: The server's process.
         reached_lsn: All transactions whose commit record starts before it have been handed out.
         is_late: Whether the last read ended because the server took too long.
     """
 
-    def __init__(self, engine: sql.Engine) -> None:
-        super().__init__(engine)
-        self.pid = 0
+    def __init__(self, engine: sql.Engine, name: str) -> None:
+        super().__init__(engine, name)
+        self.sender = Sender(pid=0, seen_at_s=0.0)
         self.reached_lsn = 0
         self.is_late = False
         # A read that starts before this LSN would miss transactions that are consumed already.
         self._taken_lsn = 0
         self._confirmed_lsn = 0
         self._is_in_transaction = False
+        self._awaits_reply = False
         self._received: deque[bytes] = deque()
         # The last Relation message of each table, by its table id.
         self._relations: dict[bytes, bytes] = {}
-        # Both threads use the replication connection.
-        self._lock = threading.Lock()
+        # While the stream rests, the thread owns the queue and `reached_lsn`.
+        self._is_resting = False
+        self._watch: Watch | None = None
+        self._needs_thread = threading.Event()
         self._closing = threading.Event()
         self._thread = threading.Thread(target=self._keep_alive, name="windowed-slot", daemon=True)
-        self._selector = selectors.DefaultSelector()
 
     def start(
         self,
@@ -185,37 +132,43 @@ class Stream(Session):
 
         With `fails_over`, the slot is first altered so that standbys synchronise it.
         """
-        from psycopg import ClientCursor
-
         with self._close_on_error():
-            if self._query_is_true(_WOULD_BE_STANDBY):
+            if self._ask(_WOULD_BE_STANDBY):
                 self.close()
                 raise NoReplication(
                     "synchronous_standby_names would make commits wait for a replication"
                     " connection. List only the real standbys there, by name"
                 )
             settings = {**settings, "wal_sender_timeout": _TIMEOUT}
-            calls = ", ".join(["set_config(%s, %s, false)"] * len(settings))
-            # A replication connection takes no parameters.
-            cursor: Any = ClientCursor(self._replication)
-            words = [word for pair in settings.items() for word in pair]
-            self.pid = cursor.execute(f"SELECT pg_backend_pid(), {calls}", words).fetchone()[0]
+            self.sender = self._request(lambda: self._configure_sender(settings))
             if fails_over:
                 self._run_command(f'ALTER_REPLICATION_SLOT "{slot}" (FAILOVER true)')
             self._run_command(_START.format(slot=slot, publication=publication, lsn=lsn_text(lsn)))
         self.reached_lsn = lsn
         self._taken_lsn = lsn
-        self._selector.register(self._replication.pgconn.socket, selectors.EVENT_READ)
         # Python 3.12 starts no thread while it exits. A slow window then costs a new session.
         with suppress(RuntimeError):
             self._thread.start()
+
+    def _configure_sender(self, settings: Mapping[str, str]) -> Sender:
+        from psycopg import ClientCursor
+
+        calls = ", ".join(["set_config(%s, %s, false)"] * len(settings))
+        select = f"SELECT pg_backend_pid(), extract(epoch FROM now()), {calls}"
+        words = [word for pair in settings.items() for word in pair]
+        with self._replication.lock:
+            # A replication connection takes no parameters.
+            cursor: Any = ClientCursor(self._replication.driver)
+            pid, now_s, *_ = cursor.execute(select, words).fetchone()
+        return Sender(pid, float(now_s))
 
     # ------------------------------------------------------------------------
     # Reading
 
     def continues_at(self, lsn: int) -> bool:
         """Tell whether the next read would have every transaction from this place on."""
-        return not (self._replication.closed or self._is_in_transaction) and lsn >= self._taken_lsn
+        is_closed = self._replication.driver.closed
+        return not (is_closed or self._is_in_transaction) and lsn >= self._taken_lsn
 
     def pass_over(self, start_lsn: int, end_lsn: int) -> None:
         """Let a read from `start_lsn` go on at `end_lsn`, since nothing between them is needed."""
@@ -228,6 +181,9 @@ class Stream(Session):
         If the caller stops at a Begin, the next read has that transaction again. The server sends
         a table's Relation once in a session, so each read repeats it before the first change.
         """
+        with self._replication.lock:
+            self._is_resting = False
+            self._watch = None
         received = self._received
         unsent_relations = dict(self._relations)
         count = 0
@@ -282,43 +238,125 @@ class Stream(Session):
         return [message]
 
     def _wait_for_message(self, up_to: int) -> bool:
-        """Wait for a message that brings the read further. Return False if that takes too long."""
-        received = self._received
+        """Wait for a message that brings the read further.
+
+        Return False if the server is alive, but has sent no transaction for a long time.
+        """
+        waits = current_waits()
         started_s = time.monotonic()
+        probed_s = started_s
         has_flushed = False
-        with self._close_on_error():
-            while True:
-                self._queue_arrived_messages()
-                while (
-                    received and kind_of(received[0]) == KEEPALIVE and lsn_of(received[0]) < up_to
-                ):
-                    received.popleft()
-                if received:
-                    return True
-                # A transaction that has begun is awaited without a limit.
-                waited_s = 0.0 if self._is_in_transaction else time.monotonic() - started_s
-                if waited_s > _PATIENCE_S:
-                    return False
-                if waited_s > _FLUSH_S and not has_flushed:
-                    has_flushed = self._query_is_true(_FLUSH)
-                if not self._selector.select(0):
-                    time.sleep(_GATHER_S)
-                    if not self._selector.select(_ASK_S):
-                        self._send_status(wants_reply=True)
+        with self._close_on_error(), waiting_for(self._name) as wait:
+            while not self._receive_towards(up_to):
+                is_alive = self._wait_for_bytes()
+                if time.monotonic() - probed_s > _PROBE_S:
+                    has_flushed = has_flushed or self._is_in_transaction or self._ask(_FLUSH)
+                    is_alive = is_alive or self._ask(_IS_DECODING.format(pid=self.sender.pid))
+                    probed_s = time.monotonic()
+                # A stopped run waits only for changes that really arrive. Nothing is logged yet.
+                if is_alive and not waits.is_stopping:
+                    wait.note_life()
+                    if not self._is_in_transaction and time.monotonic() - started_s > _PATIENCE_S:
+                        return self._receive_towards(up_to)
+                waits.check_request(wait)
+        return True
+
+    def _receive_towards(self, up_to: int) -> bool:
+        """Queue what has arrived, and tell whether it brings a read to `up_to` further."""
+        received = self._received
+        self._queue_arrived_messages()
+        while received and kind_of(received[0]) == KEEPALIVE and lsn_of(received[0]) < up_to:
+            received.popleft()
+        return bool(received)
+
+    def _wait_for_bytes(self) -> bool:
+        """Wait briefly, and tell whether the server has sent anything, if only on request."""
+        if self._replication.is_readable():
+            return True
+        self._closing.wait(_GATHER_S)
+        if self._replication.is_readable(_ASK_S):
+            return True
+        # Further requests would pile up at a server that is too busy to read them.
+        if not self._awaits_reply:
+            self._awaits_reply = True
+            self._send_status(wants_reply=True)
+        return self._replication.is_readable(_ASK_S)
 
     def _queue_arrived_messages(self) -> None:
         """Queue what one read of the socket brings, so that the rest stays with the server."""
-        with self._lock:
-            libpq = self._replication.pgconn
+        with self._replication.lock:
+            libpq = self._replication.driver.pgconn
             libpq.consume_input()
             received = self._received
             # With the argument 1, libpq returns the size 0 instead of waiting for a packet.
             size, packet = libpq.get_copy_data(1)
+            if size > 0:
+                self._awaits_reply = False
             while size > 0:
                 received.append(unwrap_packet(packet))
                 size, packet = libpq.get_copy_data(1)
             if size < 0:
-                raise _error_of(libpq.get_result())
+                raise error_of(libpq.get_result())
+
+    # ------------------------------------------------------------------------
+    # Between two reads
+
+    def next_commit_us(self) -> int | None:
+        """Return the commit time of the transaction at which the last read has stopped, if any."""
+        if self._received and kind_of(self._received[0]) == BEGIN:
+            return pgoutput.parse_begin(self._received[0]).committed_us
+        return None
+
+    def rest(self) -> None:
+        """End a read, and let the thread receive until the next one."""
+        self._is_resting = not self._is_in_transaction
+
+    def watch(self, watch: Watch) -> bool:
+        """Wake once, also if the session ends. Return False if the stream cannot do that."""
+        with self._replication.lock:
+            if self._replication.driver.closed or not self._thread.is_alive():
+                return False
+            self._watch = watch
+        self._needs_thread.set()
+        return self._is_resting
+
+    def _wake(self) -> None:
+        with self._replication.lock:
+            watch = self._watch
+            self._watch = None
+        if watch is not None:
+            watch.wake()
+
+    def _listen(self, seconds: float) -> bool:
+        """Let this time pass, and tell whether the stream is still resting without changes."""
+        deadline_s = time.monotonic() + seconds
+        while not self._closing.is_set():
+            is_idle = self._receive_while_idle()
+            if (left_s := deadline_s - time.monotonic()) <= 0:
+                return is_idle
+            if not is_idle:
+                self._needs_thread.wait(left_s)
+                self._needs_thread.clear()
+            elif self._replication.is_readable(min(left_s, CHECK_EVERY_S)):
+                self._closing.wait(_GATHER_KEEPALIVES_S)
+        return False
+
+    def _receive_while_idle(self) -> bool:
+        """Take what a resting stream gets. Return False during a read, or once it has changes."""
+        with self._replication.lock:
+            if not self._is_resting:
+                return False
+            if not self._skip_to_changes():
+                self._queue_arrived_messages()
+            has_changes = self._skip_to_changes()
+            if has_changes:
+                self._wake()
+            return not has_changes
+
+    def _skip_to_changes(self) -> bool:
+        """Drop the queue's first messages that have no changes, and tell whether changes follow."""
+        self.reached_lsn = max(self.reached_lsn, drop_empty_messages(self._received))
+        return len(self._received) > 1
 
     # ------------------------------------------------------------------------
     # Confirming and closing
@@ -331,29 +369,45 @@ class Stream(Session):
 
     def _send_status(self, *, wants_reply: bool = False) -> None:
         """Send the confirmed LSN to the server, whose reply is a keepalive."""
-        with self._lock:
+        with self._replication.lock:
             now_us = time.time_ns() // 1000
             packet = pgoutput.encode_status_update(
                 self._confirmed_lsn, now_us, wants_reply=wants_reply
             )
-            self._replication.pgconn.put_copy_data(packet)
-            self._replication.pgconn.flush()
+            self._replication.driver.pgconn.put_copy_data(packet)
+            self._replication.driver.pgconn.flush()
 
     def _keep_alive(self) -> None:
         """Send heartbeats until the stream closes, fails or would block commits. Then end it."""
+        checked_lsn = self.reached_lsn
         with suppress(*self._errors):
-            while not (self._closing.wait(_HEARTBEAT_S) or self._query_is_true(_WOULD_BE_STANDBY)):
+            for heartbeat in itertools.count(1):
+                is_quiet = self._listen(_HEARTBEAT_S) and self.reached_lsn == checked_lsn
+                checked_lsn = self.reached_lsn
+                # A server that shuts down says so on the ordinary connection.
+                is_due = heartbeat % _QUIET_HEARTBEATS == 0 or self._ordinary.is_readable()
+                if self._closing.is_set() or ((is_due or not is_quiet) and not self._may_go_on()):
+                    break
                 self._send_status()
         self._end_session()
+        self._wake()
+
+    def _may_go_on(self) -> bool:
+        """Return False if commits would wait for the session. The same query looks for news."""
+        watch = self._watch
+        news_query = "false" if watch is None else watch.news_query
+        [(is_standby, has_news)] = self._query(f"SELECT ({_WOULD_BE_STANDBY}), ({news_query})")
+        if has_news:
+            self._wake()
+        return not is_standby
 
     def _end_session(self) -> None:
         """Wait until the last confirmation has arrived, disconnect, and wait for a free slot."""
-        holds_slot = _HOLDS_SLOT.format(pid=self.pid)
+        holds_slot = _HOLDS_SLOT.format(pid=self.sender.pid)
         self._wait_while(
             f"{holds_slot} AND confirmed_flush_lsn < '{lsn_text(self._confirmed_lsn)}'"
         )
-        with self._lock:
-            self._replication.close()
+        self._replication.close()
         self._wait_while(holds_slot)
         super().close()
 
@@ -362,35 +416,40 @@ class Stream(Session):
         deadline_s = time.monotonic() + _CLOSE_S
         with suppress(*self._errors):
             while self._query_is_true(query) and time.monotonic() < deadline_s:
-                time.sleep(_CLOSE_POLL_S)
+                pause(_CLOSE_POLL_S)
 
     def close(self) -> None:
         """Free the slot. The thread does that, since the server may hang."""
         if self._closing.is_set():
             return
+        self._watch = None
         self._closing.set()
-        self._selector.close()
+        self._needs_thread.set()
+        with suppress(RuntimeError):  # It runs already, unless the start has failed.
+            self._thread.start()
         if self._thread.ident is None:
             self._end_session()
-        else:
-            self._thread.join(2 * _CLOSE_S)
+        with suppress(Stopped, ConnectionSilent), waiting_for(self._name) as wait:
+            while self._thread.is_alive() and wait.elapsed_s < 2 * _CLOSE_S:
+                self._thread.join(CHECK_EVERY_S)
+                current_waits().check_request(wait)
+        self._cut()
+        if self._thread.is_alive():
+            self._thread.join()
+        super().close()
 
 
-def _connection_options(connection: Any) -> dict[str, str]:
-    """Return the options with which libpq has connected, for psycopg or psycopg2."""
-    if not hasattr(connection, "pgconn"):
-        return {**connection.info.dsn_parameters, "password": connection.info.password}
-    options = connection.pgconn.info
-    return {option.keyword.decode(): option.val.decode() for option in options if option.val}
+def drop_empty_messages(queue: deque[bytes]) -> int:
+    """Drop the keepalives and empty transactions at the front. Return the LSN that they reach.
 
-
-def _error_of(result: Any) -> Exception:
-    """Return psycopg's exception for a result of libpq that has failed or ended the stream."""
-    from psycopg import OperationalError, errors
-
-    error = errors.error_from_result(result)
-    if error.sqlstate:
-        return error
-    return OperationalError(
-        result.error_message.decode(errors="replace") or "the session has ended"
-    )
+    PostgreSQL 14 sends an empty transaction for each commit to the database's other tables.
+    """
+    lsn = 0
+    while queue:
+        kinds = [kind_of(message) for message in itertools.islice(queue, 2)]
+        if kinds == [BEGIN, COMMIT]:
+            queue.popleft()
+        elif kinds[0] != KEEPALIVE:
+            break
+        lsn = max(lsn, lsn_of(queue.popleft()))
+    return lsn

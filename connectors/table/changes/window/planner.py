@@ -6,7 +6,6 @@ the sink equals the source once the changes have passed the moment of the last c
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import replace
 from functools import partial
@@ -27,6 +26,7 @@ from connectors.table.changes.window.rows import TableRows, WindowRows
 from connectors.table.settings import Settings
 from windowlog.contracts import FrameNews, Migration, TableCopy
 from windowlog.rows.keyless import with_key
+from windowlog.waiting import pause
 
 # Most transactions end at once, and the run's own pauses are longer.
 _WRITER_WAITS_S = (0.01, 0.02, 0.05, 0.1, 0.2)
@@ -43,6 +43,7 @@ class Planner:
         rows: The window's rows, and the tables' states after them.
         waiting: What has held rows back.
         is_cut: Whether the changes ended before the LSN that was asked for.
+        unread_since_s: When the next transaction was committed, by `time.monotonic`, if known.
     """
 
     def __init__(
@@ -66,6 +67,7 @@ class Planner:
         self.rows = self._empty_window(states)
         self.waiting: list[str] = []
         self.is_cut = False
+        self.unread_since_s: float | None = None
 
     def _starting_state(self, frame: str) -> TableState:
         """Return a table's state before any change is read, with its backlog bounded and begun."""
@@ -171,6 +173,7 @@ class Planner:
         self._server.full_window_messages = window.message_count if window.bytes_left <= 0 else 0
         self.is_cut = not took_all or messages.is_cut
         self.waiting = list(messages.waiting)
+        self.unread_since_s = messages.unread_since_s
         if not self.is_cut:
             window.lsn = max(window.lsn, up_to)
 
@@ -263,7 +266,7 @@ class Planner:
             writer = self._copiers[frame].earlier_writer()
             if writer is None:
                 return True
-            time.sleep(pause_s)
+            pause(pause_s)
         self.waiting.append(f"{writer}, before table {frame} is copied")
         return False
 

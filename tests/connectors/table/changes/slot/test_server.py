@@ -221,7 +221,7 @@ def test_an_existing_slot_begins_after_a_transaction_that_is_older_than_the_publ
     assert len(mirror.check()) == 2
 
 
-def test_the_slot_follows_while_only_other_tables_are_written(mirror, tell, tmp_path):
+def test_the_slot_follows_while_only_other_tables_are_written(mirror, tell):
     def held_bytes():
         select = "SELECT pg_current_wal_flush_lsn() - restart_lsn FROM pg_replication_slots"
         return mirror.change(select)[0][0]
@@ -229,8 +229,7 @@ def test_the_slot_follows_while_only_other_tables_are_written(mirror, tell, tmp_
     mirror.run()
     mirror.change(OTHER_WRITES, "CHECKPOINT")
     assert held_bytes() > 20 * 10**6
-    tell("show", "--html", str(page := tmp_path / "status.html"))
-    assert re.search(r"\b2\d\.\d MB", page.read_text())
+    assert re.search(r"holds back 2\d\.\d MB", tell("show"))
     mirror.run()
     mirror.run()
     assert held_bytes() < 10**6
