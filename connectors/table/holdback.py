@@ -64,10 +64,12 @@ class HoldBack:
 
     Attributes:
         reason: What kept the last limit below its Top, or None if nothing did.
+        is_held: Whether that is an open transaction, and not merely the age of the rows.
     """
 
     def __init__(self, source: Source) -> None:
         self.reason: str | None = None
+        self.is_held = False
         self._source = source
         self._zone: tzinfo = _WESTMOST
         self._has_passed = self._lacks_zone = False
@@ -80,7 +82,8 @@ class HoldBack:
         return self._source.settings.lag_s is None and not self._source.columns.setters
 
     @property
-    def _lag_s(self) -> float:
+    def lag_s(self) -> float:
+        """For how many seconds each row is held back on purpose."""
         return ASSUMED_LAG_S if self.is_lag_assumed else self._source.settings.lag_s or 0.0
 
     def limit(self, top: Top) -> Limit | None:
@@ -88,18 +91,25 @@ class HoldBack:
         if self._safe is None or self._safe.top is not top:
             self._propose(top)
             holders = self._check(top)
-            young = f"the newest rows to be {self._lag_s:g} s old (lag_s)"
+            self.is_held = bool(holders)
+            young = f"the newest rows to be {self.lag_s:g} s old (lag_s)"
             young += " since first seen (no time_zone=)" if self._lacks_zone else ""
-            self.reason = ", ".join(holders) or (young if self._lag_s else "the newest rows")
+            self.reason = ", ".join(holders) or (young if self.lag_s else "the newest rows")
         if self._safe is not None and self._safe.top is top:
             self.reason = None
+            self.is_held = False
+        return self.safe_limit
+
+    @property
+    def safe_limit(self) -> Limit | None:
+        """What `limit` has last returned."""
         return self._safe.limit if self._safe else None
 
     def _propose(self, top: Top) -> None:
         now = self._source.clock.cursor_time()
         if now is None:
             # A number from the clock may count whole seconds, which later rows share.
-            wait_s = self._lag_s + (1.0 if self._source.columns.is_set_by_clock else 0.0)
+            wait_s = self.lag_s + (1.0 if self._source.columns.is_set_by_clock else 0.0)
             self._add(_Candidate(Limit("<=", top.values), top.seen_s + wait_s, top))
         elif now.tzinfo is not None:
             self._zone = now.tzinfo
@@ -113,7 +123,7 @@ class HoldBack:
         # The clock is read again, because that may just have happened.
         set_back = self._source.clock.set_back()
         candidate = self._before(min(now, self._source.clock.cursor_time() or now) - set_back, top)
-        wait_s = self._lag_s + self._source.clock.margin_s + _step_us(top) / 1e6
+        wait_s = self.lag_s + self._source.clock.margin_s + _step_us(top) / 1e6
         if self._safe is None and not self._candidates:
             # A backlog need not wait. The writers' clock has reached the newest row in any zone.
             old_everywhere = self._settled(datetime.now(UTC)).replace(tzinfo=None)
@@ -135,7 +145,7 @@ class HoldBack:
     def _settled(self, instant: datetime) -> datetime:
         """Return the lowest time that a transaction can write if it begins at this instant."""
         stamped = instant.astimezone(UTC) - timedelta(
-            seconds=self._lag_s + self._source.clock.margin_s
+            seconds=self.lag_s + self._source.clock.margin_s
         )
         # In the hour before clocks are set back, later rows get lower times.
         offsets = (each.astimezone(self._zone).utcoffset() for each in (stamped, stamped + _HOUR))

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import hashlib
+import logging
+import math
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pyarrow
 
@@ -18,10 +20,12 @@ from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.full import FullLoads, refuse_arguments
 from connectors.table.holdback import HoldBack, Top
+from connectors.table.lag import CAUGHT_UP, LagMeter
 from connectors.table.meaning.by_type import MEANINGS
 from connectors.table.meaning.sqlite import sqlite_meanings
 from connectors.table.meaning.step import Meanings, converted
 from connectors.table.meaning.time_keys import TimeKeys
+from connectors.table.notices import GivenNotices
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
 from connectors.table.settings import (
@@ -29,6 +33,7 @@ from connectors.table.settings import (
     Limit,
     Position,
     Settings,
+    Value,
     checked_columns,
     checked_cursor,
     checked_key,
@@ -55,7 +60,7 @@ from windowlog.contracts import (
     UsesExecutors,
     WindowLimits,
 )
-from windowlog.errors import BadArgument, pipeline_command, warn
+from windowlog.errors import BadArgument, pipeline_command, tell, warn
 from windowlog.findings import Findings
 from windowlog.location import ResolvedLocation
 from windowlog.rows.column_choice import ColumnChoice
@@ -65,6 +70,7 @@ from windowlog.spark.batches import fits_heap
 from windowlog.spark.tasks import is_cluster
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowlog.waiting import current_waits
 from windowlog.wiring import InputIdentity
 from windowlog.words import Fix
 
@@ -75,18 +81,30 @@ if TYPE_CHECKING:
     from windowlog.access.sql.servers import Password
     from windowlog.contracts import Batches, Frame, InputContext
 
+logger = logging.getLogger(__name__)
+
 # The id of a plan's only part.
 PART = "rows"
 _WINDOW_ROWS = 1_000_000
 _WINDOW_BYTES = 64 * 2**20
 # The driver fetches and records each row, so more usual windows in one would save little time.
 _WIDTH_MAX = 4
-# A run counts its backlog after each window, which must stay cheap.
-_LAG_ROWS_MAX = 100_000
+# A run that ends by itself names a missing index only if a scan has this many rows.
+_SCAN_ROWS_MIN = 100_000
 # A column of whole seconds may round the present up.
 _PRESENT = timedelta(seconds=1)
 # The checks that an idle run repeats are made at most this often.
 _CHECK_EVERY_S = 2.0
+# A service makes them rarer, by this share of the time for which its table has been quiet.
+_QUIET_SHARE = 0.25
+_QUIET_CHECK_EVERY_S = 60.0
+
+
+class _Quiet(NamedTuple):
+    """The greatest (cursor, key) of a table without unread rows, and since when it has had none."""
+
+    last: list[Value] | None
+    since_s: float
 
 
 @known_arguments
@@ -248,20 +266,21 @@ class TableInput(
             self._full = FullLoads(self._source, named, refresh_s, aside, meanings, max_connections)
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
+        self._notices = GivenNotices()
         self._reset_state()
 
     def _reset_state(self) -> None:
         self._hold_back = HoldBack(self._source)
+        self._lag = LagMeter(self._source, self._hold_back)
         self._recent = RecentRows(self._source)
         self._time_keys = TimeKeys()
-        self._doubts: set[str] = set()
-        self._check_due_s = 0.0
+        self._checked_s = -math.inf
+        self._quiet: _Quiet | None = None
+        self._planned_top: Top | None = None
         self._widest: WindowLimits | None = None
         self._cleanup: Cleanup | None = None
         self._last_committed: int | None = None
         self._waiting: list[str] = []
-        self._has_warned = False
-        self._has_warned_of_position = False
         self._handover = Handover()
 
     @property
@@ -320,6 +339,7 @@ class TableInput(
         self.close()
         self._context = context
         self._source.link.input = context.name
+        self._notices.open()
         self._reset_state()
         self._aside.open(context)
         self._meanings.open(context)
@@ -333,19 +353,30 @@ class TableInput(
         if self._full:
             return self._full.bounds()
         with self._in_use():
-            self._source.checks.refuse_null_cursors()
-            now, present = self._source.clock.cursor_time(), []
-            if now is not None:
-                present = [Limit("<=", [self._source.clock.time_value(now + _PRESENT)])]
-                self._warn_of_future(Limit(">", present[0].values))
-            last = self._source.rows.last(present)
-            if last is not None:
-                self._source.checks.check_greatest(last[0])
+            last = self._find_last()
         return Bounds(None if last is None else Top(last))
 
+    def _find_last(self) -> list[Value] | None:
+        # Between the checks, a single query shows that a quiet table is as it was.
+        if (
+            self._quiet
+            and not self._is_check_due()
+            and self._source.rows.last([]) == self._quiet.last
+        ):
+            return self._quiet.last
+        self._source.checks.refuse_null_cursors()
+        now, present = self._source.clock.cursor_time(), []
+        if now is not None:
+            present = [Limit("<=", [self._source.clock.time_value(now + _PRESENT)])]
+            self._warn_of_future(Limit(">", present[0].values))
+        last = self._source.rows.last(present)
+        if last is not None:
+            self._source.checks.check_greatest(last[0])
+        return last
+
     def _warn_of_future(self, future: Limit) -> None:
-        if not self._has_warned and self._source.rows.count([future], 1):
-            self._has_warned = True
+        if FutureRows not in self._notices and self._source.rows.count([future], 1):
+            self._notices.add(FutureRows)
             text = (
                 f"Input {self._opened.name}: {self._settings.source} has rows whose"
                 f" {self._settings.cursor} is after {future.values[0]}, which is in the future."
@@ -393,6 +424,7 @@ class TableInput(
             after = self._resumed(after)
             start = self._start(after)
             rows = self._next_rows(start, bounds.detail)
+            self._note_quiet(bounds.detail, has_unread_rows=rows is not None or bool(self._waiting))
             position = None if after is None else Position.from_json(after)
             # With rows, `RecentRows.after` checks the position.
             self._check_now_and_then(position if rows is None else None)
@@ -453,10 +485,41 @@ class TableInput(
             position, order=source.columns.order, schema=schema, unlisted=source.columns.unlisted
         ).to_json()
 
+    def _note_quiet(self, top: object, *, has_unread_rows: bool) -> None:
+        last = top.values if isinstance(top, Top) else None
+        if has_unread_rows or not current_waits().is_service:
+            self._quiet = None
+        elif self._quiet is None or self._quiet.last != last:
+            self._quiet = _Quiet(last, time.monotonic())
+
+    def _is_check_due(self) -> bool:
+        now_s = time.monotonic()
+        quiet_s = now_s - self._quiet.since_s if self._quiet else 0.0
+        every_s = max(_CHECK_EVERY_S, min(quiet_s * _QUIET_SHARE, _QUIET_CHECK_EVERY_S))
+        return now_s - self._checked_s >= every_s
+
+    def _name_missing_index(self) -> None:
+        """Look once in a run. This is no warning, because the rows are right without an index."""
+        if "index" in self._notices or not self._opened.in_run:
+            return
+        statement = self._source.checks.missing_index()
+        if statement and (
+            current_waits().is_service
+            or self._source.rows.count([], _SCAN_ROWS_MIN) == _SCAN_ROWS_MIN
+        ):
+            text = (
+                f"Input {self._opened.name}: {self._settings.source} has no index that begins with"
+                f" {self._settings.cursor}, so each poll and each window reads the whole table."
+                f" Create one with: {statement}"
+            )
+            tell(text, logger, logging.WARNING)
+        self._notices.add("index")
+
     def _check_now_and_then(self, position: Position | None) -> None:
         """Warn of rows that may be missed. A run gives each warning about the catalog once."""
-        if time.monotonic() < self._check_due_s or not self._source.columns.by_name:
+        if not (self._is_check_due() and self._source.columns.by_name):
             return
+        self._name_missing_index()
         doubts = self._source.checks.doubts()
         if self._hold_back.is_lag_assumed:
             text = (
@@ -469,12 +532,12 @@ class TableInput(
             )
             doubts.append(LagAssumed(text))
         for doubt in doubts:
-            if str(doubt) not in self._doubts:
-                self._doubts.add(str(doubt))
+            if str(doubt) not in self._notices:
+                self._notices.add(str(doubt))
                 warn(doubt)
         if position is not None:
             self._recent.check(position)
-        self._check_due_s = time.monotonic() + _CHECK_EVERY_S
+        self._checked_s = time.monotonic()
 
     def _start(self, after: Json) -> list[Limit]:
         """Return the limit that selects the unread rows, or none at the beginning."""
@@ -515,8 +578,8 @@ class TableInput(
         is_ahead = isinstance(at, int) and isinstance(greatest, int) and greatest < at
         # In an outbox, the rows at the position have been deleted.
         is_expected = self._settings.deletes or start.operator == ">="
-        if is_ahead and not (is_expected or self._has_warned_of_position):
-            self._has_warned_of_position = True
+        if is_ahead and not (is_expected or PositionAhead in self._notices):
+            self._notices.add(PositionAhead)
             name, source = self._opened.name, self._settings.source
             text = (
                 f"Input {name}: the greatest {self._settings.cursor} of {source} is {greatest}, but"
@@ -536,7 +599,11 @@ class TableInput(
         if not self._opened.in_run:
             # A preview logs nothing, and cannot wait.
             return self._source.rows.window(start, within[-1:])
-        safe = self._hold_back.limit(top)
+        # Rows that have come of age since the last window would look like a backlog to a service.
+        if top is not self._planned_top or not current_waits().is_service:
+            self._hold_back.limit(top)
+        self._planned_top = top
+        safe = self._hold_back.safe_limit
         rows = None if safe is None else self._read_ahead.window(start, [within[-1], safe])
         if rows is None and self._hold_back.reason and self._source.rows.count(within, 1):
             self._waiting = [f"{self._hold_back.reason} for {self._settings.source}"]
@@ -628,16 +695,17 @@ class TableInput(
         return min(self._last_committed, self._cleanup.finished_window()) or None
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
-        """Count the unread rows. A run stops counting at 100,000."""
+        """Count the unread rows. A run stops at 100,000, and leaves out those within `lag_s`."""
         if self.is_full:
             return None
         top = bounds.detail
         with self._in_use():
             start = self._start(self._resumed(after))
             if not isinstance(top, Top) or start == [Limit(">", top.values)]:
-                return Lag(records=0)
-            at_most = _LAG_ROWS_MAX if self._opened.in_run else None
-            return Lag(records=self._source.rows.count([*start, Limit("<=", top.values)], at_most))
+                return CAUGHT_UP
+            if self._opened.in_run:
+                return self._lag.after_plan(start, top, is_waiting=bool(self._waiting))
+            return self._lag.of_all_rows(start, top)
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning", "end", or the first cursor value to read."""

@@ -36,6 +36,13 @@ _SET_BACK = sql.text(
     "SELECT 3660 - TIMESTAMPDIFF(SECOND, CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', :zone),"
     " CONVERT_TZ(UTC_TIMESTAMP() + INTERVAL 3660 SECOND, '+00:00', :zone))"
 )
+_UNINDEXED = sql.text("""
+    SELECT 1 FROM information_schema.tables WHERE table_type <> 'VIEW'
+    AND table_schema = coalesce(:schema, database()) AND table_name = :table
+    AND NOT EXISTS (SELECT 1 FROM information_schema.statistics
+        WHERE table_schema = coalesce(:schema, database()) AND table_name = :table
+        AND column_name = :name AND seq_in_index = 1)
+""")
 _UNKNOWN_COLUMN = 1054
 
 
@@ -120,6 +127,12 @@ class MySqlFetcher(Fetcher):
 
 class MySqlChecks(Checks):
     """Also finds zero dates in the cursor."""
+
+    def _advise_index(self, connection: sql.Connection) -> str | None:
+        if not connection.scalar(_UNINDEXED, self._cursor_place()):
+            return None
+        names = self._index_names()
+        return f"CREATE INDEX {names.name} ON {names.prefix}{names.table} ({names.columns})"
 
     def refuse_null_cursors(self) -> None:
         """Tell a zero date from NULL. In a column that is NOT NULL, IS NULL finds zero dates."""

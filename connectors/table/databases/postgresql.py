@@ -24,6 +24,7 @@ from connectors.table.databases.parts.statements import Expression, Statements
 from connectors.table.databases.postgresql_catalog import (
     Secured,
     find_secured_tables,
+    index_command,
     list_transactions,
     outdates_snapshot,
     read_setters,
@@ -175,6 +176,12 @@ class PostgreSqlChecks(Checks):
             lambda connection: find_secured_tables(connection, select, self._secured)
         )
         return list(map(self._hidden_rows_warning, self._secured))
+
+    def _advise_index(self, connection: sql.Connection) -> str | None:
+        cursor = self._columns.order[0]
+        command = index_command(connection, self._statements.select([cursor]), cursor)
+        names = self._index_names()
+        return command and f"{command} ON {names.prefix}{names.table} ({names.columns})"
 
     def _hidden_rows_warning(self, secured: Secured) -> KitWarning:
         remedy = (

@@ -94,6 +94,17 @@ _SECURED = sql.text("""
     AND (oid NOT IN (SELECT polrelid FROM policies WHERE polpermissive AND allows_all)
       OR oid IN (SELECT polrelid FROM policies WHERE NOT polpermissive AND NOT allows_all))
 """)
+# Each partition may have an index of its own. Views and foreign tables can have none.
+_UNINDEXED = sql.text("""
+    SELECT c.oid = CAST(:table AS oid) FROM pg_class c
+    JOIN pg_attribute a ON a.attrelid = c.oid AND a.attname = :name
+    WHERE c.relkind IN ('r', 'm') AND c.oid IN (
+        SELECT relid::oid FROM pg_partition_tree(CAST(:table AS oid))
+        UNION SELECT CAST(:table AS oid))
+    AND NOT EXISTS (SELECT FROM pg_index WHERE indrelid = c.oid AND indkey[0] = a.attnum
+        AND indisvalid AND indpred IS NULL
+        AND pg_index_column_has_property(indexrelid, 1, 'orderable'))
+""")
 _NO_PRIVILEGE = "42501"
 # pg_class shows the relations that this transaction has locked as its snapshot has them, and the
 # functions show them as they are now.
@@ -204,6 +215,15 @@ def find_secured_tables(
                 return secured
             raise
     return []
+
+
+def index_command(connection: sql.Connection, select: Select, name: str) -> str | None:
+    """Return the first words of CREATE INDEX if no index sorts by the selected column."""
+    table, _ = find_origin(connection, select)
+    is_unpartitioned = connection.scalar(_UNINDEXED, {"table": table, "name": name})
+    if is_unpartitioned is None:
+        return None
+    return "CREATE INDEX CONCURRENTLY" if is_unpartitioned else "CREATE INDEX"
 
 
 def find_origin(connection: sql.Connection, select: Select) -> tuple[int, int]:

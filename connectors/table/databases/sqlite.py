@@ -56,6 +56,13 @@ _DEFAULT = sql.text(
     " (SELECT 1 FROM pragma_index_list(:table, :schema) WHERE origin = 'pk') THEN 'rowid'"
     " ELSE coalesce(dflt_value, '') END FROM pragma_table_xinfo(:table, :schema) WHERE name = :name"
 )
+_UNINDEXED = sql.text("""
+    SELECT 1 FROM sqlite_master WHERE type = 'table' AND rootpage AND name = :table COLLATE NOCASE
+    AND NOT EXISTS (
+        SELECT 1 FROM pragma_index_list(:table, :schema) AS list,
+            pragma_index_info(list.name, :schema) AS info
+        WHERE NOT list.partial AND info.seqno = 0 AND info.name = :name COLLATE NOCASE)
+""")
 _OBJECTS = sql.text("SELECT type, sql FROM sqlite_master WHERE tbl_name = :table COLLATE NOCASE")
 
 
@@ -214,6 +221,12 @@ class SqliteFetcher(Fetcher):
 
 class SqliteChecks(Checks):
     """Finds times that are written in more than one way."""
+
+    def _advise_index(self, connection: sql.Connection) -> str | None:
+        if not connection.scalar(_UNINDEXED, self._cursor_place()):
+            return None
+        names = self._index_names()
+        return f"CREATE INDEX {names.prefix}{names.name} ON {names.table} ({names.columns})"
 
     def check_position(self, cursor: Value) -> None:
         """Look for later times that are numbers, or have a space where this one has a T."""

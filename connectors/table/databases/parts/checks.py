@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import NamedTuple
 
 import sqlalchemy as sql
 
@@ -19,6 +20,15 @@ _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)
 _NUMBERED = re.compile(r"[A-Za-z]\D*\d+")
 _RANDOM_UUID = re.compile(r"\w{8}-\w{4}-4\w{3}-[89abAB]\w{3}-\w{12}")
+
+
+class IndexNames(NamedTuple):
+    """The quoted names of a new index. `prefix` is the schema with its dot, or empty."""
+
+    prefix: str
+    name: str
+    table: str
+    columns: str
 
 
 class Checks:
@@ -47,6 +57,32 @@ class Checks:
     def hidden_rows(self, column: str) -> list[KitWarning]:
         """Report what may hide rows from a SELECT of this column."""
         return []
+
+    def missing_index(self) -> str | None:
+        """Return CREATE INDEX if the table is known to have none that begins with the cursor."""
+        if self._settings.table is None or self._columns.primary_key[:1] == self._columns.order[:1]:
+            return None
+        return self._session.read(self._advise_index)
+
+    def _advise_index(self, connection: sql.Connection) -> str | None:
+        """Look into the catalog. DuckDB uses no index for ranges, and others are not asked."""
+        return None
+
+    def _index_names(self) -> IndexNames:
+        """Return the parts of a CREATE INDEX on the cursor and the key."""
+        quote = self._session.link.engine.dialect.identifier_preparer.quote
+        schema, _, table = str(self._settings.table).rpartition(".")
+        return IndexNames(
+            prefix=f"{quote(schema)}." if schema else "",
+            name=quote(f"{table[:29]}_{self._columns.order[0][:29]}_idx"),
+            table=quote(table),
+            columns=", ".join(map(quote, self._columns.order)),
+        )
+
+    def _cursor_place(self) -> dict[str, str | None]:
+        """Return the parameters by which a catalog finds the cursor's column."""
+        schema, _, table = str(self._settings.table).rpartition(".")
+        return {"schema": schema or None, "table": table, "name": self._columns.order[0]}
 
     def check_position(self, cursor: Value) -> None:
         """Raise OrderUnsuitable if a newer row is sorted before this value of the cursor."""

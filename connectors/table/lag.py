@@ -1,0 +1,66 @@
+"""How far a TableInput is behind, and what holds its rows back."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING
+
+from connectors.table.holdback import HoldBack, Top
+from connectors.table.settings import Limit
+from windowlog.values import Lag
+
+if TYPE_CHECKING:
+    from connectors.table.databases.base import Source
+
+CAUGHT_UP = Lag(records=0, seconds=0.0)
+# A run counts its backlog after each window, which must stay cheap.
+_ROWS_MAX = 100_000
+
+
+class LagMeter:
+    """Measures the lag of one open input."""
+
+    def __init__(self, source: Source, hold_back: HoldBack) -> None:
+        self._source = source
+        self._hold_back = hold_back
+
+    def of_all_rows(self, start: list[Limit], top: Top) -> Lag:
+        """Count every unread row, for a command."""
+        return self._measure([*start, Limit("<=", top.values)], at_most=None)
+
+    def after_plan(self, start: list[Limit], top: Top, *, is_waiting: bool) -> Lag:
+        """Count what a run's last plan has left, if it was full or a transaction has stopped it.
+
+        Rows that are merely too young do not count, because a busy table always has some.
+        """
+        unread = [*start, Limit("<=", top.values)]
+        if is_waiting and self._hold_back.is_held:
+            held_back = (
+                f"New rows of {self._source.settings.source} wait for {self._hold_back.reason},"
+                " which could still commit earlier ones. Have it committed or rolled back, or end"
+                " its session with SELECT pg_terminate_backend(PID)."
+            )
+            return self._measure(unread, _ROWS_MAX, held_back)
+        safe = self._hold_back.safe_limit
+        if is_waiting or safe is None:
+            return CAUGHT_UP
+        return self._measure([*unread, safe], _ROWS_MAX)
+
+    def _measure(self, limits: list[Limit], at_most: int | None, held_back: str = "") -> Lag:
+        records = self._source.rows.count(limits, at_most)
+        if not records:
+            return CAUGHT_UP
+        return Lag(records=records, seconds=self._first_row_waited_s(limits), held_back=held_back)
+
+    def _first_row_waited_s(self, limits: list[Limit]) -> float | None:
+        """Go by the cursor only if it is the database's own time of writing, in a known zone."""
+        source = self._source
+        now = source.clock.cursor_time() if source.columns.is_set_by_clock else None
+        if now is None or now.tzinfo is None or not (first := source.rows.fetch_sorted(limits, 1)):
+            return None
+        try:
+            written = datetime.fromisoformat(str(source.rows.position_of(first)[0]))
+        except ValueError:
+            return None  # It is a value such as -infinity.
+        age_s = now.timestamp() - written.replace(tzinfo=written.tzinfo or now.tzinfo).timestamp()
+        return max(0.0, age_s - self._hold_back.lag_s)
