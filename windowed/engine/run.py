@@ -308,7 +308,7 @@ class Run:
                 cache.expire()
                 pause_s = pace.after_catching_up()
             else:
-                idle = _IdlePeriod(loop, woken)
+                idle = idle.after_window(window)
                 self._in_flight = window.id
                 self._run_window(loop, window, fresh=loop.replayed == replayed)
                 if self._until.count is not None and self._new_windows >= self._until.count:
@@ -442,6 +442,13 @@ class _IdlePeriod:
         self._cpu = CpuMeter()
         self._names: list[str] | None = None
         self._announced_s = self._began_s = 0.0
+
+    def after_window(self, window: Window) -> _IdlePeriod:
+        """Return the next period. A window that only moves a position leaves the pauses long."""
+        period = _IdlePeriod(self._loop, self._woken)
+        if all(plan.empty or plan.records == 0 for plan in window.plans.values()):
+            period._pauses = self._pauses
+        return period
 
     def begin_poll(self) -> None:
         """Start measuring."""
