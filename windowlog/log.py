@@ -259,6 +259,11 @@ class WindowLog:
         assert self._header is not None, "open() comes first"
         return self._header
 
+    @property
+    def has_header(self) -> bool:
+        """Whether the log was opened, and its header is stored."""
+        return self._header is not None and self._header.exists
+
     def create(self) -> None:
         """Create the header exclusively, if it is not there yet. Fenced if another driver was
         faster."""

@@ -222,7 +222,7 @@ class Loop:
     def open(self) -> Decision:
         """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
         given_listener = Listeners([self.listener]).for_pipeline(self.parts.pipeline)
-        listeners = [self.monitor.tracker, *given_listener.members()]
+        listeners = [self.monitor.tracker, self.monitor.held_back, *given_listener.members()]
         self.monitor.attach(self.parts, listeners)
         self.listener = Listeners(listeners, self._warnings)
         self._label_jobs("start")
@@ -292,6 +292,7 @@ class Loop:
     def start_at(self, positions: Mapping[str, Json]) -> None:
         """Plan from these positions on."""
         self._positions = dict(positions)
+        self.monitor.held_back.positions = positions
 
     def open_state(self, facts: Facts, waiting: Callable[[list[str]], None] | None = None) -> None:
         """Load the state to resume from, if the pipeline has one. Only a run passes `waiting`."""

@@ -14,6 +14,7 @@ from datetime import UTC, datetime
 from windowed.components import Parts
 from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.health_file import REWRITE_EVERY_S, HealthFile, read_health
+from windowed.monitoring.held_back import HeldBackNotices
 from windowed.monitoring.json_lines import history_path
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener
@@ -35,6 +36,7 @@ class HealthMonitor:
 
     def __init__(self, pipeline: str, waits: Waits) -> None:
         self.tracker = HealthTracker(pipeline, waits)
+        self.held_back = HeldBackNotices(waits)
         self._waits = waits
         self._notices = _StallNotices(self.tracker)
         self._publisher: _Publisher | None = None
@@ -65,9 +67,11 @@ class HealthMonitor:
                 thread.join(_THREAD_WAIT_S)
             if self._publisher is not None:
                 self._publisher.publish()
+            self.held_back.tell_at_end(self.tracker.health())
 
     def attach(self, parts: Parts, listeners: Sequence[Listener]) -> None:
         """Take the pipeline and the listeners of a start or restart. This writes nothing."""
+        self.held_back.parts = parts
         if not self._is_attached:
             self._is_attached = True
             self._begin(parts)
@@ -106,6 +110,7 @@ class HealthMonitor:
             self._notices.tell_if_due()
             if self._publisher is not None:
                 self._publisher.publish()
+            self.held_back.tell_if_due(self.tracker.health())
 
 
 class _Publisher:

@@ -165,9 +165,10 @@ class OwnsResources(Ability):
 
     @required
     def held_back_bytes(self, position: Json) -> int | None:
-        """Return how much the source keeps only for this input, for `show`. None if nothing.
+        """Return how much the source keeps only for this input, or None if nothing.
 
         It is called without `open`, and only with a position that the input has recorded.
+        `show` asks, and so does another thread of a run that waits or ends.
         """
 
     @required
