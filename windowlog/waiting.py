@@ -40,10 +40,12 @@ def pause(seconds: float) -> None:
 
 
 @contextmanager
-def waiting_for(what: str, reason: str = NO_ANSWER) -> Iterator[Wait]:
+def waiting_for(
+    what: str, reason: str = NO_ANSWER, *, timeout_s: float | None = None
+) -> Iterator[Wait]:
     """Show a request in the run's health. The block calls `Waits.check_request` while it waits."""
     waits = current_waits()
-    wait = Wait(what, reason)
+    wait = Wait(what, reason, timeout_s=timeout_s)
     waits.begin(wait)
     try:
         yield wait
@@ -52,7 +54,11 @@ def waiting_for(what: str, reason: str = NO_ANSWER) -> Iterator[Wait]:
 
 
 def call_abandonable(
-    work: Callable[[], _Result], what: str, is_alive: Callable[[Wait], bool] | None = None
+    work: Callable[[], _Result],
+    what: str,
+    is_alive: Callable[[Wait], bool] | None = None,
+    *,
+    timeout_s: float | None = None,
 ) -> _Result:
     """Make a library's call that cannot be interrupted, in a thread that can be left behind.
 
@@ -63,10 +69,11 @@ def call_abandonable(
         work: The call.
         what: The server, as messages name it, without secrets.
         is_alive: Tells whether the call has given a sign of life. It is asked every CHECK_EVERY_S.
+        timeout_s: The client's own limit. Default: the run's `silence_timeout_s`.
 
     Raises:
         Stopped: The run was stopped, and the call gives no sign of life.
-        ConnectionSilent: The call has given no sign of life for the run's `silence_timeout_s`.
+        ConnectionSilent: The call has given no sign of life for that long.
     """
     outcome: Future[_Result] = Future()
     ended = threading.Event()
@@ -80,14 +87,16 @@ def call_abandonable(
         ended.set()
 
     context = contextvars.copy_context()
+    thread = threading.Thread(target=context.run, args=(in_thread,), daemon=True)
     try:
-        threading.Thread(target=context.run, args=(in_thread,), daemon=True).start()
+        thread.start()
     except RuntimeError:
         # Python 3.12 starts no thread while it exits, and an exit handler may still write.
         return work()
-    with waiting_for(what) as wait:
+    with waiting_for(what, timeout_s=timeout_s) as wait:
         while not ended.wait(CHECK_EVERY_S):
             if is_alive is not None and is_alive(wait):
                 wait.note_life()
             current_waits().check_request(wait)
+    thread.join()
     return outcome.result()

@@ -32,11 +32,13 @@ class Wait:
         what: The server or the file, as messages name it, without secrets.
         reason: Why the run waits. It may quote a server's message.
         since_s: When the wait began or the server last gave a sign of life, by `time.monotonic`.
+        timeout_s: The client's own limit for a silence, in place of the run's.
     """
 
     what: str
     reason: str
     since_s: float = field(default_factory=lambda: time.monotonic())
+    timeout_s: float | None = None
 
     @property
     def elapsed_s(self) -> float:
@@ -102,8 +104,9 @@ class Waits:
         """Raise Stopped or ConnectionSilent if a request without an answer must be given up."""
         if self.is_stopping:
             self._give_up_after(wait.elapsed_s)
-        if wait.elapsed_s >= self.silence_timeout_s:
-            raise ConnectionSilent(f"no answer for {self.silence_timeout_s:g} s")
+        timeout_s = wait.timeout_s or self.silence_timeout_s
+        if wait.elapsed_s >= timeout_s:
+            raise ConnectionSilent(f"no answer for {timeout_s:g} s")
 
     def check_pause(self, seconds: float) -> None:
         """Raise Stopped if the run was stopped, and has no time left for such a pause."""
