@@ -10,6 +10,7 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from connectors.broker_waits import STALL_TIMEOUT_S
 from connectors.decoding.messages import (
     AVRO,
     BYTES,
@@ -20,12 +21,12 @@ from connectors.decoding.messages import (
 from connectors.decoding.shaping import check_fields_are_columns
 from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Client, Connection
+from connectors.kafka.cluster.lag import LagMeter
 from connectors.kafka.cluster.offsets import (
     Offsets,
     Position,
     Snapshot,
     count_named,
-    count_unread,
     lost_before_planning,
     lost_before_starting,
     position_from_json,
@@ -102,6 +103,7 @@ from windowlog.errors import BadArgument, tell
 from windowlog.rows.column_choice import ColumnChoice, fits_column
 from windowlog.spark.tasks import is_cluster
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
+from windowlog.waiting import pause
 from windowlog.wiring import InputIdentity, TargetColumns
 from windowlog.words import Fix
 
@@ -122,6 +124,14 @@ RECHECK_PAUSE_S = 0.2
 _RULES = 3
 # The driver infers the columns of this many records in about the time that a job needs to start.
 _INFERRED_IN_DRIVER_MAX = 100_000
+_NO_COLUMNS = (
+    "A topic has no value yet from which to take its columns. Send it a record, or declare the"
+    " columns with schema=."
+)
+_HALF_MOVED = (
+    "A row's key has changed, and only one of its two events has arrived. Check that Debezium is"
+    " running."
+)
 
 
 def _checked_formats(
@@ -210,6 +220,7 @@ class KafkaInput(
         reader: "driver" or "executors" (where kafka-python runs), "spark" (Spark's Kafka source,
             which must be on the class path), or "auto" (default) to choose by window size.
         stall_timeout_s: Seconds without an answer or progress before a call fails. Default: 60.
+            Any other value also replaces the policy's `silence_timeout_s`.
         client: Options for kafka-python, such as security_protocol, sasl_* and ssl_*.
         key: "bytes" (default), "utf8", "json" or "avro". With `primary_key`, also "int" for a
             binary integer, and by default the form is recognised.
@@ -278,7 +289,7 @@ class KafkaInput(
         max_records_per_window: int | None = None,
         group_id: str | None = None,
         reader: str = "auto",
-        stall_timeout_s: float = 60,
+        stall_timeout_s: float = STALL_TIMEOUT_S,
         client: Mapping[str, Any] | None = None,
         key: str = BYTES,
         value: str = BYTES,
@@ -364,6 +375,9 @@ class KafkaInput(
         if context is not None and (self._keyed or self._settings.by_topic):
             self._windows = TopicWindows(self._connection, context, self._keyed)
         self._snapshot: Snapshot | None = None
+        self._lag_meter = LagMeter()
+        # Why the last plan has left readable records where they are, if it has.
+        self._unplanned_reason = ""
         self._watcher = Watcher(Connection(self._settings, self._name))
 
     @property
@@ -412,7 +426,7 @@ class KafkaInput(
 
     def bounds(self) -> Bounds:
         """Return the current offsets of all partitions, and warn about long open transactions."""
-        snapshot = look_at_one_time(self._connection, self._client)
+        snapshot = look_at_one_time(self._connection, self._client, self._snapshot)
         self._warnings.transactions(self._client.open_transactions(snapshot))
         stop = self._settings.stop_at
         if isinstance(stop, datetime):
@@ -442,7 +456,36 @@ class KafkaInput(
         self._warnings.nothing_matches(position, snapshot)
         pieces, end, size = self._plan_ranges(position, snapshot)
         if self._changes is not None:
-            return self._changes.plan(after, position, snapshot, pieces)
+            return self._plan_changes(self._changes, after, position, snapshot, pieces)
+        plan = self._plan_records(after, position, snapshot, pieces, end, size)
+        self._unplanned_reason = _NO_COLUMNS if pieces and plan.empty else ""
+        return plan
+
+    def _plan_changes(
+        self,
+        changes: ChangeWindows,
+        after: Json,
+        position: Position,
+        snapshot: Snapshot,
+        pieces: list[OffsetRange],
+    ) -> Plan:
+        if after is None and (reason := changes.await_columns(snapshot)):
+            self._refuse_moving_start(position)
+            self._unplanned_reason = reason if pieces else ""
+            return Plan((), None, records=0)
+        plan = changes.plan(after, position, snapshot, pieces)
+        self._unplanned_reason = _HALF_MOVED if pieces and plan.empty else ""
+        return plan
+
+    def _plan_records(
+        self,
+        after: Json,
+        position: Position,
+        snapshot: Snapshot,
+        pieces: list[OffsetRange],
+        end: Position,
+        size: int | None,
+    ) -> Plan:
         self._warnings.partitions_added(position, end)
         self._note_logged_names(after)
         if self._windows is not None:
@@ -544,6 +587,8 @@ class KafkaInput(
 
     def knows_columns(self, plan: Plan) -> bool:
         """Return False while the columns are to come from a topic that has had no value."""
+        if self._changes is not None:
+            return plan.end is not None
         if self._windows is not None:
             return self._windows.knows_columns(plan.end)
         return self._columns.knows(plan.end)
@@ -558,11 +603,12 @@ class KafkaInput(
         return decoding.schema is None or (decoding.adds_columns and column not in declared)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
-        """Return the unread offsets of all partitions."""
+        """Return the unread offsets of all partitions, and what holds them back."""
         snapshot = bounds.detail
         assert isinstance(snapshot, Snapshot), "bounds come from bounds()"
         position = self._first_position(snapshot) if after is None else position_from_json(after)
-        return Lag(records=count_unread(position, snapshot))
+        lag = self._lag_meter.measure(position, snapshot, time.monotonic())
+        return replace(lag, held_back=lag.held_back or self._unplanned_reason)
 
     def _first_position(self, snapshot: Snapshot) -> Position:
         start = self._settings.start
@@ -608,7 +654,7 @@ class KafkaInput(
             if last:
                 raise error
             logger.debug("input %s: checking again before raising %s", self._name, error.code)
-            time.sleep(RECHECK_PAUSE_S)
+            pause(RECHECK_PAUSE_S)
             missing = isinstance(error, TopicMissing)
             snapshot = self._client.look(self._topics(position) if missing else ())
         if first:

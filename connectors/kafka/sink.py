@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pyarrow
 
+from connectors.broker_waits import STALL_TIMEOUT_S
 from connectors.decoding.messages import AVRO, BYTES, JSON
 from connectors.kafka.cluster.offsets import Offsets
 from connectors.kafka.cluster.settings import Settings, connection_settings
@@ -40,6 +41,7 @@ from windowlog.errors import (
     BadArgument,
     KitError,
     NotHeld,
+    Outage,
     PreviousFailure,
     SinkUsedAlone,
     tell,
@@ -50,6 +52,7 @@ from windowlog.retry import RetryPolicy
 from windowlog.rows.modes import WriteMode, check_supported, column_names
 from windowlog.sink_place import SinkPlace
 from windowlog.spark.batches import consume_batches
+from windowlog.waiting import pause
 from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
@@ -119,6 +122,7 @@ class KafkaSink(Sink, TakesWideWindows):
         transaction_timeout_s: Seconds within which a window must be sent. Default: 60 for up to
             20,000 records and 16 MiB, and otherwise 900.
         stall_timeout_s: Seconds without an answer before a call fails. Default: 60.
+            Any other value also replaces the policy's `silence_timeout_s`.
         ledger_prefix: The ledger topic and the transactional id are named PREFIX.PIPELINE.SINK.
             Default: "windowed".
         mode: "append" (default) or `append()`. The sink has no other mode.
@@ -148,7 +152,7 @@ class KafkaSink(Sink, TakesWideWindows):
         compression: str | None = None,
         producer: str = "auto",
         transaction_timeout_s: float | None = None,
-        stall_timeout_s: float = 60,
+        stall_timeout_s: float = STALL_TIMEOUT_S,
         ledger_prefix: str = "windowed",
         mode: str | WriteMode = "append",
     ) -> None:
@@ -397,7 +401,7 @@ class _Run:
                     f" ({error.values['reason']}); retrying in {pause_s:g} s"
                 )
                 tell(line, logger, logging.WARNING)
-                time.sleep(pause_s)
+                pause(pause_s)
         return self._commit(move)
 
     # ------------------------------------------------------------------------
@@ -548,6 +552,9 @@ class _Run:
 
     def _explain(self, error: ProducerError, move: Move) -> KitError:
         window_id, reason = move.entry.held.window_id, str(error)
+        if error.kind == "login":
+            refusal = self.connection.refusal(f"the login was refused ({reason})", GRANT)
+            return refusal.may_be(Outage.LOGIN)
         if error.kind == "denied":
             return self.connection.refusal(f"a permission is missing ({reason})", GRANT)
         if error.kind == "bad timeout":

@@ -6,19 +6,21 @@ import logging
 import re
 import secrets
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
+from connectors.broker_waits import await_answer
 from connectors.rabbit.errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
 from connectors.rabbit.messages import UNREADABLE, Message
 from connectors.rabbit.traits import Request, Traits, find_traits
-from windowlog.errors import BadArgument, KitError
+from windowlog.errors import BadArgument, KitError, Outage
 from windowlog.redaction import redacted
+from windowlog.waiting import current_waits, waiting_for
+from windowlog.waits import CLOSING_GRACE_S, ConnectionSilent, Stopped
 
 # ----------------------------------------------------------------------------
 # Where the queue is
@@ -105,6 +107,13 @@ _REMEDIES = {
         " ?ssl_options={'cafile':'PATH'} to the URL."
     ),
 }
+# Once a run has worked, these refusals may only mean that the broker is being set up again.
+_OUTAGES = {
+    "Login was refused": Outage.LOGIN,
+    "NOT_ALLOWED - access to vhost": Outage.LOGIN,
+    "NOT_ALLOWED - vhost": Outage.MISSING,
+    "CERTIFICATE_VERIFY_FAILED": Outage.MISSING,
+}
 _REFUSED_FOR_NOW = ("is down", "limit (")
 
 
@@ -113,10 +122,10 @@ def _explained(cause: object, queue: Queue, input_name: str) -> KitError:
     where: dict[str, Any] = {"input": input_name, "place": queue.place, "address": queue.address}
     reason = redacted(text).rstrip(".")
     if "NOT_FOUND - no queue" in text:
-        return QueueMissing(**where)
+        return QueueMissing(**where).may_be(Outage.MISSING)
     for phrase, remedy in _REMEDIES.items():
         if phrase in text and not any(words in text for words in _REFUSED_FOR_NOW):
-            return RabbitRefused(**where, reason=reason, remedy=remedy)
+            return RabbitRefused(**where, reason=reason, remedy=remedy).may_be(_OUTAGES.get(phrase))
     return RabbitUnavailable(**where, reason=reason)
 
 
@@ -127,6 +136,9 @@ def _explained(cause: object, queue: Queue, input_name: str) -> KitError:
 # delivery, the broker is asked whether any are left.
 _SILENCE_S = 1.0
 _CLOSE_S_MAX = 5.0
+# Heartbeats have eight bytes each, and must not pass for the progress of a request.
+_PROGRESS_BYTES = 4096
+_SINGLE_ACTIVE = "Another consumer may be its single active one"
 _THREAD = "windowed-rabbit"
 # AMQP has 16 bits for the prefetch count.
 PREFETCH_MAX = 65_535
@@ -161,6 +173,7 @@ class Consumer:
         self.reach, self.consumers = prefetch, 0
         self._queue, self._input_name = queue, input_name
         self._window, self._prefetch, self._timeout_s = window, prefetch, timeout_s
+        self._what = f"RabbitMQ at {queue.address}, for input {input_name}"
         self._held: list[Message] = []
         self._received = self._wanted = 0
         self._subscriptions = 0
@@ -191,7 +204,11 @@ class Consumer:
     def last_number(self) -> int:
         """Return the number that the queue's last message has or will have. Consumes nothing."""
         # Messages on their way here are in neither count. By the second answer they have arrived.
-        return max(self._ask_last_number() for _ in range(1 + self.has_subscribed))
+        # An idle run need not ask twice, because their arrival wakes it.
+        last = self._ask_last_number()
+        if self.has_subscribed and self._wake is None:
+            return max(last, self._ask_last_number())
+        return last
 
     def has_rivals(self) -> bool:
         """Tell whether `last_number` found another consumer that is still there a moment later."""
@@ -208,19 +225,27 @@ class Consumer:
         """Return the unsettled messages up to number `last`, or fewer if the queue has no more."""
         self._subscribe(last)
         self._wanted = last
-        received, progress_s = self._received, time.monotonic()
-        while not self._wait(lambda: self._received >= last, _SILENCE_S):
-            if self._received > received:
-                received, progress_s = self._received, time.monotonic()
-            elif self.last_number() == received or self._received == received > self.settled:
-                break
-            elif time.monotonic() - progress_s > self._timeout_s:
-                reason = f"it has messages, but delivered none for {self._timeout_s:g} s"
-                causes = "Another consumer may be its single active one"
-                self._fail(f"{reason}. {causes}")
+        try:
+            self._await_messages(last)
+        except ConnectionSilent:
+            reason = f"it has messages, but delivered none for {self._timeout_s:g} s"
+            raise self._fail(f"{reason}. {_SINGLE_ACTIVE}") from None
         if not self.reads_ahead:
             self._cancel()
         return self._held[: last - self.settled]
+
+    def _await_messages(self, last: int) -> None:
+        received = self._received
+        with waiting_for(self._what, "no messages arrive", timeout_s=self._timeout_s) as wait:
+            while not self._wait(lambda: self._received >= last, _SILENCE_S):
+                if self._received == received:
+                    is_empty = self.last_number() == received
+                    if is_empty or self._received == received > self.settled:
+                        return
+                if self._received > received:
+                    received = self._received
+                    wait.note_life()
+                current_waits().check_request(wait)
 
     def settle(self, last: int, *, acknowledge: bool) -> None:
         """Drop the messages up to number `last`. If the connection is lost, they come again."""
@@ -239,8 +264,17 @@ class Consumer:
     def close(self) -> None:
         """Send the last acknowledgements and disconnect. The broker requeues all other messages."""
         self._wake = None
-        self._post(lambda: self._end("the connection was closed"))
-        self._thread.join(_CLOSE_S_MAX)
+        if self.failure is None:
+            self._post(lambda: self._end("the connection was closed"))
+            with suppress(ConnectionSilent, Stopped):
+                await_answer(self._join, self._what, _CLOSE_S_MAX)
+        # pika would wait for the broker's answer, and has no public way to cut a connection.
+        self._post(lambda: self._connection._terminate_stream(ConnectionAbortedError()))
+        self._join(CLOSING_GRACE_S)
+
+    def _join(self, timeout_s: float) -> bool:
+        self._thread.join(timeout_s)
+        return not self._thread.is_alive()
 
     def _ask_last_number(self) -> int:
         answers: list[int] = []
@@ -307,9 +341,15 @@ class Consumer:
             self._post(lambda: self._channel.basic_cancel(tag))
 
     def _expect(self, done: Callable[[], bool]) -> None:
-        if not self._wait(done, self._timeout_s):
-            self._fail(f"it did not answer within {self._timeout_s:g} s")
-            self._wait(done, 0)
+        try:
+            await_answer(partial(self._wait, done), self._what, self._timeout_s, self._progress)
+        except ConnectionSilent:
+            raise self._fail(f"it did not answer within {self._timeout_s:g} s") from None
+
+    def _progress(self) -> int:
+        """An answer may have to wait behind many messages, or behind a large one."""
+        connection = self._connection
+        return 0 if connection is None else int(connection.bytes_received) // _PROGRESS_BYTES
 
     def _wait(self, done: Callable[[], bool], timeout_s: float) -> bool:
         with self._changed:
@@ -332,9 +372,10 @@ class Consumer:
             if self._connection is not None:
                 self._connection.ioloop.add_callback_threadsafe(guarded)
 
-    def _fail(self, cause: object) -> None:
+    def _fail(self, cause: object) -> KitError:
         self.failure = self.failure or _explained(cause, self._queue, self._input_name)
         self._notify()
+        return self.failure
 
     def _notify(self) -> None:
         with self._changed:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
+from connectors.broker_waits import STALL_TIMEOUT_S, silence_limit_s
 from connectors.decoding.messages import (
     BYTES,
     JSON,
@@ -52,7 +53,7 @@ from windowlog.contracts import (
 )
 from windowlog.errors import BadArgument, pipeline_command, tell
 from windowlog.findings import Findings
-from windowlog.retry import Backoff
+from windowlog.retry import RetryPolicy
 from windowlog.rows.column_choice import ColumnChoice
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
@@ -131,6 +132,7 @@ class RabbitInput(
             twice as many. Default: 10,000.
         max_bytes_per_window: The bytes of bodies at which a window ends. Default: 256 MiB.
         stall_timeout_s: Seconds without an answer before a request fails. Default: 60.
+            Any other value also replaces the policy's `silence_timeout_s`.
         value: How bodies are decoded: "bytes" (the default), "utf8" or "json".
         schema: For "json", DDL, a StructType or a pyarrow.Schema.
         on_bad_record: "fail" (the default), or "set_aside" to pass messages that have no id or
@@ -171,7 +173,7 @@ class RabbitInput(
         keep_ids: int = 1_000_000,
         max_records_per_window: int | None = None,
         max_bytes_per_window: int = MAX_BYTES_PER_WINDOW,
-        stall_timeout_s: float = 60,
+        stall_timeout_s: float = STALL_TIMEOUT_S,
         value: str = BYTES,
         schema: StructType | pyarrow.Schema | str | None = None,
         on_bad_record: str = "fail",
@@ -260,7 +262,7 @@ class RabbitInput(
     def _connect(self) -> _Backlog:
         """Try each host once, beginning with the one that answered last."""
         name, first = self._context.name, self._hosts.index(self._queue)
-        timeout_s = Backoff(self._timeout_s).timeout_s or self._timeout_s
+        timeout_s = RetryPolicy.current().request_timeout_s or silence_limit_s(self._timeout_s)
         failures: list[RabbitUnavailable] = []
         for queue in self._hosts[first:] + self._hosts[:first]:
             self._consumer = consumer = Consumer(queue, name, self._max_records, timeout_s)
@@ -309,7 +311,9 @@ class RabbitInput(
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return how many messages are left, including duplicates."""
         backlog = _backlog(bounds)
-        return Lag(records=max(0, backlog.last - backlog.consumer.settled))
+        count = max(0, backlog.last - backlog.consumer.settled)
+        # A message's timestamp is its publisher's, and does not say since when it is queued.
+        return Lag(records=count, seconds=None if count else 0.0)
 
     def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
         """Warn of how the queue may lose messages. Receiving one would use up a delivery."""

@@ -16,9 +16,11 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from connectors.broker_waits import silence_limit_s
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.credentials import TLS, Secret, Unfit, prepare_options
 from connectors.kafka.cluster.fetch import Range, keep_batches
+from connectors.kafka.cluster.network import create_client
 from connectors.kafka.cluster.offsets import (
     Offsets,
     OpenTransaction,
@@ -37,8 +39,10 @@ from connectors.kafka.errors import (
     GroupTaken,
 )
 from windowlog import retry
-from windowlog.errors import BadArgument, KitError, is_on_terminal, tell
+from windowlog.errors import BadArgument, KitError, Outage, is_on_terminal, tell
 from windowlog.retry import Backoff
+from windowlog.waiting import call_abandonable
+from windowlog.waits import Stopped
 
 if TYPE_CHECKING:
     from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
@@ -69,7 +73,7 @@ def common_options(settings: Settings) -> dict[str, Any]:
 
     TLS files are replaced by their contents. Raises BadArgument if one cannot be used.
     """
-    wait_ms = int(settings.stall_timeout_s * 1000)
+    wait_ms = int(silence_limit_s(settings.stall_timeout_s) * 1000)
     request_ms = min(wait_ms, _REQUEST_TIMEOUT_MS_MAX)
     return {
         "bootstrap_servers": list(settings.servers),
@@ -114,7 +118,7 @@ def _hidden(name: str, value: Any) -> Any:
 # Reporting outages
 
 
-class Outage:
+class _OutageReport:
     """Reports the start and the end of a broker outage once, however many calls fail during it."""
 
     def __init__(self, name: str, servers: str, role: str = "input") -> None:
@@ -158,7 +162,9 @@ class Connection:
         self._consumer: KafkaConsumer | None = None
         self._uncommitted: KafkaConsumer | None = None
         self._consumer_options: dict[str, Any] = {}
-        self._outage = Outage(name, settings.where, self.role)
+        self._outage = _OutageReport(name, settings.where, self.role)
+        # The brokers and their user, as waits name them.
+        self.what = self._outage.what
         self._preflight_passed = False
         # The server that last passed the pre-flight check, and the brokers that it could not reach.
         self._server: str | None = None
@@ -211,18 +217,26 @@ class Connection:
         self._check_client()
         prepared = prepare_options(given)
         if recheck or not self._preflight_passed:
-            timeout_s = prepared["request_timeout_ms"] / 1000
-            has_certificate = security.may_have_certificate(self.settings.client)
-            servers = sorted(self.settings.servers, key=lambda server: server != self._server)
-            self._server, self._unreached = preflight(
-                servers, prepared, timeout_s, has_certificate=has_certificate
-            )
-            self._preflight_passed = True
-            through = self._server or "a proxy"
-            logger.debug("%s %s: connecting through %s", self.role, self.name, through)
+            self._preflight(prepared)
         if self._server is not None:
             prepared["bootstrap_servers"] = [self._server]
-        return _create_client(kind, prepared)
+        return create_client(kind, prepared, self.what)
+
+    def check_login(self) -> None:
+        """Log in on a new connection, and raise the errors of `call`."""
+        options = common_options(self.settings)
+        self.call("a login", lambda: self._preflight(prepare_options(options)))
+
+    def _preflight(self, prepared: Mapping[str, Any]) -> None:
+        timeout_s = prepared["request_timeout_ms"] / 1000
+        has_certificate = security.may_have_certificate(self.settings.client)
+        servers = sorted(self.settings.servers, key=lambda server: server != self._server)
+        check = partial(preflight, servers, prepared, timeout_s, has_certificate=has_certificate)
+        # Its sockets have timeouts, and their errors say more.
+        self._server, self._unreached = call_abandonable(check, self.what, timeout_s=math.inf)
+        self._preflight_passed = True
+        through = self._server or "a proxy"
+        logger.debug("%s %s: connecting through %s", self.role, self.name, through)
 
     def _check_client(self) -> None:
         from kafka import KafkaConsumer
@@ -295,7 +309,8 @@ class Connection:
             errors.UnsupportedSaslMechanismError,
         )
         if isinstance(error, denied):
-            return AccessDenied(input=self.name, servers=servers, what=what, reason=detail)
+            refusal = AccessDenied(input=self.name, servers=servers, what=what, reason=detail)
+            return refusal.may_be(Outage.LOGIN if security.is_login_refused(error) else None)
         if isinstance(error, errors.KafkaConfigurationError):
             allowed = f"Correct these options. kafka-python reports: {error}"
             return BadArgument(
@@ -318,17 +333,20 @@ class Connection:
     def _tls_error(self, what: str, error: TlsFailure) -> KitError:
         if error.refused:
             detail = f"{error.reason}. {error.remedy}"
-            return AccessDenied(input=self.name, servers=error.server, what=what, reason=detail)
+            refusal = AccessDenied(input=self.name, servers=error.server, what=what, reason=detail)
+            return refusal.may_be(Outage.LOGIN)
+        # A broker's certificate can expire under a running job, and is then renewed.
         return BrokerNotTrusted(
             input=self.name, server=error.server, reason=error.reason, remedy=error.remedy
-        )
+        ).may_be(Outage.MISSING)
 
     def drop(self) -> None:
         """Close the clients. The next call creates new ones."""
         for client in (self._consumer, self._uncommitted, self._admin):
             if client is not None:
-                with suppress(Exception):
-                    client.close()
+                # Closing waits for the client's thread, which may be waiting for a name server.
+                with suppress(Exception, Stopped):
+                    call_abandonable(client.close, self.what)
         self._consumer = self._uncommitted = self._admin = None
         self._preflight_passed = False
 
@@ -357,26 +375,6 @@ def _attempts_text(error: Exception, tries: int, seconds: float) -> str:
         return "not retried"
     times = "once, which took" if tries == 1 else f"{tries} times in"
     return f"tried {times} {seconds:.1f} s"
-
-
-def _create_client(kind: Any, given: Mapping[str, Any]) -> Any:
-    """Create a client with the options that it supports, leaving no thread behind on failure."""
-    from kafka.net.compat import KafkaNetClient
-
-    created: list[KafkaNetClient] = []
-
-    def begin(**values: Any) -> KafkaNetClient:
-        created.append(KafkaNetClient(**values))
-        return created[-1]
-
-    try:
-        known = {name: value for name, value in given.items() if name in kind.DEFAULT_CONFIG}
-        return kind(**known, kafka_client=begin)
-    except BaseException:
-        for client in created:
-            with suppress(Exception):
-                client.close()
-        raise
 
 
 # ----------------------------------------------------------------------------

@@ -9,7 +9,7 @@ import gc
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from itertools import chain, groupby
 from typing import Any, TypeAlias, TypeVar
 
@@ -17,6 +17,9 @@ import pyarrow
 
 from connectors.kafka.cluster.columns import HEADERS, Columns, integers, parse_columns, unpacked
 from connectors.kafka.cluster.credentials import prepare_options
+from connectors.kafka.cluster.network import create_client
+from windowlog.waiting import current_waits
+from windowlog.waits import ConnectionSilent, Wait
 
 # ----------------------------------------------------------------------------
 # Getting whole batches from the consumer
@@ -350,9 +353,7 @@ def open_consumer(options: Mapping[str, Any]) -> Any:
     """Create a consumer with the options that this version of kafka-python supports."""
     from kafka import KafkaConsumer
 
-    known = KafkaConsumer.DEFAULT_CONFIG
-    given = prepare_options(options)
-    consumer = KafkaConsumer(**{name: value for name, value in given.items() if name in known})
+    consumer = create_client(KafkaConsumer, prepare_options(options), "Kafka")
     keep_batches(consumer)
     return consumer
 
@@ -384,31 +385,62 @@ def fetch_ranges(
     for tp, at in numbers.items():
         positions[tp] = ranges[at][2]
         consumer.seek(tp, positions[tp])
-    moved_s = looked_s = time.monotonic()
-    longest_s = 0.0
     counts = dict.fromkeys(numbers, 0)
-    while positions:
-        _allow_wait(consumer, longest_s)
-        at_once = enough * len(positions) if enough else RECORDS_AT_ONCE
-        for tp, wanted in _poll(consumer, positions, ends, at_once):
-            yield numbers[tp], wanted
-            if enough:
-                counts[tp] += count_records(wanted)
-                if counts[tp] >= enough:
-                    ends[tp] = last_offset(wanted[-1]) + 1
-            if consumer.current_read is not numbers:
-                raise RuntimeError("Another read has moved the consumer while this one was open.")
-        now_s = time.monotonic()
-        if _advance(consumer, positions, ends):
-            moved_s = looked_s = now_s
-            continue
-        longest_s = max(longest_s, now_s - moved_s)
-        if now_s - moved_s > stall_timeout_s:
-            tp = min(positions)
-            raise Stalled(tp.topic, tp.partition, positions[tp], ends[tp])
-        elif now_s - looked_s > min(QUIET_S, stall_timeout_s / 2):
-            looked_s = now_s
-            when_quiet()
+    with closing(_Lulls(stall_timeout_s, when_quiet)) as lulls:
+        while positions:
+            _allow_wait(consumer, lulls.longest_s)
+            at_once = enough * len(positions) if enough else RECORDS_AT_ONCE
+            for tp, wanted in _poll(consumer, positions, ends, at_once):
+                lulls.close()
+                yield numbers[tp], wanted
+                if enough:
+                    counts[tp] += count_records(wanted)
+                    if counts[tp] >= enough:
+                        ends[tp] = last_offset(wanted[-1]) + 1
+                if consumer.current_read is not numbers:
+                    raise RuntimeError(
+                        "Another read has moved the consumer while this one was open."
+                    )
+            if _advance(consumer, positions, ends):
+                lulls.close()
+            else:
+                tp = min(positions)
+                lulls.note_empty_poll((tp.topic, tp.partition, positions[tp], ends[tp]))
+
+
+class _Lulls:
+    """Measures the times in which a read gets nothing, and shows them as waits of the run."""
+
+    def __init__(self, stall_timeout_s: float, when_quiet: Callable[[], None]) -> None:
+        self.longest_s = 0.0
+        self._stall_timeout_s = stall_timeout_s
+        self._when_quiet = when_quiet
+        self._waits = current_waits()
+        self._wait: Wait | None = None
+        self._looked_s = 0.0
+
+    def note_empty_poll(self, unread: Range) -> None:
+        """Begin or continue a lull. Raises Stalled, Stopped and the errors of `when_quiet`."""
+        if self._wait is None:
+            what = f"the Kafka topic {unread[0]}"
+            self._wait = Wait(what, "no records arrive", timeout_s=self._stall_timeout_s)
+            self._waits.begin(self._wait)
+            self._looked_s = time.monotonic()
+        self.longest_s = max(self.longest_s, self._wait.elapsed_s)
+        try:
+            self._waits.check_request(self._wait)
+        except ConnectionSilent:
+            raise Stalled(*unread) from None
+        is_due = time.monotonic() - self._looked_s > min(QUIET_S, self._stall_timeout_s / 2)
+        if is_due and not self._waits.is_stopping:
+            self._looked_s = time.monotonic()
+            self._when_quiet()
+
+    def close(self) -> None:
+        """End the current lull, if there is one."""
+        if self._wait is not None:
+            self._waits.end(self._wait)
+            self._wait = None
 
 
 def _allow_wait(consumer: Any, seconds: float) -> None:

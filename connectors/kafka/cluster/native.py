@@ -22,6 +22,7 @@ import pyarrow
 from connectors.kafka.cluster.columns import HEADERS, Columns, integers
 from connectors.kafka.cluster.fetch import BYTES_AT_ONCE, POLL_MS, Range, size_of
 from connectors.kafka.cluster.security import WITH_PASSWORD
+from windowlog.waiting import current_waits
 
 logger = logging.getLogger(__name__)
 
@@ -32,6 +33,8 @@ _BATCH_RECORDS_MAX, _BATCH_BYTES_MAX = 20, 2**14
 _BATCHES_MIN = 8
 # Seconds without a record, as at a range that ends with a transaction marker.
 _SILENCE_S = 2.0
+# After a stop, most of the time is left to kafka-python, which can tell a marker from an outage.
+_SILENCE_AFTER_STOP_S = 0.3
 _RECORDS_AT_ONCE = 10_000
 # librdkafka's names for the options that it shares with kafka-python.
 NAMES = {
@@ -65,11 +68,16 @@ _SETTINGS = {
 }
 # librdkafka's error codes.
 _GROUP_DENIED, _LOG_TRUNCATED = 30, -139
+LOGIN_FAILED = -169
 _Step = tuple[Sequence[Range], int, list[Columns]]
 
 
 class _Doubt(Exception):
     """kafka-python must read the rest. The argument says why."""
+
+
+class LoginFailed(Exception):
+    """confluent-kafka could not log in, so later reads should not try it again."""
 
 
 def is_usable(options: Mapping[str, Any]) -> bool:
@@ -107,13 +115,15 @@ def fetch_natively(
     """Yield (a round, the index of a range in it, its next records) until the first doubt.
 
     The ranges of a round are read together, and must be of different partitions. Raises only
-    kafka-python's LogTruncationError, because a client that starts afresh could not notice that.
+    LoginFailed, and kafka-python's LogTruncationError, which a new client could not notice.
     """
     try:
         from confluent_kafka import Consumer, KafkaException
     except ImportError:
         return
+    error_codes: set[int] = set()
     tuning = {
+        "error_cb": lambda error: error_codes.add(error.code()),
         "client.rack": options.get("client_rack") or "",
         "fetch.wait.max.ms": options["fetch_max_wait_ms"],
         "max.partition.fetch.bytes": options["max_partition_fetch_bytes"],
@@ -121,12 +131,12 @@ def fetch_natively(
     try:
         with closing(Consumer(connection_options(options) | tuning | _SETTINGS)) as consumer:
             for ranges in rounds:
-                yield from _fetch(consumer, ranges)
+                yield from _fetch(consumer, ranges, error_codes)
     except (_Doubt, KafkaException, SystemError, UnicodeError) as error:
         logger.debug("kafka-python reads on after confluent-kafka: %s", error)
 
 
-def _fetch(consumer: Any, ranges: Sequence[Range]) -> Iterator[_Step]:
+def _fetch(consumer: Any, ranges: Sequence[Range], error_codes: set[int]) -> Iterator[_Step]:
     from confluent_kafka import TopicPartition
 
     unfinished = {one[:2]: (at, one[2]) for at, one in enumerate(ranges)}
@@ -144,7 +154,10 @@ def _fetch(consumer: Any, ranges: Sequence[Range]) -> Iterator[_Step]:
                     consumer.incremental_unassign([TopicPartition(*place)])
                 yield ranges, at, [columns]
                 moved_s = time.monotonic()
-        if time.monotonic() - moved_s > _SILENCE_S:
+        if LOGIN_FAILED in error_codes:
+            raise LoginFailed
+        limit_s = _SILENCE_AFTER_STOP_S if current_waits().is_stopping else _SILENCE_S
+        if time.monotonic() - moved_s > limit_s:
             raise _Doubt("nothing arrives")
 
 

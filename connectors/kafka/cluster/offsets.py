@@ -47,6 +47,11 @@ class PartitionSnapshot:
         return self.stable if self.cap is None else min(self.stable, self.cap)
 
     @property
+    def wanted(self) -> int:
+        """The offset up to which the partition could be read if no transaction were open."""
+        return self.latest if self.cap is None else min(self.latest, self.cap)
+
+    @property
     def held_back(self) -> bool:
         """Whether an open transaction holds back records."""
         return self.stable < self.latest
@@ -307,8 +312,7 @@ def count_unread(position: Position, snapshot: Snapshot) -> int:
     known = with_new_partitions(position, snapshot)
     total = 0
     for name, number, partition in snapshot.partitions():
-        end = partition.latest if partition.cap is None else min(partition.latest, partition.cap)
-        total += max(0, end - known.topics[name].offsets[number])
+        total += max(0, partition.wanted - known.topics[name].offsets[number])
     return total
 
 

@@ -22,7 +22,7 @@ from connectors.kafka.cluster.fetch import (
     open_consumer,
     to_chunks,
 )
-from connectors.kafka.cluster.native import fetch_natively, is_faster, is_usable
+from connectors.kafka.cluster.native import LoginFailed, fetch_natively, is_faster, is_usable
 
 # A batch is passed on once it has this many records, or BYTES_AT_ONCE.
 BATCH_RECORDS = 20_000
@@ -34,6 +34,13 @@ _NATIVE_RECORDS_MIN = 5_000
 Chunks = Generator[pyarrow.RecordBatch, None, None]
 # The ranges that are being read together, the index of one of them, and its next records.
 _Step = tuple[Sequence[Range], int, list[Any]]
+
+
+class Unreachable(Exception):
+    """A task has lost its brokers. The driver recognises the markers in the text."""
+
+    def __str__(self) -> str:
+        return f"<brokers unreachable: {self.args[0]} :end>"
 
 
 def read_ranges(
@@ -67,8 +74,14 @@ def read_ranges(
     def steps() -> Generator[_Step, None, None]:
         """Change to confluent-kafka and back at most once."""
         count = sum(end - start for _, _, start, end in ranges)
-        if (yield from _until_native_is_faster(plainly(), count, options)):
-            yield from fetch_natively(options, rounds())
+        if not getattr(consumer, "may_hand_over", True):
+            yield from plainly()
+        elif (yield from _until_native_is_faster(plainly(), count, options)):
+            try:
+                yield from fetch_natively(options, rounds())
+            except LoginFailed:
+                # kafka-python's connection may be older than a change of the password.
+                consumer.may_hand_over = False
             yield from plainly()
 
     with closing(steps()) as every:
@@ -103,8 +116,13 @@ def read_task(
     options: Mapping[str, Any], ranges: Sequence[Range], stall_timeout_s: float
 ) -> Chunks:
     """Connect with `consumer_options`, and yield the rows of one range after the other."""
-    with closing(open_consumer(options)) as consumer:
-        yield from read_ranges(consumer, options, ranges, stall_timeout_s, together=False)
+    from kafka.errors import KafkaConnectionError, KafkaTimeoutError
+
+    try:
+        with closing(open_consumer(options)) as consumer:
+            yield from read_ranges(consumer, options, ranges, stall_timeout_s, together=False)
+    except (KafkaConnectionError, KafkaTimeoutError, ConnectionError, TimeoutError) as error:
+        raise Unreachable(str(error)) from None
 
 
 def in_rounds(ranges: Sequence[Range]) -> Iterator[list[Range]]:

@@ -404,12 +404,21 @@ def preflight(
     for server, address in zip(servers, addresses, strict=True):
         try:
             brokers = _check_broker(address, given, timeout_s / len(addresses), has_certificate)
-        except Exception as error:  # noqa: BLE001 (the most serious one is raised below)
+        except Exception as error:
+            if is_login_refused(error):
+                raise  # The brokers share their accounts, and each attempt may count against one.
             failures.append(error)
         else:
             others = [one for one in brokers if one not in addresses]
             return server, _check_advertised(others, given, has_certificate)
     raise _worst(failures)
+
+
+def is_login_refused(error: Exception) -> bool:
+    """Tell whether a broker has refused the user's password or token."""
+    from kafka.errors import SaslAuthenticationFailedError
+
+    return isinstance(error, SaslAuthenticationFailedError)
 
 
 def _check_broker(

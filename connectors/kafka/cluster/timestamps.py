@@ -25,12 +25,15 @@ class _Unreadable(Exception):
     """Records are damaged or gone."""
 
 
-def look_at_one_time(connection: Connection, client: Client) -> Snapshot:
+def look_at_one_time(
+    connection: Connection, client: Client, previous: Snapshot | None = None
+) -> Snapshot:
     """Return `client.look()`, which for a keyed input ends at one time in all partitions."""
     first, settings = client.look(), connection.settings
     counts = [len(topic.partitions) for topic in first.topics.values()]
     together = max(counts, default=0) if settings.by_topic else sum(counts)
-    if not settings.cuts_by_time or together < 2:
+    # Ends that have not moved since the previous result were all there at one time.
+    if not settings.cuts_by_time or together < 2 or first == previous:
         return first
     second = client.look_at(first.topics)
     return cut_by_time(connection, second, TimeCut.at_one_time, first)

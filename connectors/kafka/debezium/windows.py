@@ -6,6 +6,7 @@ Its end keeps each table's state before and after it, so that a replay gives the
 
 from __future__ import annotations
 
+import logging
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -45,13 +46,15 @@ from connectors.kafka.reading.failures import bad_record
 from connectors.kafka.reading.readers import Reading
 from connectors.kafka.registry.connection import connect, explaining
 from connectors.tasks import Handover, as_dataframe
-from windowlog.errors import KitWarning, SourceChanged, warn
+from windowlog.errors import KitWarning, SourceChanged, tell, warn
 from windowlog.spark.versions import spark_schema
 from windowlog.values import Plan
+from windowlog.waiting import current_waits
 
 if TYPE_CHECKING:
     from windowlog.contracts import Frame, InputContext
 
+logger = logging.getLogger(__name__)
 
 # The keys of a position that have each topic's state, and that at the start of the window.
 _AFTER, _BEFORE = "tables", "tables_before"
@@ -85,6 +88,29 @@ class ChangeWindows:
 
     # ------------------------------------------------------------------------
     # Planning
+
+    def await_columns(self, snapshot: Snapshot) -> str:
+        """Return why a service cannot plan its first window yet, if so, and tell the user once."""
+        filled = {topic for topic, _, one in snapshot.partitions() if one.earliest < one.stable}
+        empty = snapshot.topics.keys() - filled - self._tables.declared.keys()
+        if not empty or not current_waits().is_service:
+            return ""
+        topic = min(empty)
+        reason = (
+            f"Topic {topic} is empty, and no table is read until its columns are known."
+            f" {self._advise_declaring(topic)}."
+        )
+        if reason not in self._told:
+            tell(f"Input {self._connection.name} is waiting. {reason}", logger)
+            self._told.add(reason)
+        return reason
+
+    def _advise_declaring(self, topic: str) -> str:
+        [name] = (name for name, one in self._tables.topics.items() if one == topic)
+        return (
+            f"Wait for its first change, or declare them as in schema={{{name!r}: 'id int, note"
+            f" string'}} and key_schema={{{name!r}: 'id int'}}"
+        )
 
     def plan(
         self, after: Any, position: Position, snapshot: Snapshot, shares: Sequence[OffsetRange]
@@ -185,16 +211,11 @@ class ChangeWindows:
             return self._tables.declared[topic]
         problem = next((one.problem for one in events if one.problem), None)
         flaw = Reason.of(problem or "").kind
-        [name] = (name for name, one in self._tables.topics.items() if one == topic)
-        declare = (
-            f"Wait for its first change, or declare them as in schema={{{name!r}: 'id int, note"
-            f" string'}} and key_schema={{{name!r}: 'id int'}}"
-        )
         raise TableUnknown(
             input=self._connection.name,
             topic=topic,
             reason=f"a record's {problem}" if problem else "it has no rows",
-            choices=remedies_for(flaw, is_debezium=True) or [(declare, "")],
+            choices=remedies_for(flaw, is_debezium=True) or [(self._advise_declaring(topic), "")],
         )
 
     def _last(self, decoder: EventDecoder, piece: OffsetRange) -> list[Event]:

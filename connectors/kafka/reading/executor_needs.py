@@ -57,7 +57,7 @@ def _registry_needs(address: Address, settings: Settings, topics: Sequence[str])
     role = settings.decoding.roles(AVRO)[0]
     return ExecutorNeeds(
         packages=["fastavro"],
-        server=f"the schema registry {address.url}",
+        server=address.shown,
         connect=partial(_reach_registry, registry, f"{topics[0]}-{role}") if topics else None,
     )
 

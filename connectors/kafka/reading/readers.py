@@ -396,6 +396,7 @@ WHOLE_RECORDS_MAX, WHOLE_BYTES_MAX = 5_000, 2**23
 _UNKNOWN_RECORD_BYTES = 2**14
 
 _STALLED_TASK = re.compile(r"Stalled: \('([\w.-]+)', (\d+), (\d+), (\d+)\)", re.ASCII)
+_UNREACHABLE_IN_TASK = re.compile(r"(?<=<brokers unreachable: ).*?(?= :end>)")
 _SPARK_TIMEOUT = re.compile(
     r"Cannot fetch record for offset \d+ in \d+ milliseconds"
     r"|org\.apache\.kafka\.common\.errors\.TimeoutException: [^\n]*"
@@ -407,12 +408,13 @@ def explain_stall(error: Exception, connection: Connection) -> KitError | None:
     settings = connection.settings
     if (match := _STALLED_TASK.search(str(error))) and settings.reads(match[1]):
         return _stalled(connection, match[1], *map(int, match.groups()[1:]))
-    if match := _SPARK_TIMEOUT.search(str(error)):
+    in_task = _UNREACHABLE_IN_TASK.search(str(error))
+    if match := in_task or _SPARK_TIMEOUT.search(str(error)):
         return BrokerUnavailable(
             input=connection.name,
             what=A_READ,
             servers=settings.where,
-            tried="in Spark's Kafka source",
+            tried="in a task" if in_task else "in Spark's Kafka source",
             reason=match[0],
         )
     return None

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from connectors.kafka.cluster.client import A_READ, Connection
+from connectors.kafka.cluster.client import A_READ, Client, Connection
 from connectors.kafka.cluster.cut import TimeCut
 from connectors.kafka.cluster.fetch import (
     Stalled,
@@ -114,6 +114,9 @@ def if_readable(connection: Connection, fetch: Callable[[], _T]) -> _T | None:
         except unreadable as error:
             logger.debug("input %s: sampling failed: %r", connection.name, error)
             connection.drop()
+            if isinstance(error, Stalled):
+                # This fails in an outage, which must not leave a logged window of unknown size.
+                Client(connection).describe([])
             return None
 
     return connection.call(A_READ, request)

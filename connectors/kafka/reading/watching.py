@@ -14,6 +14,7 @@ from typing import Any
 
 from connectors.kafka.cluster.client import READ_COMMITTED, Connection
 from connectors.kafka.cluster.offsets import Offsets, Snapshot
+from connectors.kafka.cluster.security import is_login_refused
 
 logger = logging.getLogger(__name__)
 
@@ -36,11 +37,12 @@ class Watcher:
         self._ends: dict[int, dict[str, dict[int, int]]] = {}
         self._waiting_at: set[int] = set()
         self._failed_s: float | None = None
+        self._is_refused = False
 
     def watch(self, snapshot: Snapshot, wake: Callable[[], None]) -> bool:
         """Have `wake` called once a partition grows. Return False if the run must poll instead."""
         if self._failed_s is not None:
-            if time.monotonic() - self._failed_s < POLL_AFTER_FAILURE_S:
+            if self._is_refused or time.monotonic() - self._failed_s < POLL_AFTER_FAILURE_S:
                 return False
             self.close()
         self._ends = _ends_by_leader(snapshot)
@@ -69,6 +71,8 @@ class Watcher:
 
     def _failed(self, error: Exception) -> None:
         self._failed_s = time.monotonic()
+        # Polls may go on for days, over a connection that is older than a change of the password.
+        self._is_refused = is_login_refused(error)
         logger.debug("input %s: the wait for records ended: %r", self._connection.name, error)
 
     def close(self) -> None:

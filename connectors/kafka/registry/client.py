@@ -14,12 +14,16 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, nullcontext
 from dataclasses import dataclass, field
+from functools import partial
 from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any, TypeAlias
 from urllib.error import HTTPError
 from urllib.parse import quote
 from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
+
+from connectors.broker_waits import silence_limit_s
+from windowlog.waiting import call_abandonable, pause, waiting_for
 
 logger = logging.getLogger(__name__)
 
@@ -46,6 +50,11 @@ class Address:
     url: str
     login: str | None = field(default=None, repr=False)
     ca_file: str | None = None
+
+    @property
+    def shown(self) -> str:
+        """The registry, as messages name it."""
+        return f"the schema registry {self.url}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +86,7 @@ def _wait_in_tasks(timeout_s: float) -> Callable[[str], bool]:
 
     def wait(reason: str) -> bool:
         logger.warning("The schema registry failed: %s", reason)
-        time.sleep(max(0.0, min(0.5, end_s - time.monotonic())))
+        pause(max(0.0, min(0.5, end_s - time.monotonic())))
         return time.monotonic() < end_s
 
     return wait
@@ -114,7 +123,8 @@ class Registry:
         `subject` selects the registry's context. `since_s` is the monotonic time since which the id
         is known to be in use, by default now.
         """
-        end_s = (since_s or time.monotonic()) + min(BEHIND_S, self.timeout_s)
+        started_s = time.monotonic()
+        end_s = (since_s or started_s) + min(BEHIND_S, self.timeout_s)
         while (subject, schema_id) not in self.known:
             is_last = time.monotonic() >= end_s or schema_id in self.missing
             # A reference may be as new as the schema.
@@ -126,7 +136,9 @@ class Registry:
             if is_last:
                 self.missing.add(schema_id)
                 return None
-            time.sleep(_BEHIND_PAUSE_S)
+            with waiting_for(self.address.shown, f"it lacks schema {schema_id}") as wait:
+                wait.since_s = started_s
+                pause(_BEHIND_PAUSE_S)
         return self.known[subject, schema_id]
 
     def _by_id(self, schema_id: SchemaId, subject: str, *, is_last: bool) -> dict[str, Any] | None:
@@ -203,11 +215,13 @@ class Registry:
     def _call(self, path: str, wanted: str, body: object = None) -> dict[str, Any] | None:
         """Return an answer that has the key `wanted`, or None if the registry has no such thing."""
         wait = (self.waiting or _wait_in_tasks)(self.timeout_s)
+        limit_s = silence_limit_s(self.timeout_s)
+        send = partial(self._send, path, body, min(limit_s, _ATTEMPT_S_MAX))
         attempts = 0
         while True:
             attempts += 1
             try:
-                status, answer = self._send(path, body)
+                status, answer = call_abandonable(send, self.address.shown, timeout_s=limit_s)
                 if status < HTTPStatus.INTERNAL_SERVER_ERROR and status not in _TRANSIENT:
                     return self._checked(path, wanted, status, answer)
                 reason = self._status_text(path, status, answer)
@@ -220,7 +234,7 @@ class Registry:
             if not wait(reason):
                 raise self._error(DOWN, f"{reason} (attempts: {attempts})")
 
-    def _send(self, path: str, body: object) -> tuple[int, dict[str, Any]]:
+    def _send(self, path: str, body: object, timeout_s: float) -> tuple[int, dict[str, Any]]:
         headers = {"Accept": f"{_MEDIA_TYPE}, application/json", "Content-Type": _MEDIA_TYPE}
         if login := self.address.login:
             headers["Authorization"] = f"Basic {base64.b64encode(login.encode()).decode()}"
@@ -229,7 +243,6 @@ class Registry:
         if self.ca_text:
             handlers.append(HTTPSHandler(context=ssl.create_default_context(cadata=self.ca_text)))
         request = Request(self.address.url + path, data, headers)
-        timeout_s = min(self.timeout_s, _ATTEMPT_S_MAX)
         try:
             response = build_opener(*handlers).open(request, timeout=timeout_s)
         except HTTPError as error:

@@ -23,7 +23,7 @@ from connectors.kafka.registry.client import (
     Registry,
     RegistryError,
 )
-from windowlog.errors import BadArgument, KitError
+from windowlog.errors import BadArgument, KitError, Outage
 from windowlog.retry import Backoff
 
 logger = logging.getLogger(__name__)
@@ -104,7 +104,7 @@ def connect(address: Address, timeout_s: float) -> Registry:
             raise BadArgument(
                 argument="ssl_cafile", value=address.ca_file, allowed=allowed
             ) from None
-    what = f"the schema registry {address.url}"
+    what = address.shown
     return Registry(address, timeout_s, ca_text, lambda limit: Backoff(limit, what, logger).wait)
 
 
@@ -116,7 +116,11 @@ def explain_registry_error(error: Exception, address: Address, owner: str) -> Ki
     values: dict[str, Any] = {"owner": owner, "url": address.url, "reason": match[2]}
     if match[1] == DOWN:
         return RegistryUnavailable(**values)
-    return RegistryRefused(**values, remedy=_REMEDIES[match[1]])
+    refusal = RegistryRefused(**values, remedy=_REMEDIES[match[1]])
+    if match[1] in (FOREIGN, UNTRUSTED):
+        # While the registry is away, a gateway may answer with its own page and certificate.
+        return refusal.may_be(Outage.MISSING)
+    return refusal.may_be(Outage.LOGIN if "with HTTP 401" in match[2] else None)
 
 
 @contextmanager

@@ -47,10 +47,11 @@ class SinkConnection(Connection):
             shared = {name: values[name] for name in ("what", "servers", "tried", "reason")}
             return SinkUnavailable(choices=(), sink=self.name, **shared)
         if isinstance(error, AccessDenied):
-            return self.refusal(f"{values['what']} was refused ({values['reason']})", GRANT)
+            reason = f"{values['what']} was refused ({values['reason']})"
+            return self.refusal(reason, GRANT).may_be(error.outage)
         if isinstance(error, BrokerNotTrusted):
             reason = f"the certificate of {values['server']} is not trusted ({values['reason']})"
-            return self.refusal(reason, f"{values['remedy']}.")
+            return self.refusal(reason, f"{values['remedy']}.").may_be(error.outage)
         if isinstance(error, ClientMissing):
             remedy = "Install it: pip install 'windowed-connectors[kafka]'."
             return self.refusal("the package kafka-python is not installed", remedy)

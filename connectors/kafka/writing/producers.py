@@ -9,22 +9,27 @@ must be closed.
 from __future__ import annotations
 
 import logging
+import math
 import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from importlib.util import find_spec
 from typing import Any, Literal, TypeAlias
 
+from connectors.broker_waits import await_answer, silence_limit_s
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.client import common_options
-from connectors.kafka.cluster.native import ONLY_PLAIN, connection_options
+from connectors.kafka.cluster.native import LOGIN_FAILED, ONLY_PLAIN, connection_options
 from connectors.kafka.cluster.offsets import Offsets
 from connectors.kafka.writing.connection import SinkConnection
 from windowlog.caller import words
+from windowlog.errors import KitError
+from windowlog.waiting import CHECK_EVERY_S, call_abandonable, current_waits
+from windowlog.waits import Stopped
 
 logger = logging.getLogger(__name__)
 
@@ -32,17 +37,20 @@ PLAIN, FAST = "kafka-python", "confluent-kafka"
 # Topic, value, key, partition, timestamp in milliseconds, headers.
 Headers: TypeAlias = list[tuple[str, bytes | None]]
 Record: TypeAlias = tuple[str, bytes | None, bytes | None, int | None, int | None, Headers | None]
-Kind: TypeAlias = Literal["transient", "denied", "too large", "bad record", "bad timeout"]
+Kind: TypeAlias = Literal["transient", "login", "denied", "too large", "bad record", "bad timeout"]
 
 # The brokers and the topic set the real limit. Their default for a whole request is 100 MiB.
 _REQUEST_BYTES_MAX = 96 * 2**20
 # A transaction that follows another at once is told to wait until that one's markers are written.
 _RETRY_MS = 10
 _ABORT_S = 5.0
-_FLUSH_S = 0.2
-# Kafka's error codes, and librdkafka's negative ones. All others may go away on a new producer.
+_CLOSE_S = 1.0
+# A broker's answer to a wrong password begins with these words.
+_REFUSAL = "Authentication failed"
+# Kafka's error codes. All others may go away on a new producer.
 _KINDS: dict[int, Kind] = {
-    **dict.fromkeys((29, 30, 31, 53, 58, -169), "denied"),
+    **dict.fromkeys((29, 30, 31, 53), "denied"),
+    58: "login",
     **dict.fromkeys((10, 18), "too large"),
     **dict.fromkeys((32, 87), "bad record"),
     50: "bad timeout",
@@ -87,7 +95,8 @@ class Producer(ABC):
     def __init__(self, connection: SinkConnection, tuning: Tuning) -> None:
         self.tuning = tuning
         self._connection = connection
-        self._stall_s = min(connection.settings.stall_timeout_s, tuning.transaction_timeout_s)
+        silence_s = silence_limit_s(connection.settings.stall_timeout_s)
+        self._stall_s = min(silence_s, tuning.transaction_timeout_s)
         self._deadline_s = 0.0
         self._can_abort = False
         self._client: Any = None
@@ -133,8 +142,8 @@ class Producer(ABC):
     def close(self) -> None:
         """Abort an open transaction if possible, so that consumers need not wait for its end."""
         if self._client is not None:
-            with suppress(Exception):
-                if self._can_abort:
+            with suppress(Exception, Stopped):
+                if self._can_abort and not current_waits().has_given_up:
                     self._abort()
             with suppress(Exception):
                 self._close()
@@ -154,10 +163,27 @@ class Producer(ABC):
     def _failing(self) -> Iterator[None]:
         try:
             yield
-        except ProducerError:
+        except (ProducerError, KitError):
             raise
         except Exception as error:  # noqa: BLE001 (whatever it was, only the ledger decides)
             raise self._explain(error) from None
+
+    def _await(
+        self,
+        poll: Callable[[float], bool],
+        timeout_s: float,
+        progress: Callable[[], int] = lambda: 0,
+    ) -> None:
+        def poll_while_logged_in(seconds: float) -> bool:
+            if poll(seconds):
+                return True
+            self._check_login()
+            return False
+
+        await_answer(poll_while_logged_in, self._connection.what, timeout_s, progress)
+
+    @abstractmethod
+    def _check_login(self) -> None: ...
 
     @abstractmethod
     def _fence(self) -> None: ...
@@ -182,7 +208,10 @@ class Producer(ABC):
 
 
 class PlainProducer(Producer):
-    """kafka-python's producer."""
+    """kafka-python's producer.
+
+    Its methods for transactions can block for ever, so this asks its transaction manager directly.
+    """
 
     def _fence(self) -> None:
         from kafka import KafkaProducer
@@ -204,18 +233,45 @@ class PlainProducer(Producer):
             "metrics_enabled": False,
         }
         self._client = connection.connect(KafkaProducer, options, recheck=True)
-        self._client.init_transactions()
+        self._known_topics: set[str] = set()
+        self._manager = self._client._transaction_manager
+        self._finish(self._manager.initialize_transactions(), self._stall_s)
+
+    def _finish(self, request: Any, timeout_s: float) -> None:
+        self._client._sender.wakeup()
+        self._await(lambda seconds: request.wait(seconds * 1000), timeout_s)
+
+    def _check_login(self) -> None:
+        self._client._sender._client.guard.check_login()
+
+    def _look_up(self, topics: set[str]) -> None:
+        """Otherwise the first `send` to each topic would block."""
+        for topic in topics - self._known_topics:
+            look_up = partial(self._client.partitions_for, topic)
+            call_abandonable(look_up, self._connection.what, timeout_s=self._stall_s)
+            self._known_topics.add(topic)
 
     def _send(self, records: Iterable[Record]) -> None:
-        from kafka.errors import UnknownError
+        from kafka.errors import KafkaTimeoutError, UnknownError
 
+        records = list(records)
+        self._look_up({record[0] for record in records})
         send = self._client.send
         futures = [
             send(topic, value, key, headers and _passable(headers), partition, timestamp_ms)
             for topic, value, key, partition, timestamp_ms, headers in records
         ]
-        with suppress(UnknownError):  # a batch was split, and the futures follow its parts
-            self._client.flush(self._stall_s)
+
+        def count_open() -> int:
+            return sum(not future.is_done for future in futures)
+
+        def flush(seconds: float) -> bool:
+            # UnknownError means that a batch was split, and the futures follow its parts.
+            with suppress(KafkaTimeoutError, UnknownError):
+                self._client.flush(seconds)
+            return not count_open()
+
+        self._await(flush, self._stall_s, count_open)
         unsettled = [future for future in futures if not future.succeeded()]
         # One bad record fails the others of its batch, whose errors say less.
         for future in sorted(unsettled, key=lambda one: not hasattr(one.exception, "errno")):
@@ -225,20 +281,20 @@ class PlainProducer(Producer):
         from kafka.structs import ConsumerGroupMetadata, OffsetAndMetadata, TopicPartition
 
         offsets = {TopicPartition(t, n): OffsetAndMetadata(at, "", -1) for t, n, at in places}
-        send = self._client.send_offsets_to_transaction
-        _within(self._stall_s, send, offsets, ConsumerGroupMetadata(group))
+        request = self._manager.send_offsets_to_transaction(offsets, ConsumerGroupMetadata(group))
+        self._finish(request, self._stall_s)
 
     def _commit(self) -> None:
-        _within(self._stall_s, self._client.commit_transaction)
+        self._finish(self._manager.begin_commit(), self._stall_s)
 
     def _abort(self) -> None:
-        _within(_ABORT_S, self._client.abort_transaction)
+        self._finish(self._manager.begin_abort(), _ABORT_S)
 
     def _close(self) -> None:
         from kafka.errors import KafkaError
 
         try:
-            self._client.close(timeout=1)
+            self._client.close(timeout=CHECK_EVERY_S if current_waits().has_given_up else _CLOSE_S)
         except KafkaError:  # its flush has timed out before it stopped the thread
             self._client._sender.force_close()
             self._client._closed = True
@@ -281,38 +337,76 @@ class _Unmeasured(list[_Header]):
         return False
 
 
-def _within(timeout_s: float, call: Callable[..., object], *arguments: object) -> None:
-    """Limit a call that has no timeout. If it hangs, its thread is left behind."""
-    result: Future[object] = Future()
-
-    def work() -> None:
-        try:
-            result.set_result(call(*arguments))
-        except Exception as error:  # noqa: BLE001 (raised in the caller's thread)
-            result.set_exception(error)
-
-    thread = threading.Thread(target=work, name="windowed-kafka-call", daemon=True)
-    thread.start()
-    thread.join(timeout_s)
-    if not result.done():
-        raise ProducerError(f"the brokers did not answer within {timeout_s:g} s")
-    result.result()
-
-
 class FastProducer(Producer):
-    """confluent-kafka's producer."""
+    """confluent-kafka's producer.
+
+    librdkafka repeats a failed login for as long as its client exists. So where there is a
+    password, a thread watches the client between our calls, and discards it at such a failure.
+    """
+
+    def __init__(self, connection: SinkConnection, tuning: Tuning) -> None:
+        super().__init__(connection, tuning)
+        self._failures: list[Any] = []
+        # The latest error of the client's connections for each code.
+        self._connection_errors: dict[int, str] = {}
+        self._groups: dict[str, bytes] = {}
+        self._in_use = threading.Lock()
+        self._closed = threading.Event()
+
+    def close(self) -> None:
+        """Also end the thread that watches the logins."""
+        with self._in_use:
+            self._closed.set()
+        super().close()
+
+    @contextmanager
+    def _failing(self) -> Iterator[None]:
+        with self._in_use, super()._failing():
+            self._check_login()
+            yield
 
     def _fence(self) -> None:
         import confluent_kafka
 
-        self._failures: list[Any] = []
-        self._groups: dict[str, bytes] = {}
+        has_password = security.is_sasl(self._connection.settings.client)
+        if has_password:
+            self._connection.check_login()
         self._client = confluent_kafka.Producer(self._options())
-        self._client.init_transactions(self._stall_s)
+        self._call(lambda: self._client.init_transactions(self._stall_s))
+        if has_password:
+            # Python 3.12 starts no thread while it exits, and an exit handler may still write.
+            with suppress(RuntimeError):
+                threading.Thread(target=self._watch_logins, daemon=True).start()
+
+    def _watch_logins(self) -> None:
+        while self._client is not None and not self._closed.wait(CHECK_EVERY_S):
+            # A fatal error is raised again by the next call.
+            with self._in_use, suppress(Exception):
+                if self._closed.is_set():
+                    return
+                self._client.poll(0)
+                if LOGIN_FAILED in self._connection_errors:
+                    self._client = None
+
+    def _check_login(self) -> None:
+        if (error := self._login_error()) is not None:
+            raise error
+
+    def _login_error(self) -> ProducerError | None:
+        if (reason := self._connection_errors.get(LOGIN_FAILED)) is None:
+            return None
+        # A connection that breaks during a login has the same code, but not the broker's words.
+        return ProducerError(reason, "login" if _REFUSAL in reason else "transient")
+
+    def _call(self, step: Callable[[], object]) -> None:
+        """Make a call that has its own timeout, but that a stop could not end."""
+        call_abandonable(step, self._connection.what, timeout_s=math.inf)
 
     def _options(self) -> dict[str, Any]:
         settings, tuning, failures = self._connection.settings, self.tuning, self._failures
         given = {**settings.client, **common_options(settings)}
+        # A callback that refers to `self` would keep the client's threads alive.
+        errors = self._connection_errors
         return connection_options(given) | {
             "transactional.id": tuning.transactional_id,
             "transaction.timeout.ms": int(tuning.transaction_timeout_s * 1000),
@@ -327,6 +421,7 @@ class FastProducer(Producer):
             "enable.metrics.push": False,
             "delivery.report.only.error": True,
             "on_delivery": lambda error, _: failures.append(error),
+            "error_cb": lambda error: errors.update({error.code(): error.str()}),
             "logger": logger,
         }
 
@@ -340,17 +435,16 @@ class FastProducer(Producer):
                 self._client.produce(
                     topic, value, key, -1 if partition is None else partition, **more
                 )
-        # After a failure, the other records would wait until they expire.
-        until_s = time.monotonic() + self._stall_s + 1
-        while (unsent := self._client.flush(_FLUSH_S)) and not self._failures:
-            if time.monotonic() > until_s:
-                break
+
+        def flush(seconds: float) -> bool:
+            # After a failure, the other records would wait until they expire.
+            return not self._client.flush(seconds) or bool(self._failures)
+
+        self._await(flush, self._stall_s, lambda: len(self._client))
         if self._failures:
             # Inside a transaction this always raises, and tells why the records were purged.
             self._client.begin_transaction()
             raise ProducerError(str(self._failures[0]))
-        if unsent:
-            raise ProducerError(f"{unsent:,} records were not acknowledged in time")
 
     def _send_offsets(self, group: str, places: list[tuple[str, int, int]]) -> None:
         from confluent_kafka import Consumer, TopicPartition
@@ -361,13 +455,17 @@ class FastProducer(Producer):
             self._groups[group] = consumer.consumer_group_metadata()
             consumer.close()
         offsets = [TopicPartition(*place) for place in places]
-        self._client.send_offsets_to_transaction(offsets, self._groups[group], self._stall_s)
+
+        def send() -> None:
+            self._client.send_offsets_to_transaction(offsets, self._groups[group], self._stall_s)
+
+        self._call(send)
 
     def _commit(self) -> None:
-        self._client.commit_transaction(self._stall_s)
+        self._call(lambda: self._client.commit_transaction(self._stall_s))
 
     def _abort(self) -> None:
-        self._client.abort_transaction(_ABORT_S)
+        self._call(lambda: self._client.abort_transaction(_ABORT_S))
 
     def _close(self) -> None:
         self._client.purge(blocking=False)
@@ -377,6 +475,8 @@ class FastProducer(Producer):
         # A failed delivery makes later calls fail too, and says more than they do.
         with suppress(Exception):
             self._client.poll(0)
+        if (login_error := self._login_error()) is not None:
+            return login_error
         causes = [each for each in (*self._failures, *error.args) if hasattr(each, "code")]
         if not causes:
             return ProducerError(f"{type(error).__name__}: {error}")

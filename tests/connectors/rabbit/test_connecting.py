@@ -19,7 +19,7 @@ from tests.connectors.rabbit.world import World, until
 from windowed import Pipeline, forever
 from windowed.testing import ListSink
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
+from windowlog.errors import BadArgument, Outage
 
 # Constructors never connect.
 URL = "amqp://broker.invalid"
@@ -144,6 +144,7 @@ def test_a_wrong_url_is_explained(world, old, new, kind, words):
     with pytest.raises(kind, match=words) as caught:
         world.run(url=world.broker.url.replace(old, new))
     assert not caught.value.passing
+    assert caught.value.outage is {"x@": Outage.LOGIN, "shop": Outage.MISSING}.get(new)
     assert world.broker.password not in told(caught)
 
 
@@ -153,14 +154,25 @@ def test_a_missing_queue_is_not_created(rabbitmq):
             World(rabbitmq, queue="absent").run()
 
 
-def test_a_deleted_queue_ends_the_run(world):
+def test_a_deleted_queue_is_reported_and_awaited(world, caplog):
     world.publish(["a"])
     run = world.pipeline().start(None, until=forever(), progress=False)
-    until(lambda: world.ids)
-    with world.broker.channel() as channel:
-        channel.queue_delete(world.queue)
-    with pytest.raises(QueueMissing):
+    try:
+        until(lambda: world.ids)
+        with world.broker.channel() as channel:
+            channel.queue_delete(world.queue)
+            until(lambda: "after QueueMissing" in caplog.text)
+            channel.queue_declare(world.queue, durable=True)
+        world.publish(["b"])
+        until(lambda: world.ids == ["a", "b"])
+    finally:
+        run.stop()
         run.wait()
+
+
+def test_a_queue_that_is_missing_at_the_start_ends_a_service(rabbitmq):
+    with pytest.raises(QueueMissing):
+        World(rabbitmq, queue="absent").pipeline().run(None, until=forever(), progress=False)
 
 
 def test_a_frozen_broker_times_out(world):

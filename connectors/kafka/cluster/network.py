@@ -1,0 +1,108 @@
+"""Create kafka-python's clients so that they neither wait without end nor repeat a failed login.
+
+By itself, kafka-python blocks its caller where no stop can reach it, and in some calls without a
+timeout. After a refused login, its thread logs in ten times a second even if nobody uses the
+client. It has no options for either, so this uses the internals of version 3.0.12.
+
+This also runs in Spark's tasks.
+"""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any
+
+from connectors.broker_waits import await_answer
+from windowlog.waiting import current_waits
+
+# After a failed login, the client's thread is told again and again to connect this much later.
+_POSTPONED_S = 1.0
+
+
+def create_client(kind: Any, options: Mapping[str, Any], what: str) -> Any:
+    """Create a client with the options that it supports, leaving no thread behind on failure.
+
+    Its calls may raise Stopped, ConnectionSilent or ConnectionError. It must then be closed.
+    """
+    networks: list[Any] = []
+
+    def create_network(**values: Any) -> Any:
+        """Stand in for the class of the client's network layer."""
+        network = kind.DEFAULT_CONFIG["kafka_client"](**values)
+        networks.append(network)
+        # Executors may have another version, which then waits in its own way.
+        with suppress(AttributeError):
+            network.guard = _Guard(network._manager, what)
+        return network
+
+    try:
+        known = {name: value for name, value in options.items() if name in kind.DEFAULT_CONFIG}
+        return kind(**known, kafka_client=create_network)
+    except BaseException:
+        for network in networks:
+            with suppress(Exception):
+                network.close()
+        raise
+
+
+class _Guard:
+    """Replaces the methods by which one client connects and blocks."""
+
+    def __init__(self, manager: Any, what: str) -> None:
+        self._config = manager.config
+        self._loop = manager._net
+        self._what = what
+        self._login_error: Exception | None = None
+        self._own_connect = manager._connect
+        self._own_delay_s = manager.connection_delay
+        self._schedule = self._loop.call_soon_with_future
+        manager._connect = self._connect
+        manager.connection_delay = self._delay_s
+        self._loop.run = self._run
+
+    def check_login(self) -> None:
+        """Raise an error if a login has failed, after which this client connects no more."""
+        if self._login_error is None:
+            return
+        if self._config["proxy_url"] is not None:
+            raise self._login_error
+        # The connection may only have broken. Without a proxy, the next pre-flight check tells.
+        raise ConnectionError(f"a login did not succeed ({self._login_error})")
+
+    def _run(self, work: Any, *arguments: Any) -> Any:
+        ended = threading.Event()
+        outcome = self._schedule(work, *arguments)
+        outcome.add_both(lambda _: ended.set())
+
+        def poll(seconds: float) -> bool:
+            self.check_login()
+            if self._loop._io_thread is not None:
+                return ended.wait(seconds)
+            # A new producer has no thread yet.
+            self._loop.poll(timeout_ms=seconds * 1000, future=outcome)
+            return ended.is_set()
+
+        request_s = self._config["request_timeout_ms"] / 1000
+        await_answer(poll, self._what, max(request_s, current_waits().silence_timeout_s))
+        if outcome.exception is not None:
+            self.check_login()
+            raise outcome.exception
+        return outcome.value
+
+    async def _connect(self, node: Any, connection: Any, **more: Any) -> None:
+        log_in = connection._sasl_authenticate
+
+        async def log_in_once(*arguments: Any) -> None:
+            try:
+                await log_in(*arguments)
+            except Exception as error:
+                self._login_error = error
+                raise
+
+        connection._sasl_authenticate = log_in_once
+        await self._own_connect(node, connection, **more)
+
+    def _delay_s(self, node_id: Any) -> float:
+        return float(self._own_delay_s(node_id)) if self._login_error is None else _POSTPONED_S
