@@ -9,6 +9,7 @@ from connectors.kafka.cluster.client import Client
 from connectors.kafka.cluster.offsets import OpenTransaction, Position, Snapshot
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import GroupUnknown, NothingMatches, PartitionsAdded, TransactionOpen
+from connectors.notices import given_notices
 from windowlog.caller import words
 from windowlog.errors import warn
 from windowlog.words import Fix
@@ -22,8 +23,7 @@ class InputWarnings:
     def __init__(self, settings: Settings, name: str) -> None:
         self._settings = settings
         self._name = name
-        self._reported: set[tuple[str, int, int]] = set()
-        self._pattern_reported = self._group_reported = False
+        self._reported: set[object] = given_notices(__name__, name)
         self._partition_counts: dict[str, int] = {}
 
     def transactions(self, transactions: Iterable[OpenTransaction]) -> None:
@@ -39,9 +39,9 @@ class InputWarnings:
     def nothing_matches(self, position: Position, snapshot: Snapshot) -> None:
         """Warn if no topic matches, because a mistyped pattern otherwise looks like no new data."""
         pattern = self._settings.pattern
-        if pattern is None or position.topics or snapshot.topics or self._pattern_reported:
+        if pattern is None or position.topics or snapshot.topics or pattern in self._reported:
             return
-        self._pattern_reported = True
+        self._reported.add(pattern)
         text = (
             f"Input {self._name}: no topic at {self._settings.where} matches the pattern"
             f" {pattern.pattern!r} yet. If one should, correct the pattern:"
@@ -71,7 +71,7 @@ class InputWarnings:
     def group_unknown(self, client: Client, topics: Collection[str]) -> None:
         """Warn that the group of start="group" has no offsets for these topics."""
         group, fallback = self._settings.group_id, self._settings.fallback
-        if not topics or group is None or self._group_reported:
+        if not topics or group is None or group in self._reported:
             return
         others = client.groups_with_offsets(topics, like=group)
         advice = "No other group was found that has any"
@@ -88,4 +88,4 @@ class InputWarnings:
             " Kafka Connect names its groups connect-CONNECTOR."
         )
         warn(GroupUnknown(text))
-        self._group_reported = True
+        self._reported.add(group)

@@ -34,6 +34,7 @@ from connectors.kafka.writing.producers import (
 )
 from connectors.kafka.writing.transaction import Move, Transactions
 from connectors.kafka.writing.widths import widest_input_bytes
+from connectors.notices import given_notices
 from windowlog.arguments import check_choice, check_number, known_arguments
 from windowlog.caller import words
 from windowlog.contracts import Sink, SinkContext, TakesWideWindows
@@ -338,7 +339,7 @@ class _Run:
         self.is_recreated = False
         self._encoder: Encoder | None = None
         self._encodings: Encodings = {}
-        self._warned_topics: set[str] = set()
+        self._warned_topics: set[str] = given_notices(__name__, context.sink)
         self._topic_id: str | None = None
         self._cluster: str | None = None
         self._partition_counts: dict[str, int] = {}

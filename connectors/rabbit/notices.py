@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 from connectors.decoding.messages import SHOWN
+from connectors.notices import given_notices
 from connectors.rabbit.errors import (
     DeliveryLimit,
     IdReused,
@@ -26,7 +27,7 @@ class Notices:
 
     def __init__(self, name: str, place: str) -> None:
         self._name, self._place = name, place
-        self._told: set[str] = set()
+        self._told: set[str] = given_notices(__name__, name)
         self.knows_rivals = False
         self._is_receiving = False
         self._postponed: KitWarning | None = None

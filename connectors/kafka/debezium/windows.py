@@ -45,6 +45,7 @@ from connectors.kafka.keyed.expiry import TombstoneExpiry, advance_caught_up_ms
 from connectors.kafka.reading.failures import bad_record
 from connectors.kafka.reading.readers import Reading
 from connectors.kafka.registry.connection import connect, explaining
+from connectors.notices import given_notices
 from connectors.tasks import Handover, as_dataframe
 from windowlog.errors import KitWarning, SourceChanged, tell, warn
 from windowlog.spark.versions import spark_schema
@@ -83,7 +84,7 @@ class ChangeWindows:
         self._registry = connect(tables.registry, self._timeout_s) if tables.registry else None
         self._planned: dict[tuple[OffsetRange, ...], TableChanges] = {}
         self._handovers = {name: Handover() for name in tables.topics}
-        self._told: set[str] = set()
+        self._told: set[str] = given_notices(__name__, connection.name)
         self._expiry = TombstoneExpiry(connection)
 
     # ------------------------------------------------------------------------

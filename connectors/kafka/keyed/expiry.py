@@ -17,6 +17,7 @@ import pyarrow.compute as arrow
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.errors import DeletesExpired
+from connectors.notices import given_notices
 from windowlog.errors import warn
 
 # Kafka's default, for a user who may not see a topic's settings.
@@ -47,7 +48,7 @@ class TombstoneExpiry:
     def __init__(self, connection: Connection) -> None:
         self._input_name = connection.name
         self._topic_config = cache(Client(connection).config)
-        self._warned_topics: set[str] = set()
+        self._warned_topics: set[str] = given_notices(__name__, connection.name)
 
     def warn_of_gaps(
         self, pieces: Sequence[OffsetRange], places: pyarrow.Table, caught_up_ms: int | None

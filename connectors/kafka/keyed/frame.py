@@ -39,6 +39,7 @@ from connectors.kafka.keyed.settings import IGNORE, Keyed
 from connectors.kafka.reading.columns import Records, State, TopicColumns, state_at
 from connectors.kafka.reading.decode import Parsed, select_rejects
 from connectors.kafka.reading.decoded import InOrder
+from connectors.notices import given_notices
 from windowlog.caller import words
 from windowlog.errors import tell, warn
 from windowlog.rows.spill import Spill
@@ -141,7 +142,7 @@ class KeyedFrame(TopicFrame):
         self._key_columns = KeyColumns(connection, keyed)
         self._expiry = TombstoneExpiry(connection)
         self._has_warned_of_moved_key = False
-        self._reported_lacking_fields: set[str] = set()
+        self._reported_lacking_fields: set[str] = given_notices(__name__, connection.name, topic)
 
     def plan(
         self,

@@ -34,6 +34,7 @@ from connectors.kafka.reading.avro_values import (
 from connectors.kafka.registry.avro_schemas import AvroSchema
 from connectors.kafka.registry.client import Registry, RegistryError, SchemaId
 from connectors.kafka.registry.connection import connect, explain_registry_error, explaining
+from connectors.notices import given_notices
 from windowlog.caller import words
 from windowlog.errors import BadArgument, KitError, KitWarning, warn
 from windowlog.rows.schema import arrow_type, to_ddl
@@ -74,7 +75,7 @@ class AvroInput:
         # The names of the records that have filled the same fields of a declared struct.
         self._fillers: dict[tuple[str, ...], set[str]] = {}
         self._compared: set[tuple[str, ...]] = set()
-        self._told: set[tuple[str, ...]] = set()
+        self._told: set[tuple[str, ...]] = given_notices(__name__, name, settings.topics)
 
     @cached_property
     def _registry(self) -> Registry:

@@ -14,6 +14,7 @@ from connectors.decoding.messages import JSON, inner_path, unmatched_keys
 from connectors.decoding.survey import OTHER, SEEN, Path, paths_in
 from connectors.kafka.cluster.settings import Decoding
 from connectors.kafka.errors import NewerSchema, NoRecordMatches
+from connectors.notices import given_notices
 from windowlog.caller import words
 from windowlog.errors import tell, warn
 from windowlog.words import Fix
@@ -34,7 +35,7 @@ class FieldReports:
         self._owner = f"Input {name}" + (f", topic {topic}" if topic else "")
         self._optional = {one.lower() for one in (*optional, DELETED)}
         self._seen: set[Path] = set()
-        self._told: set[tuple[str, ...]] = set()
+        self._told: set[tuple[str, ...]] = given_notices(__name__, name, topic)
 
     def waiting(self, reason: str) -> None:
         """Say that nothing is read until the columns are known."""
