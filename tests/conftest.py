@@ -333,6 +333,7 @@ def kafka(tmp_path_factory: pytest.TempPathFactory, listeners: Listeners) -> Ite
     service = KafkaService(
         tmp_path_factory.mktemp("kafka"), listeners=PROTOCOLS, more=more | listeners.settings()
     )
+    listeners.advertise_proxy(service)
     try:
         service.start()
     except ServiceUnavailable as error:

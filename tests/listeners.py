@@ -10,9 +10,12 @@ from kafka import KafkaAdminClient
 from kafka.admin import UserScramCredentialUpsertion
 
 from tests.authority import Authority, Issued
+from windowed.testing.services import KafkaService
+from windowed.testing.services.daemon import free_port
 
 # Name of a listener -> its protocol. MUTUAL wants a certificate of whoever comes, BOTH takes one.
 # EXPIRED has an old certificate, ELSEWHERE one for localhost, and wants to be called 127.0.0.1.
+# FAR advertises `Listeners.far_port`, at which a test can put a proxy in front of it.
 PROTOCOLS = {
     "SECRET": "SASL_PLAINTEXT",
     "TLS": "SSL",
@@ -20,6 +23,7 @@ PROTOCOLS = {
     "BOTH": "SASL_SSL",
     "EXPIRED": "SSL",
     "ELSEWHERE": "SSL",
+    "FAR": "SASL_PLAINTEXT",
 }
 MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512")
 _SCRAM = MECHANISMS[1:]
@@ -37,6 +41,7 @@ class Listeners:
         self.authority = Authority(folder / "authority")
         self.here: Issued = self.authority.issue()
         self.person: Issued = self.authority.issue("somebody")
+        self.far_port = free_port()
         self.users = {
             "PLAIN": ("plain", secrets.token_urlsafe()),
             "SCRAM": (f"scram {secrets.token_hex(4)}", secrets.token_urlsafe() + _AWKWARD),
@@ -60,9 +65,16 @@ class Listeners:
         }
         for name, wanted in (("MUTUAL", "required"), ("BOTH", "requested")):
             found |= _prefixed(name, trusted | {"ssl.client.auth": wanted})
-        for name in ("SECRET", "BOTH"):
+        for name in ("SECRET", "BOTH", "FAR"):
             found |= _prefixed(name, self._log_ins())
         return found
+
+    def advertise_proxy(self, service: KafkaService) -> None:
+        """Have a broker that has not started yet send the clients of FAR to `far_port`."""
+        addresses = {name: service.address(name) for name in ("PLAIN", *PROTOCOLS)}
+        addresses["FAR"] = f"127.0.0.1:{self.far_port}"
+        named = [f"{name}://{address}" for name, address in addresses.items()]
+        service._more["advertised.listeners"] = ",".join(named)
 
     def _log_ins(self) -> dict[str, str]:
         user, password = self.users["PLAIN"]

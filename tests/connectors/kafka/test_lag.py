@@ -4,6 +4,7 @@ import pytest
 
 from connectors import KafkaInput
 from connectors.kafka.cluster.client import Client
+from connectors.kafka.cluster.lag import LagMeter
 from connectors.kafka.cluster.offsets import (
     PartitionSnapshot,
     Position,
@@ -12,6 +13,8 @@ from connectors.kafka.cluster.offsets import (
     TopicSnapshot,
     count_unread,
 )
+from tests.connectors.kafka.broker import begin
+from tests.connectors.kafka.inputs import running
 from tests.windowed.monitoring.jobs import Heard
 from windowed import Pipeline
 from windowed.commands.app import main
@@ -40,6 +43,38 @@ def test_lag_counts_down_without_asking_the_broker(broker, tmp_path, monkeypatch
     monkeypatch.setattr(KafkaInput, "lag_behind", offline)
     build(*arguments).run(None, listeners=[heard := Heard()], progress=False)
     assert [(m.rows, m.lag["orders"].records) for m in heard.windows] == [(3, 4), (3, 1), (1, 0)]
+
+
+@pytest.mark.parametrize("ending", ["commit_transaction", "abort_transaction"])
+def test_an_open_transaction_holds_back_and_its_marker_is_no_lag(broker, ending):
+    topic = broker.create()
+    with running(broker, topic) as run, broker.transactions() as producer:
+        begin(producer, topic, b"open")
+        broker.send(topic, b"behind")
+        run.drain()
+        lag = run.input.lag_behind(run.after, run.input.bounds())
+        assert lag.records == 2
+        assert f"topic {topic}, partition 0, since offset 0" in lag.held_back
+        getattr(producer, ending)()
+        broker.settle(topic)
+        run.drain()
+        lag = run.input.lag_behind(run.after, run.input.bounds())
+        assert (lag.records, lag.seconds, lag.held_back) == (0, 0, "")
+
+
+def test_a_stuck_partition_ages_while_another_moves_on():
+    meter = LagMeter()
+
+    def seconds_at(now_s, open_at, unread=0):
+        stuck = PartitionSnapshot(0, open_at, open_at + 1)
+        moving = PartitionSnapshot(0, now_s + unread, now_s + unread)
+        position = Position("cluster", {"orders": TopicPosition("id", (open_at, now_s))})
+        snapshot = Snapshot("cluster", {"orders": TopicSnapshot("id", (stuck, moving))})
+        return meter.measure(position, snapshot, now_s).seconds
+
+    assert [seconds_at(10, 5), seconds_at(40, 5), seconds_at(70, 5, 9)] == [None, 30, 60]
+    # The other partition's backlog is older than the next transaction.
+    assert [seconds_at(80, 7, 9), seconds_at(90, 7, 9), seconds_at(95, 7)] == [None, None, 15]
 
 
 @pytest.mark.parametrize(

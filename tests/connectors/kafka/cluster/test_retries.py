@@ -25,6 +25,7 @@ def pauses(monkeypatch):
     clock = SimpleNamespace(monotonic=lambda: 1 + sum(seconds), sleep=seconds.append)
     monkeypatch.setattr("connectors.kafka.cluster.client.time", clock)
     monkeypatch.setattr("windowlog.retry.time", clock)
+    monkeypatch.setattr("windowlog.waiting.time", clock)
     return seconds
 
 

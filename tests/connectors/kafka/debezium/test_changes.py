@@ -11,10 +11,12 @@ import pytest
 from connectors import KafkaInput
 from connectors.decoding.messages import ValueUnavailable
 from connectors.kafka.errors import BadRecord, ChangesInDoubt, TableUnknown
+from tests.connectors.kafka.broker import until
 from tests.connectors.kafka.debezium.conftest import frames_of
 from tests.connectors.table.gear import Killed
 from tests.docs.blocks import module_of
 from tests.windowed.worlds import command
+from windowed import forever
 from windowlog.errors import BadArgument
 
 pytestmark = pytest.mark.filterwarnings("ignore:.*with its default settings")
@@ -245,6 +247,23 @@ def test_other_records_are_refused_with_a_remedy(shop, topics, table, changed, r
     topics.send(table, [shop.records[table][0] | changed])
     with pytest.raises(TableUnknown, match=remedy):
         topics.run()
+
+
+def test_a_service_awaits_an_empty_topic(shop, topics, caplog):
+    caplog.set_level("INFO", "connectors")
+    topics.send("customers", [])
+    topics.send("orders", shop.records["orders"])
+    run = topics.pipeline().start(None, until=forever(), progress=False)
+    try:
+        until(lambda: "key_schema={'customers'" in caplog.text)
+        topics.send("customers", shop.records["customers"])
+        until(lambda: run.progress.records)
+    finally:
+        run.stop()
+        run.wait()
+    topics.run()
+    topics.check(shop.url, "orders")
+    topics.check(shop.url, "customers")
 
 
 def test_an_empty_topic_needs_declared_columns(shop, topics):
