@@ -274,6 +274,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         for column, kind in found[0].types.items()
         if all(other.types.get(column) == kind for other in found)
     }
+    modes = [sink.mode_of_table(table) for sink, table in targets]
     return TargetColumns(
         types,
         follows=all(each.follows for each in found),
@@ -285,6 +286,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         dialect=_common_dialect({each.dialect for each in found}),
         read_column=partial(_read_column, targets),
         members=tuple(found),
+        key=frozenset(column.lower() for mode in modes for column in (*mode.key, *mode.by)),
     )
 
 

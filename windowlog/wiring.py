@@ -127,6 +127,8 @@ class TargetColumns:
             can read its target. The pipeline sets it.
         members: The answers of the single sinks, of which `types` has only what all agree on. The
             pipeline sets it.
+        key: The lower-case names of the columns by which rows replace stored ones. The pipeline
+            sets it.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
@@ -141,6 +143,7 @@ class TargetColumns:
     read_column: Callable[[pyarrow.Field], Iterable[pyarrow.Table]] = field(
         default=lambda _: (), compare=False, repr=False
     )
+    key: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
 
     def type_of(self, column: str) -> pyarrow.DataType | None:
         """Return the type of the column with this name, in any letter case, if it has one."""

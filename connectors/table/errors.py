@@ -72,10 +72,6 @@ class ColumnLeftOut(KitWarning):
     """A column is generated or was dropped, so the changes do not have it."""
 
 
-class KeysMayMerge(KitWarning):
-    """A key of SQLite spells its times in several ways, which a copy does not tell apart."""
-
-
 class CopiedAgain(KitWarning):
     """A table has changed in a way that sends no changes, so its rows are copied once more."""
 

@@ -24,7 +24,6 @@ from connectors.table.lag import CAUGHT_UP, LagMeter
 from connectors.table.meaning.by_type import MEANINGS
 from connectors.table.meaning.sqlite import sqlite_meanings
 from connectors.table.meaning.step import Meanings, converted
-from connectors.table.meaning.time_keys import TimeKeys
 from connectors.table.notices import GivenNotices
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
@@ -64,7 +63,11 @@ from windowlog.errors import BadArgument, pipeline_command, tell, warn
 from windowlog.findings import Findings
 from windowlog.location import ResolvedLocation
 from windowlog.rows.column_choice import ColumnChoice
-from windowlog.rows.declared import has_declarations, with_declarations, without_declarations
+from windowlog.rows.declared import (
+    has_declarations,
+    with_declarations,
+    without_declarations,
+)
 from windowlog.rows.unfit import own_field
 from windowlog.spark.batches import fits_heap
 from windowlog.spark.tasks import is_cluster
@@ -273,7 +276,6 @@ class TableInput(
         self._hold_back = HoldBack(self._source)
         self._lag = LagMeter(self._source, self._hold_back)
         self._recent = RecentRows(self._source)
-        self._time_keys = TimeKeys()
         self._checked_s = -math.inf
         self._quiet: _Quiet | None = None
         self._planned_top: Top | None = None
@@ -433,8 +435,6 @@ class TableInput(
                 return Plan((), self._unmoved(position) or after, bytes=0, records=0)
             last = Limit(">", self._source.rows.position_of(rows))
             recent = self._recent.after(position, rows)
-            key = self._settings.key or self._source.columns.primary_key
-            self._time_keys.start_after(position, key)
             rows = self._source.columns.with_guesses(rows)
             schema = self._stored(pyarrow.schema(map(own_field, rows.schema)))
             end = Position(order, last, schema, unlisted=unlisted, recent=recent)
@@ -633,7 +633,6 @@ class TableInput(
         given = _listed(rows, end)
         rows = converted(given, self._meanings.converter(None, plan.end).choose(given, end.order))
         rows = self._aside.fitted(self._settings.table, None, rows, end.order)
-        self._time_keys.check(context.name, given, rows.schema)
         self._meanings.tell_of_differences(self._settings.table, None, rows.schema)
         if context.spark is None:
             return rows

@@ -59,6 +59,10 @@ class Meaning(ABC):
         """Tell whether a sink for this database gives the values their type without help."""
         return False
 
+    def for_key(self) -> Meaning:
+        """Return the meaning for a column whose values must stay distinct across windows."""
+        return self
+
     @abstractmethod
     def is_family(self, stored: pyarrow.DataType) -> bool:
         """Tell whether a target's column of this type takes the converted values."""

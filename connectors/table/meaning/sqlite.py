@@ -39,6 +39,7 @@ _WHOLE = r"^-?\d{1,19}$"
 _WITH_EXPONENT = r"^-?\d(\.\d+)?e[-+]\d{1,3}$"
 # A double would round longer integers.
 _FLOAT = rf"^-?(\d{{1,15}}|\d+\.\d+|inf)$|{_WITH_EXPONENT}"
+_NUMBER = r"^-?\d+(\.\d+)?$"
 _COUNT = r"^-?\d{1,19}(\.\d{1,6})?$"
 _DAY = r"^\d{4}-\d\d-\d\d"
 # This must match all that Arrow's cast accepts.
@@ -195,6 +196,10 @@ class Time(_FirstFit):
     epoch_unit: str | None
     is_utc: bool = False
 
+    def for_key(self) -> Meaning:
+        """Accept only one spelling of each time."""
+        return TimeKey(self.epoch_unit, self.is_utc)
+
     def is_family(self, stored: pyarrow.DataType) -> bool:
         """Accept times, and the numbers that a copy without a unit has stored."""
         return bool(arrow.is_timestamp(stored)) or stored in (_DATE, _INTEGER, _DOUBLE)
@@ -311,12 +316,56 @@ class Time(_FirstFit):
         return compute.if_else(is_same, whole, None).cast(_LOCAL)
 
 
+class TimeKey(Time):
+    """A time in the key by which a cursor's rows replace those of earlier windows.
+
+    Two texts for one time are two keys in SQLite, and a later window may bring the second. So only
+    plain dates and numbers get a type, because each of them has one spelling.
+    """
+
+    def choose(self, column: Column) -> pyarrow.Field | None:
+        """Keep other texts as they are, unless the user has given the target's column its type."""
+        column = replace(column, is_key=True)
+        are_dates = _all_match(column, f"{_DAY}$")
+        has_values = any(texts.null_count < len(texts) for texts in column.values())
+        if column.stored is None:
+            are_counts = has_values and _all_match(column, _NUMBER)
+            if are_counts or (are_dates and column.declared.type == "date"):
+                return super().choose(column)
+            column.tell("is copied as text, so that two spellings of one time stay two keys.")
+            return None
+        field = super().choose(column)
+        is_guarded = field is not None and (column.stored == _DATE or self.epoch_unit)
+        is_safe = is_guarded or (are_dates and column.stored == _DATE)
+        if has_values and arrow.is_temporal(column.stored) and not is_safe:
+            column.tell(
+                "is a time in the target, so keys that spell one time in two ways become one key."
+                " If the source has such keys, copy it into a new table."
+            )
+        return field
+
+    def _candidates(self, column: Column) -> Sequence[pyarrow.DataType]:
+        return [_DATE] if column.stored == _DATE else super()._candidates(column)
+
+    def _parse(self, texts: pyarrow.Array, kind: pyarrow.DataType) -> pyarrow.Array:
+        if kind == _DATE:
+            texts = _cast_matches(texts, f"{_DAY}$", texts.type)
+        elif arrow.is_timestamp(kind) and self.epoch_unit:
+            texts = _cast_matches(texts, _NUMBER, texts.type)
+        return super()._parse(texts, kind)
+
+
+def _all_match(column: Column, pattern: str) -> bool:
+    matches = (compute.match_substring_regex(texts, pattern) for texts in column.values())
+    return not any(some.false_count for some in matches)
+
+
 def _stores_instants_as_local(column: Column) -> bool:
     return column.target.dialect in ("mysql", "other")
 
 
 def _is_count(texts: pyarrow.Array) -> pyarrow.Array:
-    return compute.match_substring_regex(texts, r"^-?\d+(\.\d+)?$")
+    return compute.match_substring_regex(texts, _NUMBER)
 
 
 def _cast_matches(texts: pyarrow.Array, pattern: str, kind: pyarrow.DataType) -> pyarrow.Array:

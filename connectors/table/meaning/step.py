@@ -157,6 +157,8 @@ class Converter:
             if self.mark == _TRIMMED and is_padded(field):
                 conversions[field.name] = trimming(field)
             elif meaning := find_meaning(field, self.rules):
+                if key is not None and field.name.lower() in self.target().key:
+                    meaning = meaning.for_key()
                 column = self._describe(field, meaning, rows, key, migration or _NO_MIGRATION)
                 chosen = None if column is None else meaning.choose(column)
                 if chosen is not None:

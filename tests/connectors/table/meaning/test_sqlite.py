@@ -3,6 +3,7 @@
 import logging
 from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
+from unittest.mock import patch
 
 import pyarrow
 import pyarrow.parquet
@@ -12,14 +13,15 @@ from hypothesis import given, settings, strategies
 from connectors import TableInput
 from connectors.table.errors import ValueUnsupported
 from connectors.table.meaning.sqlite import sqlite_meanings
-from connectors.table.meaning.step import Converter
+from connectors.table.meaning.step import Converter, converted
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, append, overwrite, upsert
 from tests.connectors.table.gear import ask
 from tests.jdbc_sink.mirrors.test_migrations import Killed, before_alter, kill
-from windowed import KitWarning, Pipeline
+from windowed import Pipeline
 from windowlog.errors import BadArgument
 from windowlog.rows.declared import Declared, with_declared, with_key_position
+from windowlog.rows.unfit import unmixed
 from windowlog.wiring import TargetColumns
 
 LOCAL = datetime.fromisoformat("2026-01-02 11:00:00")
@@ -203,23 +205,70 @@ def test_a_unit_that_cannot_apply_is_refused(url, unit):
         TableInput(url, table="bills", epoch_unit=unit)
 
 
-@pytest.mark.parametrize("last", [LOCAL.isoformat(), f"{LOCAL}.000000"])
-def test_a_later_spelling_of_a_key_is_not_merged_silently(tmp_path, last):
-    url = f"sqlite:///{tmp_path}/copy.db"
+SPELLINGS = strategies.just("2026-01-02") | strategies.builds(
+    "2026-01-02{0}{2[0]}:00:00{1}{2[1]}".format,
+    strategies.sampled_from(" T"),
+    strategies.sampled_from(["", ".000", ".25", ".250", ".250000"]),
+    strategies.sampled_from([("00", ""), ("00", "Z"), ("01", "+01:00"), ("02", "+02:00")]),
+)
+
+
+@settings(max_examples=60)
+@given(
+    strategies.lists(SPELLINGS | strategies.just(str(SECONDS - 11 * 3600)), unique=True),
+    strategies.sampled_from(["date", "datetime", "datetime_utc_text"]),
+    strategies.sampled_from([None, "s"]),
+)
+def test_keys_of_separate_windows_stay_distinct_or_do_not_fit(keys, declared, unit):
+    field = with_declared(pyarrow.field("c", "string"), Declared("sqlite", declared))
+    types = {}
+    target = TargetColumns(types, follows=True, adds=True, is_typed=True, key={"c"})
+    converter = Converter(sqlite_meanings(unit), "trimmed", lambda: target)
+    stored = []
+    for key in keys:
+        rows = pyarrow.table([[key]], schema=pyarrow.schema([field]))
+        values, unfit = unmixed(converted(rows, converter.choose(rows, []))[0].combine_chunks())
+        assert types.setdefault("c", values.type) == values.type
+        stored.append(values[0].as_py() or unfit[0].as_py())
+    assert len(set(stored) - {None}) == len(keys)
+
+
+@pytest.mark.parametrize("database", ["sqlite", "duckdb"])
+@pytest.mark.parametrize("cursor", ["id", "due"])
+def test_later_spellings_of_a_key_arrive_also_in_a_replay(tmp_path, database, cursor):
+    url = f"{database}:///{tmp_path}/copy.db"
+    source = f"sqlite:///{tmp_path}/source.db"
+    ask(source, "CREATE TABLE bills (id INT, shop INT, due DATETIME, PRIMARY KEY (id))")
+
+    def run():
+        inputs = {
+            "bills": TableInput(
+                source, table="bills", cursor=cursor, lag_s=0, rename={"due": "made"}
+            )
+        }
+        sinks = {"out": JdbcSink(url, table="bills", mode=upsert(["shop", "made"]))}
+        Pipeline("copy", inputs=inputs, sinks=sinks, log=tmp_path / "log").run(progress=False)
+
+    for number, clock in enumerate(["11:00:00.25Z", "12:00:00.250+01:00"]):
+        ask(source, f"INSERT INTO bills VALUES ({number}, 1, '2026-01-02 {clock}')")
+        with pytest.raises(Killed), patch.object(JdbcSink, "prepare", side_effect=Killed):
+            run()
+        run()
+    query = "SELECT * FROM bills ORDER BY id"
+    assert ask(url, query) == ask(source, query)
+
+
+def test_a_users_column_that_merges_keys_is_named(tmp_path, capsys):
+    url = f"duckdb:///{tmp_path}/copy.db"
+    ask(url, "CREATE TABLE bills (id BIGINT, due TIMESTAMP PRIMARY KEY)")
     bills = Bills(tmp_path, "due DATETIME UNIQUE", "id")
-    sinks = {"out": JdbcSink(url, table="bills", mode=upsert("due"))}
-    for value in (f"{LOCAL}.250", LOCAL):
-        bills.add(f"'{value}'")
-        bills.run(sinks, key="due")
-    bills.add(f"'{last}'")
-    with pytest.warns(KitWarning, match="key column due .* start the copy over"):
-        bills.run(sinks, key="due")
-    query = "SELECT id, CAST(due AS TEXT) AS due FROM bills"
-    inputs = {"bills": TableInput(bills.source, query=query, cursor="id", key="due", lag_s=0)}
-    job = Pipeline("copy", inputs=inputs, sinks=sinks, log=bills.log)
-    job.start_over(apply=True)
-    job.run(None, progress=False)
-    assert sorted(ask(url, query)) == sorted(ask(bills.source, query))
+    for fraction in ("25", "250"):
+        bills.add(f"'{LOCAL}.{fraction}'")
+        bills.run({"out": JdbcSink(url, table="bills", mode=upsert("due"))}, key="due")
+        assert "copy it into a new table" in capsys.readouterr().err
+    bills.log = tmp_path / "new_log"
+    bills.run({"new": JdbcSink(url, table="fresh", mode=upsert("due"))}, key="due")
+    assert sorted(ask(url, "SELECT * FROM fresh")) == ask(bills.source, "SELECT * FROM bills")
 
 
 @pytest.mark.parametrize("last", [LOCAL, "€" * 200], ids=["time", "text"])
