@@ -252,3 +252,18 @@ def test_with_spark_a_copy_keeps_the_key_and_tasks_leave_columns_out(request, sp
         Pipeline(name, inputs={"rows": source}, sinks=sinks, log=name).run(spark, progress=False)
         assert rows(name) == rows(name, columns="*") == FIRST[:1]
     assert ask(LITE, "SELECT name FROM pragma_table_info('whole') WHERE pk") == [("id",)]
+
+
+@pytest.mark.parametrize(
+    ("flags", "columns"),
+    [
+        ("--rename item", "id, item"),
+        ("--rename item:thing,id:nr --replace", "nr, thing"),
+        ("--rename 'item AS thing' --rename id=", "id, thing"),
+        ("--rename item=thing,item=other", "id, thing"),
+    ],
+)
+def test_a_malformed_rename_is_corrected(copy, flags, columns):
+    copy(f"{ORDERS} {flags}", 1)
+    copy.paste()
+    assert rows(columns=columns) == [(1, "pen"), (2, "ink")]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import keyword
+import re
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
@@ -107,7 +108,7 @@ class CommandLine:
     def source_options(self) -> dict[str, Any]:
         """The input's arguments from -s and from flags such as --cursor."""
         flag_values = {field: getattr(self, field) for field in INPUT_ARGUMENT_FIELDS}
-        options = drop_empty(**flag_values, rename=_parse_renames(self.rename))
+        options = drop_empty(**flag_values, rename=_parse_renames(self))
         options |= _parse_options("-s", self.source_option)
         for name in ("columns", "exclude_columns"):
             if isinstance(options.get(name), str | tuple):
@@ -172,19 +173,32 @@ def flag_of(field: str) -> str:
     return OPTION_FIELDS.get(field, f"--{field.replace('_', '-')}")
 
 
-def _parse_renames(texts: Names) -> dict[str, str]:
+def _parse_renames(line: CommandLine) -> dict[str, str]:
     """Read OLD=NEW, or several such pairs with commas. A name may have a comma too."""
     new_names: dict[str, str] = {}
-    for text in texts:
-        pieces = text.split(",")
-        pairs = pieces if all("=" in piece for piece in pieces) else [text]
-        for pair in pairs:
-            old_name, _, new_name = (part.strip() for part in pair.rpartition("="))
-            if not old_name or not new_name:
-                raise UsageError("--rename takes OLD=NEW, as in --rename orderId=order_id.")
+    faults = []
+    for text in line.rename:
+        pairs = _split_renames(text)
+        if not all(map(all, pairs)):
+            faults.append(f"--rename takes OLD=NEW, as in --rename orderId=order_id, not {text!r}.")
+            pairs = _split_renames(re.sub(r"(?i):|->| as ", "=", text))
+        for old_name, new_name in filter(all, pairs):
             if new_names.setdefault(old_name, new_name) != new_name:
-                raise UsageError(f"--rename gives {old_name} two names. Keep one of them.")
+                faults.append(f"--rename gives {old_name} two names. Keep one of them.")
+    if faults:
+        corrected = line.with_flags(rename=tuple(map("=".join, new_names.items())))
+        effect = ", ".join(map(" to ".join, new_names.items()))
+        purpose = f"rename only {effect}" if effect else "copy without renaming"
+        raise UsageError(faults[0], (purpose, corrected))
     return new_names
+
+
+def _split_renames(text: str) -> list[tuple[str, str]]:
+    """Return the old and new names. One of them is empty in a malformed pair."""
+    pieces = text.split(",")
+    pairs = pieces if all("=" in piece for piece in pieces) else [text]
+    parts = (pair.rpartition("=") for pair in pairs)
+    return [(old_name.strip(), new_name.strip()) for old_name, _, new_name in parts]
 
 
 def _parse_options(flag: str, pairs: Names) -> dict[str, Any]:
