@@ -4,15 +4,19 @@ import json
 import re
 import secrets
 import warnings
+from ast import literal_eval
 from decimal import Decimal
 
 import pytest
 
+from connectors import KafkaInput
 from connectors.kafka.declaration import KafkaSource, build_topic_pattern
 from connectors.kafka.errors import EarlierRowsMissing
+from jdbc_sink import JdbcSink
 from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, record
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
+from windowed import Pipeline
 from windowed_copy.corrections import apply_fix
 from windowed_copy.request import parse_request
 from windowlog.declarations import CommandLine
@@ -245,6 +249,35 @@ def test_a_handover_to_a_new_table_can_still_be_corrected(copy, shop, postgresql
     copy(f"{shop.url('items')} {url} -s group_id={schema} {remedies[1]}")
     copy(f"{line} {remedies[2]} --apply")
     assert rows(theirs, url) == rows(ours, url) == FIRST
+
+
+@pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
+def test_a_program_can_correct_its_handover_too(broker, tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    topic = f"items_{secrets.token_hex(3)}"
+    broker.create(name=topic)
+
+    def build(name, table, start):
+        source = KafkaInput(
+            broker.bootstrap, topic, value="json", flatten=True, group_id=topic, start=start
+        )
+        sinks = {"out": JdbcSink(url, table=table)}
+        return Pipeline(name, inputs={"items": source}, sinks=sinks, log=tmp_path / name)
+
+    ask(url, f"CREATE TABLE {topic} (id bigint, item text)")
+    ask(url, f"INSERT INTO {topic} VALUES (1, 'pen')")
+    broker.send(topic, json.dumps(PEN).encode())
+    build("connect", "consumed", "earliest").run(progress=False)
+    broker.send(topic, json.dumps(INK).encode())
+    with pytest.warns(EarlierRowsMissing) as warned:
+        build("job", "ours", "group").run(progress=False)
+    assert rows("ours", url) == FIRST[1:]
+    pattern = r"with table=(.*) and start=(.*)\. To fill .* pass start=(.*) and start over"
+    table, offsets, start = map(literal_eval, re.search(pattern, str(warned[0].message)).groups())
+    build("after", table, offsets).run(progress=False)
+    build("job", "ours", start).start_over(apply=True)
+    build("job", "ours", start).run(progress=False)
+    assert rows(topic, url) == rows("ours", url) == FIRST
 
 
 def test_a_handover_to_the_filled_table_warns_only_of_its_rows(copy, shop):
