@@ -24,7 +24,7 @@ from lake_sink.rows.evolving import (
 )
 from lake_sink.rows.fitting import Fitting, wider_in_table
 from lake_sink.table import Table
-from windowlog.ownership.guesses import Preview, may_retype
+from windowlog.ownership.guesses import Preview, is_needless, may_retype
 from windowlog.rows.conversion import (
     Changed,
     completed,
@@ -159,14 +159,13 @@ class Following:
         is_asked = self._asked == "widen"
         if columns is None or not (self.is_copys or is_asked):
             return frame
-        # A sum may outgrow a column that holds each of its summands.
         sums = self._table.mode.spelled_as_in(frame).add
         fields = list(frame)
         for at, ours in enumerate(fields):
             theirs = find_field(columns, ours.name)
             if theirs is None or known_type(theirs) == ours.type:
                 continue
-            is_guess = ours.name not in sums and _is_needless(ours, known_type(theirs), preview)
+            is_guess = is_needless(ours, preview, partial(_holds_values, known_type(theirs)), sums)
             if not may_retype(is_own=self.is_copys, is_asked=is_asked, is_guess=is_guess):
                 fields[at] = ours.with_type(known_type(theirs))
         return pyarrow.schema(fields, frame.metadata)
@@ -290,15 +289,6 @@ class Following:
 
 def _keeps_kind_of_number(old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
     return not is_number(old) or has_more_digits(old, wider)
-
-
-def _is_needless(given: pyarrow.Field, stored: pyarrow.DataType, preview: Preview | None) -> bool:
-    """Tell whether no value needs a type that was inferred. Text without values always was."""
-    if preview is None:
-        return False
-    if is_text(given.type):
-        preview = Preview(preview.rows, lambda _: True)
-    return preview.is_only_guessed(given.name, partial(_holds_values, stored))
 
 
 def _holds_values(kind: pyarrow.DataType, values: pyarrow.ChunkedArray) -> bool:

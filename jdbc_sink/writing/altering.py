@@ -31,7 +31,7 @@ from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.names import fold, quote
 from windowlog.caller import words
 from windowlog.errors import ColumnBecomesText, warn
-from windowlog.ownership.guesses import Preview, may_retype
+from windowlog.ownership.guesses import Fit, Preview, is_needless, may_retype
 from windowlog.rows.conversion import is_number, is_text, shape_of
 from windowlog.rows.pieces import slices
 from windowlog.rows.widening import makes_text, widened_type
@@ -111,7 +111,8 @@ class Altering:
         target = self.target
         if not column.type:
             return False
-        is_guess = self.preview is not None and _is_needless(target, field, column, self.preview)
+        fit = _find_fit(target, field, column)
+        is_guess = is_needless(field, self.preview, fit, target.mode.sums())
         # Only a copy's own table gets here without the user's evolve="widen".
         if may_retype(is_own=target.is_copied, is_asked=not target.is_copied, is_guess=is_guess):
             return True
@@ -283,34 +284,29 @@ def is_outdated(target: TargetTable, preview: Preview) -> bool:
     """Return whether the table must be prepared again for these rows of the same columns."""
     if target.deferred or target.reload.has_begun or target.reload.keeps_other_key:
         return True
+    sums = target.mode.sums()
     return not all(
-        _is_needless(target, field, target.stored[fold(field.name)], preview)
+        is_needless(field, preview, _find_fit(target, field, target.stored[fold(field.name)]), sums)
         for field in target.spared
     )
 
 
-def _is_needless(
-    target: TargetTable, field: pyarrow.Field, column: Column, preview: Preview
-) -> bool:
-    """Tell whether neither a declaration nor a value calls for the frame's type."""
+def _find_fit(target: TargetTable, field: pyarrow.Field, column: Column) -> Fit | None:
+    """Return the test of whether the column keeps the field's values with their meaning."""
     stored = held_type(target.database, column.type)
-    # A sum may outgrow a column that holds each of its summands.
-    if stored is None or field.name in target.mode.sums():
-        return False
+    if stored is None:
+        return None
     fit = partial(holds_values, column, target.database, target.policy)
     if is_text(field.type) and not (is_text(stored) or target.mode.replaces_all):
         # The user may have converted a column that the copy had created as text.
         is_code = is_number(stored) and field.name not in target.declared
-        any_column = replace(preview, is_guessed=lambda _: True)
-        return any_column.is_only_guessed(
-            field.name, lambda texts: _are_plain(texts, stored, is_code=is_code) and fit(texts)
-        )
+        return lambda texts: _are_plain(texts, stored, is_code=is_code) and fit(texts)
     wider = widened_type(stored, field.type)
     is_related = wider != stored or (is_number(stored) and is_number(field.type))
     # The code 01067 would pass for a number, and lose its zero.
     if field.name in target.declared or makes_text(stored, field.type) or not is_related:
-        return False
-    return preview.is_only_guessed(field.name, fit)
+        return None
+    return fit
 
 
 def _are_plain(texts: pyarrow.ChunkedArray, kind: pyarrow.DataType, *, is_code: bool) -> bool:

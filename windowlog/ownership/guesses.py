@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -15,6 +15,8 @@ if TYPE_CHECKING:
     import pyarrow
 
     from windowlog.wiring import TargetColumns
+
+Fit = Callable[["pyarrow.ChunkedArray"], bool]
 
 # A web page that is read as CSV can have thousands of long names.
 _NAMES_SHOWN = 5
@@ -35,13 +37,28 @@ class Preview:
     is_guessed: Callable[[str], bool]
     in_batches: bool = False
 
-    def is_only_guessed(self, column: str, fit: Callable[[pyarrow.ChunkedArray], bool]) -> bool:
-        """Tell whether a column's type is inferred, and its values `fit` the stored type."""
-        if not self.is_guessed(column):
-            return False
-        if self.rows is None:
-            return self.in_batches
-        return column in self.rows.column_names and fit(self.rows[column])
+
+def is_needless(
+    field: pyarrow.Field, preview: Preview | None, fit: Fit | None, sums: Collection[str]
+) -> bool:
+    """Tell whether neither a declaration nor a value calls for the type of a frame's column.
+
+    Args:
+        field: The frame's column.
+        preview: The window's rows, if the sink was shown them.
+        fit: Tells whether the stored type holds some values. None if it can hold no such values.
+        sums: The columns that the mode adds up. A sum may outgrow the type of its summands.
+    """
+    from windowlog.rows.conversion import is_text  # The contracts are imported without pyarrow.
+
+    if preview is None or fit is None or field.name in sums:
+        return False
+    # Text also stands for "no value yet", and for a type that the user has since given the column.
+    if not (is_text(field.type) or preview.is_guessed(field.name)):
+        return False
+    if preview.rows is None:
+        return preview.in_batches
+    return field.name in preview.rows.column_names and fit(preview.rows[field.name])
 
 
 def may_retype(*, is_own: bool, is_asked: bool, is_guess: bool) -> bool:

@@ -31,6 +31,7 @@ from connectors.decoding.json_values import (
     json_text,
     other_type,
 )
+from connectors.decoding.kinds import to_kind
 from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.released import file_epoch_converter
 from connectors.decoding.text.converter import (
@@ -47,7 +48,6 @@ from connectors.files.formats._columns import (
     is_json,
 )
 from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
-from windowlog.rows.schema import parse_ddl, to_ddl
 
 # A block with more cells is almost all NULL, and would fill the memory.
 _CELLS_MAX = 5 * 10**7
@@ -201,7 +201,7 @@ class Columns:
             return self._one_by_one(column, scalar_converter(str(kind), JsonOptions()), kind)
         if shape in NUMBERS and types.is_temporal(kind) and "epochUnit" in self._format.options:
             build = file_epoch_converter if self._format.guesses.is_released else scalar_converter
-            return self._one_by_one(column, build(_kind_name(kind), self._options(column)), kind)
+            return self._one_by_one(column, build(to_kind(kind), self._options(column)), kind)
         if shape is bool and types.is_boolean(kind):
             return pyarrow.array(column.values, kind)
         array, reasons = self._parsed(column, shape, kind)
@@ -259,7 +259,7 @@ class Columns:
         self, column: Column, rows: Iterable[int], kind: pyarrow.DataType
     ) -> pyarrow.Array:
         """Return the values of those of the rows that fit, and null in all other places."""
-        convert = scalar_converter(_kind_name(kind), self._options(column))
+        convert = scalar_converter(to_kind(kind), self._options(column))
         found: list[Any] = [None] * len(column.values)
         for row in rows:
             with suppress(Unfit):
@@ -319,11 +319,6 @@ def _matched(
     for key in sorted(keys_in(objects), key=names.is_exact):
         keys.setdefault(names.field_of(key), []).append(key)
     return [(field, keys.get(field.name, [])) for field in fields], keys.get(None, [])
-
-
-def _kind_name(kind: pyarrow.DataType) -> str:
-    """Return a scalar type in the form of `windowlog.rows.schema`."""
-    return str(parse_ddl(to_ddl([pyarrow.field("_", kind)]))["fields"][0]["type"])
 
 
 def _items(objects: Iterable[dict[str, Any]]) -> list[Any]:
