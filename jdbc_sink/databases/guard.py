@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, NoReturn
 
 from sqlalchemy import Connection, event
 
@@ -62,9 +62,15 @@ class Guard:
         self._aborted = aborted
         self.tried = False
 
-    def _refuse(self, *_: Any) -> None:
+    def _refuse(self, *_: Any) -> NoReturn:
         self.tried = True
         raise EndRefused
+
+    def _close(self, cause: object = None, *_: Any) -> None:
+        """SQLAlchemy itself invalidates a lost connection, and passes the driver's error."""
+        if not isinstance(cause, BaseException):
+            self._refuse()
+        Connection.invalidate(self._connection, cause)
 
     def _look(self, connection: Any, cursor: Any, statement: str, *_: Any) -> None:
         if self._ends(statement):
@@ -82,7 +88,7 @@ class Guard:
             event.listen(self._connection, name, listener)
         for name in _CLOSERS:
             # SQLAlchemy fires no event before these methods.
-            setattr(self._connection, name, self._refuse)
+            setattr(self._connection, name, self._close)
         try:
             yield
         except Exception as error:
