@@ -28,7 +28,7 @@ from jdbc_sink.loads.spools import (
 from jdbc_sink.modes import Derived, Mode, OwnFunction
 from jdbc_sink.rows import Incomplete, Rows
 from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.access.sql.server_errors import FULL, TOO_SLOW, diagnose
+from windowlog.access.sql.server_errors import FULL, KILLED, TOO_SLOW, diagnose
 from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import KitError, NotHeld
 from windowlog.spark.batches import consume_batches
@@ -175,7 +175,7 @@ class Loads:
         cause = error.__cause__
         if self._load != "auto" or cause is None:
             return
-        if isinstance(cause, Incomplete) or diagnose(cause) in (FULL, TOO_SLOW):
+        if isinstance(cause, Incomplete) or diagnose(cause) in (FULL, KILLED, *TOO_SLOW.values()):
             self._fall_back(f"their staging table was not applied: {error.values['reason']}.")
 
     def _fall_back(self, explanation: str) -> None:

@@ -58,9 +58,19 @@ LOCKED_MYSQL = Trouble(
     " information_schema.innodb_trx ORDER BY trx_started, and end it with KILL ID.",
     lock=True,
 )
-TOO_SLOW = Trouble(
-    True, "Raise this user's time limit for statements and transactions, or write less at once."
-)
+_RAISE_LIMIT = "Raise this user's time limit where it is set, for example with: {}."
+# The time limits, by PostgreSQL's SQLSTATE or MySQL's error number.
+TOO_SLOW = {
+    code: Trouble(True, _RAISE_LIMIT.format(statement))
+    for code, statement in (
+        ("57014", "ALTER ROLE NAME SET statement_timeout = '1h'"),
+        ("25P03", "ALTER ROLE NAME SET idle_in_transaction_session_timeout = '1h'"),
+        ("25P04", "ALTER ROLE NAME SET transaction_timeout = '1h'"),
+        (1969, "ALTER USER NAME WITH MAX_STATEMENT_TIME 3600"),
+        (3024, "SET PERSIST max_execution_time = 3600000"),
+    )
+}
+KILLED = Trouble(True, "Find the person or the tool that ends long statements with KILL QUERY.")
 NO_PASSWORD = Trouble(True, "Check the password function and the service that it asks.")
 LOGIN = Trouble(
     False,
@@ -105,7 +115,9 @@ _CODES: tuple[tuple[Trouble, tuple[str, ...], tuple[int, ...]], ...] = (
     (CONFLICT, ("40001", "40P01"), (1020, 1213, 1412, 3101)),
     (LOCKED_POSTGRESQL, ("55P03",), ()),
     (LOCKED_MYSQL, (), (1205,)),
-    (TOO_SLOW, ("57014", "25P03", "25P04"), (1317, 1969, 3024)),
+    *((TOO_SLOW[state], (state,), ()) for state in ("57014", "25P03", "25P04")),
+    *((TOO_SLOW[number], (), (number,)) for number in (1969, 3024)),
+    (KILLED, (), (1317,)),
     (LOGIN, ("28",), (1045, 1129, 1130, 1698, 1820, 1862, 3118, 4151)),
     (NO_DATABASE, ("3D000",), (1046, 1049)),
     (NO_SCHEMA, ("3F000",), ()),
