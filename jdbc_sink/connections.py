@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import sqlalchemy as sql
 
+from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
 from jdbc_sink.errors import (
     DatabaseFailed,
     DatabaseLocked,
@@ -107,8 +108,9 @@ class Connections:
         """Do repeatable work in a transaction, and again while a server is unavailable."""
 
         def attempt() -> _Result:
-            with self.transaction(reads=reads) as connection:
-                return work(connection)
+            while True:
+                with suppress(NeedsSmallerStatements), self.transaction(reads=reads) as connection:
+                    return work(connection)
 
         return self.retry_on_outage(attempt)
 

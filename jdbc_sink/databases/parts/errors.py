@@ -14,6 +14,10 @@ if TYPE_CHECKING:
     from sqlalchemy import Engine
 
 
+class NeedsSmallerStatements(Exception):
+    """A statement has timed out. Its transaction can be repeated at once, and will divide it."""
+
+
 class Errors:
     """Classifies errors, so that the sink can retry, set rows aside or advise the user.
 
@@ -46,6 +50,10 @@ class Errors:
 
     def is_write_conflict(self, error: Exception) -> bool:
         """Return whether an UPDATE failed because another transaction changed the row."""
+        return False
+
+    def is_statement_timeout(self, error: sql.exc.DBAPIError) -> bool:
+        """Return whether the server has ended one statement because it took too long."""
         return False
 
     def is_transient(self, error: Exception) -> bool:
