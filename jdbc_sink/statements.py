@@ -173,6 +173,13 @@ def group_deletion(terms: Terms) -> Deletion:
     )
 
 
+def in_groups_sql(terms: Terms) -> str:
+    """Build a WHERE clause for the rows of `group_deletion`, in which the table has no alias."""
+    same = terms.same_key(terms.columns, terms.table, "windowed_gone")
+    groups = group_deletion(terms).rows
+    return f" WHERE EXISTS (SELECT 1 FROM ({groups}) windowed_gone WHERE {same})"
+
+
 def insert_window_sql(terms: Terms, column: str) -> str:
     """Build the statement that inserts all rows with the window id in `column`."""
     return (

@@ -28,6 +28,7 @@ from jdbc_sink.writing.migrating import MigratingTable, renew_digests
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
 from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.server_rows import ServerRows
+from jdbc_sink.writing.statement_sizes import StatementSizes
 from jdbc_sink.writing.table import WIDEN, TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.sql.databases.names import TableName, execute, fold
@@ -131,6 +132,7 @@ class Tables:
         ignored: How many rows of the window that was last written the tables have left out.
         migrations: Those of the announced window.
         shared: Who else writes the tables. The sink sets it when it is opened.
+        sizes: The limits on the rows of a statement.
         template: Names a table after each frame, or is None. `modes` then has it as the only table.
     """
 
@@ -154,6 +156,7 @@ class Tables:
         self._policy = policy
         self._rows_per_statement = rows_per_statement
         self._targets: dict[str, TargetTable] = {}
+        self.sizes = StatementSizes()
         self.reset(None)
 
     def use_policy(self, zone: str, *, own_types: bool) -> None:
@@ -181,7 +184,7 @@ class Tables:
     def _new_target(self, key: str) -> TargetTable:
         settings = self._sink, self._database, self._evolve, self._policy, self._is_copy
         name, mode = self.mode_of(key)
-        return TargetTable(name, mode, *settings)
+        return TargetTable(name, mode, *settings, sizes=self.sizes)
 
     def _add(self, key: str) -> None:
         self._targets[key] = target = self._new_target(key)
@@ -792,6 +795,8 @@ class Tables:
             if target.mode.by:
                 clearing.delete_groups(rows, target.mode.by)
             elif self._empties(target, rows, window):
+                if target.reload.alters and not self._database.in_file:
+                    clearing.delete_all()  # Unlike those of the DDL, this DELETE can be divided.
                 Replacing(clearing.connection, target).apply_to_empty_table()
                 clearing.delete_all()
         except sql.exc.IntegrityError as error:

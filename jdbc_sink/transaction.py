@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.connections import Begun, Connections, one_line
+from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
 from jdbc_sink.databases.parts.sessions import NeedsMemory
 from jdbc_sink.errors import (
     CommitsLost,
@@ -215,6 +216,7 @@ class Committer:
                 self._resolve(window, None)
         self._seen = window.id
         self.owners.window_held()
+        self.tables.sizes.note_commit()
         self._count(window, staged)
         self._finish_reloads(staged)
 
@@ -370,15 +372,21 @@ class Committer:
         if self._sifts(error, staged):
             try:
                 sifted = self._sifted(window, staged)
-            except (sql.exc.DBAPIError, DatabaseUnavailable, NeedsMemory) as failure:
+            except (
+                sql.exc.DBAPIError,
+                DatabaseUnavailable,
+                NeedsMemory,
+                NeedsSmallerStatements,
+            ) as failure:
                 self.connections.drop()
                 error = failure
             else:
                 self.hold(window, sifted)
                 return
-        if isinstance(error, NeedsMemory):
+        if isinstance(error, NeedsMemory | NeedsSmallerStatements):
             named = words().numbered(window.id, self.context.sink)
-            logger.info("Sink %s: writing %s with more memory.", self.context.sink, named)
+            means = "more memory" if isinstance(error, NeedsMemory) else "smaller statements"
+            logger.info("Sink %s: writing %s with %s.", self.context.sink, named, means)
             self.hold(window, staged)
             return
         if isinstance(error, KitWarning | NotHeld) or (

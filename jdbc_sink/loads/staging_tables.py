@@ -260,7 +260,8 @@ class StagingTables:
             return self._failed(window, reason, _SAME_PYTHON)
         reason = f"a task could not fill the staging table: {reason}"
         if not self._has_fallback:
-            return NotHeld(sink=self._sink, window_id=window.id, reason=reason)
+            choices = [('If this repeats, as after a timeout, pass load="driver"', "")]
+            return NotHeld(sink=self._sink, window_id=window.id, reason=reason, choices=choices)
         self._raise_if_outage()
         return self._failed(window, reason, "If this repeats, look for the cause on the server.")
 

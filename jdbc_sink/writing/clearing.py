@@ -15,8 +15,10 @@ from jdbc_sink.databases.parts.checks import RowSecurity
 from jdbc_sink.databases.parts.statements import Deletion
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt, ForeignRows
 from jdbc_sink.generic.database import Generic
-from jdbc_sink.statements import group_deletion, null_columns_sql
+from jdbc_sink.statements import Terms, group_deletion, in_groups_sql, null_columns_sql
+from jdbc_sink.writing.dividing import Divider
 from jdbc_sink.writing.server_rows import ServerRows
+from jdbc_sink.writing.statement_sizes import Work
 from windowlog.access.sql.databases.names import execute, fold, quote
 from windowlog.errors import warn
 from windowlog.ownership import guard
@@ -74,8 +76,10 @@ class Clearing:
             target.database.loader.delete_groups(connection, target.name, distinct(rows.select(by)))
             return
         with self._groups(rows, by) as source:
-            deletion = self._plan_group_deletion(source, by)
-            execute(connection, target.database.statements.delete_sql(deletion))
+            terms = self._group_terms(source, by)
+            deletion = group_deletion(terms)
+            statement = target.database.statements.delete_sql(deletion)
+            Divider(connection, target, Work.CLEAR).delete(statement, in_groups_sql(terms))
             self._refuse_survivors(_matches(deletion))
 
     def count_groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> int | None:
@@ -83,14 +87,14 @@ class Clearing:
         if isinstance(self.target.database, Generic):
             return None
         with self._groups(rows, by) as source:
-            return self._count(_matches(self._plan_group_deletion(source, by)))
+            return self._count(_matches(group_deletion(self._group_terms(source, by))))
 
-    def _plan_group_deletion(self, source: str, by: Sequence[str]) -> Deletion:
+    def _group_terms(self, source: str, by: Sequence[str]) -> Terms:
         kinds = {column: self.kinds[column] for column in by}
         terms = self.target.terms(self.connection, kinds, source, self.window_id)
         counts = execute(self.connection, null_columns_sql(terms)).one()
         nullable = frozenset(name for name, nulls in zip(by, counts, strict=True) if nulls)
-        return group_deletion(replace(terms, nullable=nullable))
+        return replace(terms, nullable=nullable)
 
     @contextmanager
     def _groups(self, rows: pyarrow.Table | ServerRows, by: Sequence[str]) -> Iterator[str]:
@@ -212,7 +216,8 @@ class Clearing:
         return int(execute(self.connection, f"SELECT count(*) FROM {source}").scalar_one())
 
     def _delete_where(self, where: str) -> None:
-        execute(self.connection, f"DELETE FROM {self._table}{where}")
+        divider = Divider(self.connection, self.target, Work.CLEAR)
+        divider.delete(f"DELETE FROM {self._table}{where}", where)
         self._refuse_survivors(self._table + where)
 
     def _refuse_survivors(self, source: str) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 import pyarrow
@@ -81,6 +81,7 @@ class ServerRows:
         rounded: The `rounded_values` that the tasks found.
         groups: The `count_by_group` of an overwrite of groups, if it is known.
         order_sql: The clause with which a subquery gives the rows in the frame's order.
+        part_sql: The condition that selects these rows, if they are only a part of the window.
     """
 
     connections: Connections
@@ -95,6 +96,7 @@ class ServerRows:
     rounded: Mapping[str, str]
     groups: dict[str, int] | None
     order_sql: str
+    part_sql: str = ""
 
     def source(self, connection: Connection) -> str:
         """Return a subquery with the rows in order. Raise Incomplete if the server has lost any.
@@ -109,6 +111,30 @@ class ServerRows:
     def unordered_source(self, connection: Connection) -> str:
         """Return a cheaper subquery for questions about the rows. Only `source` notices a loss."""
         return self._subquery(connection, "")
+
+    def column_sql(self, name: str) -> str:
+        """Return the staging table's column for one of the frame's."""
+        return f"c{self.schema.names.index(name)}"
+
+    def divide(self, connection: Connection, most: int, key_sql: str) -> list[ServerRows]:
+        """Return parts of `most` places, in order. A key's later rows go with its first."""
+        places = f"SELECT place, place AS first_place {self._from}"
+        repeated = f"SELECT 1 {self._from} GROUP BY {key_sql} HAVING count(*) > 1 LIMIT 1"
+        repeats = bool(key_sql) and execute(connection, repeated).first() is not None
+        if repeats:
+            first = f"min(place) OVER (PARTITION BY {key_sql})"
+            places = f"SELECT place, {first} AS first_place {self._from}"
+        query = f"SELECT first_place - mod(first_place, {most}), count(*) FROM ({places}) placed"
+        parts = []
+        ranges: Iterable[Sequence[int]] = execute(connection, f"{query} GROUP BY 1 ORDER BY 1")
+        for start, count in ranges:
+            within = f"BETWEEN {start} AND {start + most - 1}"
+            if repeats:
+                within = f"IN (SELECT place FROM ({places}) placed WHERE first_place {within})"
+            parts.append(replace(self, num_rows=count, part_sql=f"place {within}"))
+        if (found := sum(part.num_rows for part in parts)) != self.num_rows:
+            raise Incomplete(self._loss(found))
+        return parts
 
     def _subquery(self, connection: Connection, order_sql: str) -> str:
         names = enumerate(self.schema.names)
@@ -138,7 +164,8 @@ class ServerRows:
     @property
     def _from(self) -> str:
         attempts = ", ".join(f"'{attempt}'" for attempt in self.attempts) or "NULL"
-        return f"FROM {self.table} loaded WHERE attempt IN ({attempts})"
+        rows = f"FROM {self.table} loaded WHERE attempt IN ({attempts})"
+        return f"{rows} AND {self.part_sql}" if self.part_sql else rows
 
     def _loss(self, found: int) -> str:
         return (

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Generator, Iterator, Sequence
-from contextlib import closing, contextmanager
+from collections.abc import Callable, Generator, Sequence
+from contextlib import closing
 from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -17,6 +17,8 @@ from jdbc_sink.databases.parts.loader import ROWS_PER_PIECE
 from jdbc_sink.databases.parts.statements import Merge
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.statements import RANK, Terms, repeated_key_sql
+from jdbc_sink.writing.dividing import Divider
+from jdbc_sink.writing.statement_sizes import Work
 from windowlog.access.sql.databases.names import execute, fold
 from windowlog.caller import words
 from windowlog.rows.changes import BadChanges
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.writing.table import TargetTable
+
+_Pieces = Generator[Sequence[Any], None, None]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,15 +56,20 @@ class StoredRows:
         `size` rows are fetched at a time.
         """
         connection, database = self.connection, self.target.database
+        both = pyarrow.schema([(RANK, pyarrow.int64()), *((e.name, e.type) for e in schema)])
+        kept = Spill()
+
+        def keep(pieces: _Pieces) -> None:
+            with closing(pieces):
+                for piece in pieces:
+                    kept.add(self._unpadded(pyarrow.table([*map(_typed, piece, both)], both.names)))
+
         if isinstance(database, Generic):
             table = database.loader.table(self.target.name)
-            pieces = table.find(connection, keys, schema.names, since, size)
+            keep(table.find(connection, keys, schema.names, since, size))
         else:
-            pieces = self._joined(keys, schema, since, size)
-        both = pyarrow.schema([(RANK, pyarrow.int64()), *((e.name, e.type) for e in schema)])
-        with closing(pieces):
-            typed = (pyarrow.table([*map(_typed, each, both)], both.names) for each in pieces)
-            found = Spill(map(self._unpadded, typed)).table(both)
+            self._read_joined(keys, schema, since, size, keep)
+        found = kept.table(both)
         return found[0], found.remove_column(0)
 
     def _unpadded(self, rows: pyarrow.Table) -> pyarrow.Table:
@@ -71,20 +80,22 @@ class StoredRows:
                 rows = rows.set_column(at, field, compute.ascii_rtrim(rows[at], " "))
         return rows
 
-    def _joined(
+    def _read_joined(
         self,
         keys: pyarrow.Table | None,
         schema: pyarrow.Schema,
         since: pyarrow.Scalar | None,
         size: int,
-    ) -> Generator[Sequence[Any], None, None]:
+        keep: Callable[[_Pieces], None],
+    ) -> None:
         database, names = self.target.database, [] if keys is None else keys.column_names
         given = pyarrow.table({RANK: [0]}) if keys is None else numbered(keys, RANK)
         if since is not None:
             given = map_slices(
                 lambda some: some.append_column(VALID_TO, pyarrow.repeat(since, len(some))), given
             )
-        with self._terms(given) as terms:
+
+        def read(terms: Terms) -> None:
             self._refuse_spellings(terms, given.schema, names)
             values = (
                 database.statements.read_sql(
@@ -96,9 +107,10 @@ class StoredRows:
             if since is not None:
                 end = terms.quote(VALID_TO)
                 query += f" WHERE t.{end} IS NULL OR t.{end} >= s.{end}"
-            yield from database.loader.read_pieces(
-                self.connection, database.transactions.latest_sql(query), size
-            )
+            query = database.transactions.latest_sql(query)
+            keep(database.loader.read_pieces(self.connection, query, size))
+
+        self._run_on(given, read, Work.READ, names)
 
     def _refuse_spellings(self, terms: Terms, schema: pyarrow.Schema, key: Sequence[str]) -> None:
         """Two texts for one UUID, for example, would both get a current version."""
@@ -120,18 +132,22 @@ class StoredRows:
             copied = self._copied() if copies else None
             target.database.loader.table(target.name).retime(connection, rows, key, copied)
             return
-        with self._terms(rows) as terms:
-            count = execute(connection, f"SELECT count(*) FROM {_join(terms, key)}").scalar_one()
-            if count != len(rows):
-                finding = f"{len(rows) - count} version(s) have {' or '.join(key)} in another form"
-                raise BadChanges(finding, "Convert them to the form in docs/sql.md#types.")
+        counts = []
+
+        def update(terms: Terms) -> None:
+            query = f"SELECT count(*) FROM {_join(terms, key)}"
+            counts.append(execute(connection, query).scalar_one())
             self._update(terms, (VALID_TO, CONFIRMED_AT), copies=copies)
+
+        self._run_on(rows, update, Work.WRITE)
+        if missing := len(rows) - sum(counts):
+            finding = f"{missing} version(s) have {' or '.join(key)} in another form"
+            raise BadChanges(finding, "Convert them to the form in docs/sql.md#types.")
 
     def set_digests(self, rows: pyarrow.Table) -> None:
         """Set the digest of the versions with these keys, which include valid_from."""
         for some in slices(rows) if len(rows) else ():
-            with self._terms(some) as terms:
-                self._update(terms, [DIGEST], copies=False)
+            self._run_on(some, partial(self._update, names=[DIGEST], copies=False), Work.WRITE)
 
     def _update(self, terms: Terms, names: Sequence[str], *, copies: bool) -> None:
         for statement in self.target.database.statements.merge_statements(
@@ -169,11 +185,16 @@ class StoredRows:
             or not (column.generated or column.serial or (name in ids and column.optional))
         ]
 
-    @contextmanager
-    def _terms(self, rows: pyarrow.Table) -> Iterator[Terms]:
+    def _run_on(
+        self, rows: pyarrow.Table, run: Callable[[Terms], None], work: Work, key: Sequence[str] = ()
+    ) -> None:
+        """Call `run` with the rows as its source, or with each part of them."""
         kinds, _ = self.target.database.types.column_types(rows.schema)
-        with self.target.database.loader.from_item(self.connection, rows) as source:
-            yield self.target.terms(self.connection, kinds, source, 0)
+        divider = Divider(self.connection, self.target, work)
+        divider.run_on_each(
+            divider.divide(rows, key),
+            lambda source: run(self.target.terms(self.connection, kinds, source, 0)),
+        )
 
 
 def _join(terms: Terms, key: Sequence[str]) -> str:

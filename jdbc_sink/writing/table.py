@@ -24,6 +24,7 @@ from jdbc_sink.writing.conversions import (
     for_columns,
     for_database,
 )
+from jdbc_sink.writing.statement_sizes import StatementSizes
 from jdbc_sink.writing.stored_columns import has_values
 from windowlog.access.sql.databases.catalog import Column, Origin
 from windowlog.access.sql.databases.names import TableName, execute, fold, quote
@@ -103,6 +104,7 @@ class TargetTable:
         deferred: The columns that this transaction must add or widen.
         spared: The frame's columns whose inferred types no value has needed so far.
         changes: What `prepare` has changed or deferred, and the user has not been told yet.
+        sizes: What the sink has learned from statements that timed out.
     """
 
     name: TableName
@@ -125,6 +127,7 @@ class TargetTable:
     deferred: dict[str, Column] = dataclass_field(default_factory=dict)
     spared: list[pyarrow.Field] = dataclass_field(default_factory=list)
     changes: list[str] = dataclass_field(default_factory=list)
+    sizes: StatementSizes = dataclass_field(default_factory=StatementSizes)
     # The columns as one `prepare` has read them since its last DDL.
     _read: dict[str, Column] = dataclass_field(default_factory=dict)
 

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow
@@ -21,7 +22,9 @@ from jdbc_sink.statements import Terms, insert_first_sql, insert_unknown_sql, re
 from jdbc_sink.values import findings_by_column, has_null
 from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.conversions import Conversion, converted_column
+from jdbc_sink.writing.dividing import Divider, Part, are_compared_alike
 from jdbc_sink.writing.server_rows import RowRules, ServerRows
+from jdbc_sink.writing.statement_sizes import Work
 from jdbc_sink.writing.table import WIDEN, TargetTable
 from windowlog.access.sql.databases.names import execute, fold
 from windowlog.caller import words
@@ -286,23 +289,27 @@ class Writer:
         self, connection: Connection, rows: pyarrow.Table | ServerRows, window: Window
     ) -> int | None:
         """Insert the rows of a mode without a key. Return how many the table took, if known."""
-        database, table = self.target.database, self.target.name.quoted(connection)
-        if isinstance(rows, ServerRows):
-            return self._insert_from(connection, rows.source(connection), window)
-        if self.direct:
-            # Appending needs no memory for grouping. For 10 million rows, one statement is
-            # a sixth faster than ten.
-            return database.loader.append(connection, rows, table)
-        if (
-            self.parses
-            and (taken := database.loader.append_parsed(connection, rows, table)) is not None
-        ):
-            return taken
-        counts = []
-        for part in database.loader.split_rows(rows, self.rows_per_statement):
-            with database.loader.from_item(connection, part) as source:
-                counts.append(self._insert_from(connection, source, window))
-        return sum(counts) if min(counts) >= 0 else None
+        loader = self.target.database.loader
+        divider = Divider(connection, self.target, Work.WRITE)
+        insert = partial(self._insert_from, connection, window=window)
+        parts = divider.divide(rows)
+        if isinstance(rows, ServerRows) or (len(parts) > 1 and not (self.direct or self.parses)):
+            return _total(divider.run_on_each(parts, insert))
+        table = self.target.name.quoted(connection)
+        counts: list[int | None] = []
+        for part in parts:
+            with divider.timing(part.num_rows):
+                if self.direct:
+                    # Appending needs no memory for grouping. For 10 million rows, one statement is
+                    # a sixth faster than ten.
+                    counts.append(loader.append(connection, part, table))
+                    continue
+                taken = loader.append_parsed(connection, part, table) if self.parses else None
+            if taken is None:
+                pieces = loader.split_rows(part, self.rows_per_statement)
+                taken = _total(divider.run_on_each(pieces, insert))
+            counts.append(taken)
+        return _total(counts)
 
     def _insert_from(self, connection: Connection, source: str, window: Window) -> int:
         target, terms = self.target, self._terms(connection, source, window)
@@ -320,7 +327,30 @@ class Writer:
         insert = f"{insert_unknown_sql(terms, keys)} ON CONFLICT DO NOTHING"
         return execute(connection, insert).rowcount
 
-    def _merge(
+    def _merge(self, connection: Connection, rows: Part, window: Window) -> None:
+        """Have the effect of one statement: all deletes come first, and no key is divided."""
+        mode = self.target.mode
+        divider = Divider(connection, self.target, Work.WRITE)
+        parts = divider.divide(rows, mode.key)
+        if len(parts) == 1:
+            with divider.timing(rows.num_rows):
+                self._merge_whole(connection, rows, window)
+            return
+
+        def delete(source: str) -> None:
+            self._delete_keys(connection, self._terms(connection, source, window), window)
+
+        def merge(source: str) -> None:
+            repeats = self.repeats(connection, source, window)
+            terms = self._terms(connection, source, window, repeats=repeats)
+            for statement in mode.statements(terms):
+                execute(connection, statement)
+
+        if mode.flag is not None:
+            divider.run_on_each(parts, delete)
+        divider.run_on_each(parts, merge)
+
+    def _merge_whole(
         self, connection: Connection, rows: pyarrow.Table | ServerRows, window: Window
     ) -> None:
         if isinstance(rows, ServerRows):
@@ -345,7 +375,7 @@ class Writer:
         parts: Sequence[pyarrow.Table],
         window: Window,
     ) -> None:
-        """Have the effect of one statement: all deletes come first, and no key is divided."""
+        """Bound an embedded database's memory. It has no timeouts, so it gets all keys at once."""
         database, mode = self.target.database, self.target.mode
         keys = self.only([*mode.key, *filter(None, (mode.order_by, mode.flag))])
         with database.loader.relation(connection, rows.select(list(keys.kinds))) as source:
@@ -385,9 +415,7 @@ class Writer:
             return False
         if not mode.ambiguity_queries(self._terms(connection, "", window)):
             return False
-        casts = self.target.casts(connection, self.kinds)
-        exact = (arrow.is_integer, arrow.is_string, arrow.is_date32, arrow.is_timestamp)
-        if any(key in casts or not any(test(rows[key].type) for test in exact) for key in mode.key):
+        if not are_compared_alike(connection, self.target, rows.select(mode.key).schema):
             return False
         # Arrow would read a name that starts with a dot as a path.
         names = [str(number) for number in range(len(mode.key))]
@@ -465,3 +493,9 @@ class Writer:
                 window_id=window.id,
                 outcome=_SUPPRESSED if isinstance(ended, Aborted) else outcome,
             ) from ended
+
+
+def _total(counts: Sequence[int | None]) -> int | None:
+    """Add the row counts of statements. A driver gives None or -1 for one that it does not know."""
+    known = [count for count in counts if count is not None and count >= 0]
+    return sum(known) if len(known) == len(counts) else None

@@ -18,6 +18,8 @@ _BAD_DATA = {
 }
 # Names that are invalid, repeated or too long; too many columns; keys that are not possible.
 _BAD_DEFINITION = {1059, 1060, 1070, 1071, 1117, 1118, 1166, 1167, 1170, 1173, 1300, 3152, 3750}
+# MariaDB's max_statement_time, and MySQL's max_execution_time.
+_TIMEOUTS = {1969, 3024}
 _COLLISION = re.compile(r"(?s)value: '(key .* collides with the stored key .*)'$")
 _REPEATED_HOUR = re.compile(r"value: '(instant .* is in a repeated hour)'$")
 
@@ -32,6 +34,10 @@ class MySqlErrors(Errors):
     def is_bad_definition(self, error: sql.exc.DBAPIError) -> bool:
         """Add the errors that the drivers do not classify."""
         return super().is_bad_definition(error) or error_number(error) in _BAD_DEFINITION
+
+    def is_statement_timeout(self, error: sql.exc.DBAPIError) -> bool:
+        """Leave out KILL QUERY, which has a number of its own."""
+        return error_number(error) in _TIMEOUTS
 
 
 def explain_collision(context: sql.ExceptionContext) -> None:

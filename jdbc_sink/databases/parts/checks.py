@@ -75,6 +75,14 @@ class Checks:
         """Return whether a policy, rule or trigger may keep rows from a DELETE without an error."""
         return True
 
+    def needs_whole_statements(self, connection: Connection, table: TableName) -> bool:
+        """Return whether a constraint that accepts a statement may refuse a part of its rows."""
+        return False
+
+    def can_limit_deletes(self, connection: Connection, table: TableName) -> bool:
+        """Return whether `Statements.limited_delete_sql` works on this table."""
+        return True
+
     def may_route_rows(self, connection: Connection, table: TableName) -> bool:
         """Return whether rows that an INSERT does not count may be stored in another table."""
         return False

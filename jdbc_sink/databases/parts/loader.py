@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any
 
@@ -25,6 +26,7 @@ if TYPE_CHECKING:
 RELATION = "windowed_rows_of_this_window"
 # Only so many rows of a large result are in memory at once.
 ROWS_PER_PIECE = 20_000
+FromItem = Callable[[pyarrow.Table], AbstractContextManager[str]]
 
 
 class Loader:
@@ -80,6 +82,11 @@ class Loader:
     def from_item(self, connection: Connection, rows: pyarrow.Table) -> AbstractContextManager[str]:
         """Like `relation`, for the built-in modes. These accept any FROM item with an alias."""
         return self.relation(connection, rows)
+
+    @contextmanager
+    def from_items(self, connection: Connection, schema: pyarrow.Schema) -> Iterator[FromItem]:
+        """Yield a `from_item` for any number of parts with this schema, one after another."""
+        yield partial(self.from_item, connection)
 
     def relation_for(
         self, connection: Connection, rows: pyarrow.Table, table: TableName

@@ -104,6 +104,10 @@ class Statements:
             f" WHERE {deletion.condition}"
         )
 
+    def limited_delete_sql(self, table: str, where: str, count: int) -> str:
+        """Return a DELETE of at most `count` rows. It is needed only after a statement timeout."""
+        return f"DELETE FROM {table}{where} LIMIT {count}"
+
     def lookup_sql(self, value: str, column: Column) -> str:
         """Return SQL for a value that the index of this key column can search for."""
         return value

@@ -106,6 +106,13 @@ _FLAW_TEXTS = {
     "t": "{name} is a temporary table, which is lost with the connection",
     "twins": "its columns {name} differ only in letter case: rename one",
 }
+_NEEDS_WHOLE_STATEMENTS = table_query(
+    "EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND NOT condeferred"
+    " AND (confrelid = conrelid OR (condeferrable AND contype <> 'f')))"
+)
+_CAN_LIMIT_DELETES = table_query(
+    "relkind IN ('r', 'p') AND NOT relhasrules AND has_table_privilege(c.oid, 'SELECT')"
+)
 
 
 class PostgreSqlChecks(Checks):
@@ -157,6 +164,14 @@ class PostgreSqlChecks(Checks):
     def may_keep_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for policies, and for rules and triggers on DELETE, also in partitions."""
         return bool(ask_about_table(connection, _MAY_KEEP_ROWS, table).scalar())
+
+    def needs_whole_statements(self, connection: Connection, table: TableName) -> bool:
+        """Look for constraints among the table's own rows that are checked after each statement."""
+        return bool(ask_about_table(connection, _NEEDS_WHOLE_STATEMENTS, table).scalar())
+
+    def can_limit_deletes(self, connection: Connection, table: TableName) -> bool:
+        """Require a table without rules, whose rows have addresses that this user may read."""
+        return bool(ask_about_table(connection, _CAN_LIMIT_DELETES, table).scalar())
 
     def may_route_rows(self, connection: Connection, table: TableName) -> bool:
         """Look for heirs and rules. A view's trigger may also store a row and not count it."""

@@ -13,6 +13,7 @@ _DATA_ERRORS = ("22", "23", "P0001")
 # An exhausted sequence or a malformed COPY is not the fault of a row.
 _NO_DATA_ERRORS = ("2200H", "22P03", "22P04")
 _LIMIT_EXCEEDED = "54000"
+_CANCELED = "57014"
 _STILL_NEEDED = "2BP01"
 
 
@@ -31,3 +32,8 @@ class PostgreSqlErrors(Errors):
         """Add a DROP of something that is still needed."""
         cause: Any = error.orig
         return super().is_bad_definition(error) or cause.diag.sqlstate == _STILL_NEEDED
+
+    def is_statement_timeout(self, error: sql.exc.DBAPIError) -> bool:
+        """Only the message tells a timeout from a person's request to cancel."""
+        cause: Any = error.orig
+        return cause.diag.sqlstate == _CANCELED and "due to user request" not in str(cause)

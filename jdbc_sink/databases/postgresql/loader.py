@@ -2,20 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from contextlib import AbstractContextManager, nullcontext
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from jdbc_sink.databases.parts.loader import RELATION, Loader
+from jdbc_sink.databases.parts.loader import RELATION, FromItem, Loader
 from jdbc_sink.databases.postgresql import copy as postgresql_copy
 from jdbc_sink.databases.postgresql.sessions import driver_of
 from jdbc_sink.rows import batches_of
 from jdbc_sink.values import first_beyond, per_second, sqlite_values, to_json
-from windowlog.access.sql.databases.names import TableName, quote
+from windowlog.access.sql.databases.names import TableName, execute, quote
 from windowlog.access.sql.databases.postgresql.catalog import (
     COLUMNS_QUERY,
     ask_about_table,
@@ -59,6 +59,18 @@ class PostgreSqlLoader(Loader):
         kinds, _ = self._types.column_types(rows.schema)
         columns = ", ".join(f"{quote(connection, name)} {kind}" for name, kind in kinds.items())
         return nullcontext(f"{_READ_RECORDS} AS {RELATION} ({columns})")
+
+    @contextmanager
+    def from_items(self, connection: Connection, schema: pyarrow.Schema) -> Iterator[FromItem]:
+        """Refill one table. Thousands of dropped ones would use up the server's locks."""
+        with self.relation(connection, pyarrow.Table.from_batches([], schema)) as name:
+
+            def refill(rows: pyarrow.Table) -> AbstractContextManager[str]:
+                execute(connection, f"TRUNCATE {name}")
+                self.append(connection, rows, name)
+                return nullcontext(name)
+
+            yield refill
 
     def can_append(
         self, connection: Connection, table: TableName, kinds: Mapping[str, str]

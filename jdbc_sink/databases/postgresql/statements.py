@@ -51,6 +51,14 @@ class PostgreSqlStatements(Statements):
             f"WITH {_GIVEN} AS ({merge.rows}), windowed_updated AS ({update} RETURNING 1) {insert}"
         ]
 
+    def limited_delete_sql(self, table: str, where: str, count: int) -> str:
+        """Find the rows by their addresses, which repeat in each partition."""
+        return (
+            f"WITH {_GIVEN} AS (SELECT tableoid, ctid FROM {table}{where} LIMIT {count})"
+            f" DELETE FROM {table} WHERE ctid = ANY(ARRAY(SELECT ctid FROM {_GIVEN}))"
+            f" AND (tableoid, ctid) IN (TABLE {_GIVEN})"
+        )
+
     def order_sql(self, column: str, kind: str) -> str:
         """Compare strings by their bytes."""
         return f'{column} COLLATE "C"' if kind == "TEXT" else column
