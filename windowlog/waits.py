@@ -59,12 +59,14 @@ class Waits:
         is_service: Whether the run follows its sources until it is stopped.
         silence_timeout_s: The seconds without a sign of life after which a request is given up.
         has_given_up: Whether a wait has already ended with Stopped.
+        folders: The mount point of each path that `access/folders.py` has a service wait for.
     """
 
     stop: threading.Event | None = None
     is_service: bool = False
     silence_timeout_s: float = SILENCE_TIMEOUT_S
     has_given_up: bool = False
+    folders: dict[str, str] = field(default_factory=dict)
     _open: set[Wait] = field(default_factory=set)
     _failure: Wait | None = None
     _failed_s: float = 0.0
