@@ -22,6 +22,7 @@ from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
 from windowlog import codec, records
+from windowlog.access.folders import remember_folder
 from windowlog.contracts import Storage
 from windowlog.errors import Fenced, RecordNotFound, RecordTorn
 from windowlog.records import Marks, create_exclusively
@@ -287,6 +288,7 @@ class Manifests:
             self._storage.close()
 
     def _remember_durable(self, data: bytes) -> None:
+        remember_folder(self._records.describe())
         self._durable = [*self._durable[-KNOWN_MAX:], codec.digest(data)]
 
     def _numbers(self) -> list[int]:

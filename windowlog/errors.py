@@ -18,6 +18,7 @@
     ├── PlanTooLarge                  WL14  a window that lists more than a log record may hold
     ├── StorageFailed (OSError)       WL15  the disk is full or failing (transient)
     │   └── ExecutorLost              WL29  rows that an executor stored are gone (transient)
+    ├── FolderAway                    WL31  a folder that a service has used is not there now
     ├── MirrorMismatch                WL16  the two sides of a log do not belong together
     ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
     ├── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
@@ -300,6 +301,14 @@ class ExecutorLost(StorageFailed):
     why they end, and run again."""
 
     code = "WL29"
+
+
+class FolderAway(KitError):
+    """{path} was there earlier in this run, but is missing now ({reason}). Mount its file system
+    again or put it back, and the job continues by itself. If it was removed on purpose, stop the
+    job and start it again."""
+
+    code = "WL31"
 
 
 class MirrorMismatch(KitError):

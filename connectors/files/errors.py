@@ -25,7 +25,7 @@ import logging
 from collections import Counter
 
 from windowlog.caller import words
-from windowlog.errors import KitError, KitWarning, SourceChanged, pipeline_command, warn
+from windowlog.errors import KitError, KitWarning, Outage, SourceChanged, pipeline_command, warn
 from windowlog.words import Fix
 
 logger = logging.getLogger("connectors.files.input")
@@ -48,6 +48,7 @@ class FolderMissing(KitError, FileNotFoundError):
     """
 
     code = "FI1"
+    outage = Outage.MISSING
 
 
 class Unreadable(KitError, PermissionError):

@@ -15,6 +15,7 @@ from typing import BinaryIO
 from uuid import uuid4
 
 from file_sink.filesystems.tree import Entry, Kind
+from windowlog.access.folders import check_folder, forget_folder
 from windowlog.errors import (
     KitError,
     PreviousFailure,
@@ -180,6 +181,7 @@ class LocalTree:
             try:
                 mode = os.stat(path).st_mode
             except (FileNotFoundError, NotADirectoryError):
+                check_folder(path)
                 return None
         return "folder" if stat.S_ISDIR(mode) else "file"
 
@@ -190,11 +192,13 @@ class LocalTree:
                 with os.scandir(folder) as entries:
                     found = [entry for each in entries if (entry := _entry(each)) is not None]
             except FileNotFoundError:
+                check_folder(folder)
                 return []
         return sorted(found, key=lambda entry: entry.name)
 
     def make(self, folder: str, *, durable: bool = True) -> None:
         """Create a folder, and fsync its parents if `durable`."""
+        check_folder(folder)
         with self._explaining(folder, "creating it"):
             try:
                 os.mkdir(folder)
@@ -270,6 +274,7 @@ class LocalTree:
     def remove(self, path: str) -> None:
         """Delete what can be deleted. An orphaned executor's late files are swept later."""
         if os.path.isdir(path) and not os.path.islink(path):
+            forget_folder(path)
             shutil.rmtree(path, ignore_errors=True)
         else:
             with suppress(OSError):
@@ -279,6 +284,7 @@ class LocalTree:
         """Delete a folder unless it has an entry at that instant."""
         with suppress(OSError):
             os.rmdir(folder)
+            forget_folder(folder)
 
     def fingerprint(self, path: str) -> str:
         """Return the file's SHA-256."""
@@ -397,6 +403,7 @@ class LocalTree:
         self._disk.forget()
 
     def _missing(self, path: str) -> RecordNotFound:
+        check_folder(path)  # Callers take a missing file for the work of another driver.
         return RecordNotFound(name=os.path.basename(path), where=_above(path))
 
     @contextmanager

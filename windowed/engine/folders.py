@@ -1,0 +1,56 @@
+"""Makes a service wait for the local folders of its pipeline while they are away."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+
+from windowed.components import Parts
+from windowlog.access.folders import check_all_folders, remember_folder
+from windowlog.caller import calling
+from windowlog.contracts import ReadsFiles, StateStore, Storage, has_ability
+from windowlog.contracts.asking import written_folders
+from windowlog.errors import FolderAway
+from windowlog.records import WINDOWS
+from windowlog.waiting import current_waits
+from windowlog.waits import Waits
+
+
+@contextmanager
+def needing_folders(waits: Waits) -> Iterator[None]:
+    """Raise FolderAway before the block, or in place of its error, if a folder is away.
+
+    A folder that goes in the middle of a window causes errors of many kinds, also in Spark.
+    """
+    with calling(waits=waits):
+        check_all_folders()
+        try:
+            yield
+        except FolderAway:
+            raise
+        except Exception:
+            check_all_folders()
+            raise
+
+
+def watch_folders(parts: Parts) -> None:
+    """Check the folders that a service has seen, and remember those that have appeared since."""
+    if current_waits().is_service:
+        check_all_folders()
+        # A target that is a single file may be taken away by its reader.
+        for folder in filter(os.path.isdir, _list_folders(parts)):
+            remember_folder(folder)
+
+
+def _list_folders(parts: Parts) -> Iterator[str]:
+    if log := Storage.adapt(parts.log.storage).folder:
+        yield log
+        yield os.path.join(log, WINDOWS)
+    for source in parts.inputs.values():
+        if has_ability(source, ReadsFiles):
+            yield from source.folders()
+    for sink in parts.sinks.values():
+        yield from written_folders(sink)
+    if parts.store is not None:
+        yield from StateStore.adapt(parts.store).folders()
