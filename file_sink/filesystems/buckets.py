@@ -85,7 +85,7 @@ class ObjectTree:
         key = self.key(path)
 
         def delete(store: Any) -> None:
-            below = [each["path"] for each in store.list(key).collect()]
+            below = [each["path"] for page in store.list(key) for each in page]
             # Azure's hierarchical folders are deleted like objects, once they are empty.
             for one in (*below, key):
                 with suppress(FileNotFoundError):
@@ -128,7 +128,6 @@ def upload(store: Any, key: str, file: Any) -> str:
     size = file.seek(0, io.SEEK_END)
     file.seek(0)
     checksum = hashlib.file_digest(file, "sha256").hexdigest()
-    file.seek(0)
     store.put(key, file, attributes={"sha256": checksum}, max_concurrency=_PARTS_IN_FLIGHT)
     return f"{size}:{checksum}"
 

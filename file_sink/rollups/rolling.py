@@ -7,7 +7,6 @@ twin, and the run itself only completes it, writes the manifest and switches the
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -24,6 +23,7 @@ from file_sink.rollups.twin import Built, RollUp, RollUpPlan
 from windowlog.caller import with_caller
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.records import staged_name
+from windowlog.waiting import pause
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import ExchangingTree
@@ -98,7 +98,7 @@ class Rolling:
     def wait_for_readers(self) -> None:
         """Wait until no reader can still be listing the previous folder."""
         while grace_s := self.grace_s():
-            time.sleep(grace_s)
+            pause(grace_s)
 
     def complete(self, built: Built) -> Rolled | None:
         """Complete the twin as `RollUp.complete` does, and remember that it is our own."""

@@ -25,6 +25,7 @@ from windowlog.access.hdfs.webhdfs import (
 from windowlog.arguments import known_arguments
 from windowlog.errors import (
     KitError,
+    Outage,
     RecordExists,
     RecordNotFound,
     StorageFailed,
@@ -114,7 +115,9 @@ def explain_hdfs_error(outcome: Exception, where: str, doing: str) -> KitError:
     if "maximum path component name limit" in outcome.reason:
         return StorageUnsuitable(where=where, reason=reason, remedy=_NAME)
     if outcome.kind in _UNSUITABLE:
-        return StorageUnsuitable(where=where, reason=reason, remedy=_UNSUITABLE[outcome.kind])
+        remedy = _UNSUITABLE[outcome.kind]
+        refusal = StorageUnsuitable(where=where, reason=reason, remedy=remedy)
+        return refusal.may_be(Outage.LOGIN if remedy == _LOGIN else None)
     remedy = _QUOTA if "Quota" in outcome.kind else _CLUSTER
     return StorageFailed(where=where, reason=reason, remedy=remedy)
 

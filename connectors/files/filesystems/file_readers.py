@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from windowlog.access.hdfs.in_tasks import task_client
+from windowlog.access.hdfs.in_tasks import marking_outages, task_client
 
 # read(length, offset) returns fewer bytes than requested only at the end of the file.
 Read = Callable[[int, int], bytes]
@@ -82,7 +82,7 @@ def hdfs_file(login: Mapping[str, Any], address: str, end: int) -> Iterator[Read
     with task_client(login) as client:
 
         def fetch(offset: int, length: int) -> bytes:
-            with client.read(address, offset=offset, length=length) as answer:
+            with marking_outages(), client.read(address, offset=offset, length=length) as answer:
                 data: bytes = answer.read()
             return data
 

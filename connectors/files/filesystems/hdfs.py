@@ -34,7 +34,7 @@ from connectors.files.filesystems.base import (
     is_hidden,
 )
 from connectors.files.filesystems.file_readers import Blocks
-from windowlog.access.hdfs.in_tasks import login_of, task_client
+from windowlog.access.hdfs.in_tasks import find_outage, login_of, task_client
 from windowlog.access.hdfs.paths import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
 from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
 from windowlog.contracts import ExecutorNeeds
@@ -218,6 +218,11 @@ class HdfsFileSystem(FileSystem):
     def task_login(self) -> Mapping[str, Any]:
         """Tasks log in as the same user as the driver."""
         return login_of(self._name_nodes)
+
+    def explain(self, error: Exception) -> Exception | None:
+        """Treat an outage that stopped a task like one that the driver has met."""
+        outcome = find_outage(error)
+        return explain_hdfs_error(outcome, self.location, "reading in a task") if outcome else None
 
     def close(self) -> None:
         """The next call makes new connections."""

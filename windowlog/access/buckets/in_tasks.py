@@ -10,9 +10,15 @@ import os
 import re
 from collections.abc import Mapping
 from datetime import timedelta
+from functools import partial
 from typing import Any
 
+from windowlog.access.buckets.client import BucketClient
+from windowlog.access.transfers import Transfers
+
 _CLASSES = {"s3": "S3Store", "gs": "GCSStore", "az": "AzureStore"}
+# How the units begin in obstore's durations, such as "1min 30s".
+_UNITS_S = {"ms": 0.001, "milli": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _SECRET_OPTION = re.compile(r"(key|secret|token|base64)$")
 # Shorter values are placeholders, and hiding them would garble ordinary words.
 _SECRET_CHARS_MIN = 6
@@ -25,8 +31,8 @@ _CAUSES = (
 )
 
 
-def open_store(login: Mapping[str, Any], *, retries: int = 10) -> Any:
-    """Return an obstore client for the whole bucket, without making a request."""
+def open_store(login: Mapping[str, Any], *, retries: int = 10) -> BucketClient:
+    """Return a client for the whole bucket, without making a request."""
     import obstore.store
 
     config = login["config"]
@@ -36,13 +42,22 @@ def open_store(login: Mapping[str, Any], *, retries: int = 10) -> Any:
         keys = {name: config[name] for name in ("access_key_id", "secret_access_key")}
         keys |= {"token": config.get("session_token"), "expires_at": None}
     patience = timedelta(seconds=login["patience_s"])
-    return getattr(obstore.store, _CLASSES[login["cloud"]])(
+    connect = partial(
+        getattr(obstore.store, _CLASSES[login["cloud"]]),
         login["bucket"],
         config=config,
-        client_options=login["client"],
         retry_config={"max_retries": retries, "retry_timeout": patience},
         credential_provider=keys.copy if keys else None,
     )
+    return BucketClient(connect, login["client"], watch_bucket(login))
+
+
+def watch_bucket(login: Mapping[str, Any]) -> Transfers:
+    """Return a watcher that gives a call up after a silence of `read_timeout`."""
+    settings = login["config"] | login["client"]
+    terms = re.findall(r"([\d.]+)\s*(ms|milli|[smhd])", settings.get("read_timeout", ""))
+    timeout_s = sum(float(number) * _UNITS_S[unit] for number, unit in terms)
+    return Transfers(f"the bucket {login['bucket']}", tuple(settings.values()), timeout_s or None)
 
 
 def try_listing(login: Mapping[str, Any], prefix: str, *, retries: int = 0) -> None:

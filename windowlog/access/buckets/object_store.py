@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import math
 import os
 import re
 import secrets
@@ -24,10 +25,12 @@ from windowlog.errors import (
     BadArgument,
     KitError,
     ObjectStoreRefused,
+    Outage,
     StorageFailed,
     StorageUnsuitable,
 )
 from windowlog.retry import Backoff
+from windowlog.waiting import current_waits
 
 __all__ = ["ObjectPlace", "is_object_url"]
 
@@ -82,6 +85,9 @@ def _parse_url(url: str) -> tuple[str, re.Match[str], str]:
 # Errors and their remedies
 
 _NO_BUCKET = "NoSuchBucket|ContainerNotFound"
+_NO_LOGIN = "HTTP 40[13]|AccessDenied|ExpiredToken|InvalidToken|invalid_grant"
+# S3 refuses an expired token with 400, and the answer to a HEAD has no body that would say so.
+_NO_REASON = r"HEAD \S+ HTTP 400"
 # 409 is a concurrent write to the same key. S3 reports a slow upload with 400.
 _TRANSIENT = re.compile(r"HTTP (408|409|429|5(?!01)\d\d)|RequestTimeout\b")
 # Servers close idle connections, and MinIO also one on which it has refused a PUT.
@@ -99,12 +105,14 @@ _REFUSALS = {
     "InvalidContentType|builder error": (
         "Check whether the endpoint starts with http:// or https://, and leave out allow_http."
     ),
-    "HTTP 40[13]|AccessDenied|ExpiredToken|InvalidToken|invalid_grant": (
+    _NO_LOGIN: (
         "Check that the credentials are correct and not expired, and that they may list, read, "
         "write and delete at this location."
     ),
+    _NO_REASON: "Check that the credentials have not expired, and check the URL and the endpoint.",
     r"HTTP (4\d\d|501)": "Check the URL, the endpoint and the other storage_options.",
 }
+_OUTAGES = {_NO_BUCKET: Outage.MISSING, _NO_LOGIN: Outage.LOGIN, _NO_REASON: Outage.LOGIN}
 _CORRECT = "Correct storage_options or the environment; see docs/cloud.md."
 _OUTAGE = "Check the endpoint, the network and the state of the service, then run again."
 
@@ -121,7 +129,7 @@ PATIENCE_S = 60.0
 # AWS's tools renew temporary keys at least ten minutes before they expire.
 REFRESH_S = 300.0
 # obstore limits a whole request to 30 s, which a large download exceeds. We limit silence instead.
-_TIMEOUTS = {"timeout": "1h", "read_timeout": "30s"}
+_REQUEST_TIMEOUT = "1h"
 _CLIENT_OPTION = re.compile(r"(allow|http[12]|pool|proxy|root|user|randomize)_.*|.*timeout")
 _ENDPOINT = re.compile(
     r"https?://(?P<host>[\w.-]+|\[[0-9a-fA-F:]+\])(:(?P<port>\d{1,5}))?(/[\w./-]*)?", re.ASCII
@@ -205,7 +213,7 @@ class ObjectPlace:
 
         Args:
             doing: The request as a message names it, such as "reading 42.json".
-            call: Gets an obstore client for the whole bucket. It must be safe to repeat.
+            call: Gets a BucketClient for the whole bucket. It must be safe to repeat.
 
         Raises:
             FileNotFoundError: The object is missing.
@@ -283,7 +291,8 @@ class ObjectPlace:
         if not _TRANSIENT.search(cause):
             for sign, remedy in _REFUSALS.items():
                 if re.search(sign, cause):
-                    return ObjectStoreRefused(where=self.url, reason=reason, remedy=remedy)
+                    refusal = ObjectStoreRefused(where=self.url, reason=reason, remedy=remedy)
+                    return refusal.may_be(_OUTAGES.get(sign))
         return StorageFailed(where=self.url, reason=reason, remedy=_OUTAGE)
 
     def close(self) -> None:
@@ -308,7 +317,10 @@ class ObjectPlace:
             return self._store
 
     def _find_login(self) -> dict[str, Any]:
-        config = _TIMEOUTS | find_settings(self.cloud, self._options, self.url)
+        # Half of the run's limit leaves time to try a new connection.
+        silence_s = current_waits().silence_timeout_s / 2
+        timeouts = {"timeout": _REQUEST_TIMEOUT, "read_timeout": f"{math.ceil(silence_s * 1000)}ms"}
+        config = timeouts | find_settings(self.cloud, self._options, self.url)
         for name, pattern in _IN_REQUESTS.items():
             if not re.fullmatch(pattern, config.get(name, "")):
                 reason = f"its {name} contains a line break or another invalid character"

@@ -19,7 +19,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
 
-from windowlog.errors import BadArgument, NoCloudCredentials
+from windowlog.access.transfers import OWN_TIMEOUT, Transfers
+from windowlog.errors import BadArgument, NoCloudCredentials, Outage
 from windowlog.redaction import redacted
 
 # Values by obstore's names for them.
@@ -115,10 +116,10 @@ def find_settings(cloud: str, options: Settings, where: str) -> Settings:
     try:
         settings = rules.complete(settings)
     except _UnusableError as error:
-        raise NoCloudCredentials(where=where, reason=str(error)) from None
+        raise NoCloudCredentials(where=where, reason=str(error)).may_be(Outage.LOGIN) from None
     if not rules.login_in(settings) and not is_on(settings, "instance_credentials"):
         reason = f"none were found in storage_options, {rules.searched}"
-        raise NoCloudCredentials(where=where, reason=reason)
+        raise NoCloudCredentials(where=where, reason=reason).may_be(Outage.LOGIN)
     del settings["instance_credentials"]
     return settings
 
@@ -168,7 +169,8 @@ def _profile_keys(name: str, profile: Settings, *, instance: bool) -> Settings:
     else:
         return {}
     try:
-        done = subprocess.run(
+        done = Transfers(f"the keys of the profile {name!r}", timeout_s=OWN_TIMEOUT).call(
+            subprocess.run,
             shlex.split(command),
             env=os.environ | ({} if instance else {"AWS_EC2_METADATA_DISABLED": "true"}),
             capture_output=True,

@@ -6,14 +6,19 @@ which Spark displays.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
-from windowlog.access.hdfs.webhdfs import user_of
+from windowlog.access.hdfs.webhdfs import NOT_NOW, Refusal, Unavailable, user_of
 
 if TYPE_CHECKING:
     from windowlog.access.hdfs.paths import HdfsPlace
+
+# Spark passes only the text of a task's error to the driver.
+_MARK = "HDFS has failed in a task"
+_MARKED = re.compile(rf"{_MARK} \((\w+)\)")
 
 
 def login_of(place: HdfsPlace) -> dict[str, Any]:
@@ -25,6 +30,35 @@ def login_of(place: HdfsPlace) -> dict[str, Any]:
         "ca_file": place.ca_file,
         "timeout": place.timeout_s,
     }
+
+
+@contextmanager
+def marking_outages() -> Iterator[None]:
+    """Give a task's error a text by which `find_outage` knows an outage or an expired token."""
+    import hdfs
+    import requests
+    import urllib3
+
+    try:
+        yield
+    except requests.exceptions.SSLError:
+        raise
+    except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
+        raise OSError(f"{_MARK} ({type(error).__name__}): {error}") from None
+    except hdfs.HdfsError as error:
+        kind = "InvalidToken" if "InvalidToken" in str(error) else error.exception
+        if kind not in {*NOT_NOW, "InvalidToken"}:
+            raise
+        raise OSError(f"{_MARK} ({kind}): {error}") from None
+
+
+def find_outage(error: Exception) -> Exception | None:
+    """Return the outcome of the request that has stopped a task, if it was marked."""
+    found = _MARKED.search(str(error))
+    if found is None:
+        return None
+    kind = found[1]
+    return Refusal(kind, kind) if kind == "InvalidToken" else Unavailable(kind)
 
 
 @contextmanager

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import importlib.util
+import io
 import logging
 import os
 import socket
@@ -14,9 +15,11 @@ from getpass import getuser
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlsplit
 
-from windowlog.access.hdfs.paths import HdfsPlace
+from windowlog.access.hdfs.paths import TIMEOUT_S, HdfsPlace
+from windowlog.access.transfers import OWN_TIMEOUT, Transfers
 from windowlog.errors import StorageUnsuitable
 from windowlog.retry import Backoff
+from windowlog.waiting import current_waits, pause
 
 logger = logging.getLogger(__name__)
 
@@ -55,7 +58,7 @@ def tls_reason(cause: BaseException, node: str) -> tuple[str, str] | None:
 #     Unanswered   the request may take effect, now or a little later: check before retrying
 
 # Raised before any change: this name node is on standby or does not accept changes yet.
-_NOT_NOW = {"RetriableException", "SafeModeException", "StandbyException"}
+NOT_NOW = {"RetriableException", "SafeModeException", "StandbyException"}
 # Raised when communication between the servers failed at an unknown point.
 _UNSURE = {
     "BlockMissingException",
@@ -121,7 +124,7 @@ def outcome_of_response(response: Any, node: str) -> Exception | None:
     kind, message = remote
     if kind in _GARBLED and "delegation=" in (response.url or ""):
         return Refusal("InvalidToken", f"{node} cannot read the delegation token ({kind})")
-    if kind in _NOT_NOW:
+    if kind in NOT_NOW:
         return Unavailable(f"{node}: {message}")
     if kind in _UNSURE or response.status_code >= 500:
         return Unanswered(f"{node}: {message}")
@@ -212,9 +215,10 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     session = requests.Session()
     # Otherwise Content-Length would count compressed bytes.
     session.headers["Accept-Encoding"] = "identity"
+    timeout_s = timeout_of(place)
     common = {
         "url": place.base(number),
-        "timeout": (min(CONNECT_S_MAX, place.timeout_s), place.timeout_s),
+        "timeout": (min(CONNECT_S_MAX, timeout_s), timeout_s),
         "session": session,
     }
     if place.kerberos:
@@ -224,6 +228,13 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     if place.token is not None:
         return hdfs.TokenClient(token=place.token, **common)
     return hdfs.InsecureClient(user=user_of(place), **common)
+
+
+def timeout_of(place: HdfsPlace) -> float:
+    """Return the seconds of silence after which a request fails. The run's limit caps a default."""
+    if place.timeout_s != TIMEOUT_S:
+        return place.timeout_s
+    return min(TIMEOUT_S, current_waits().silence_timeout_s)
 
 
 def user_of(place: HdfsPlace) -> str:
@@ -305,7 +316,7 @@ class WebHdfs:
         self,
         place: HdfsPlace,
         clock: Callable[[], float] = time.monotonic,
-        sleep: Callable[[float], None] = time.sleep,
+        sleep: Callable[[float], None] = pause,
         say: Callable[[str], None] | None = None,
     ) -> None:
         need_packages(place)
@@ -472,8 +483,10 @@ class WebHdfs:
         data: bytes | None = None,
     ) -> Any:
         node = urlsplit(location).netloc
+        # The timeout would limit the whole upload of bytes, but it limits each block of a stream.
+        body = io.BytesIO(data) if data else data
         try:
-            return self._request(number, method, location, node, data=data)
+            return self._request(number, method, location, node, data=body)
         except Unavailable:
             excluded += _addresses(node)
             raise
@@ -491,11 +504,13 @@ class WebHdfs:
             # Set per request, because REQUESTS_CA_BUNDLE overrides a session's setting.
             more["verify"] = self._place.ca_file
         failed: Exception | None
+        transfers = Transfers(f"HDFS at {node}", (node,), OWN_TIMEOUT)
         try:
-            response = self._client(number)._request(method, url, allow_redirects=False, **more)
+            send = self._client(number)._request
+            response = transfers.call(send, method, url, allow_redirects=False, **more)
             failed = outcome_of_response(response, node)
         except (requests.exceptions.RequestException, OSError) as failure:
-            failed = outcome_of_failure(failure, node, self._place.timeout_s)
+            failed = outcome_of_failure(failure, node, timeout_of(self._place))
         # Raised here, so that no traceback shows the exception with the URL in it.
         if failed is not None:
             raise failed
