@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import logging
 import random
-import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
@@ -71,6 +70,7 @@ from windowlog.rows.news import FrameNews, Migration, SinkNews
 from windowlog.rows.widening import makes_text
 from windowlog.spark.batches import collected
 from windowlog.spark.tasks import is_cluster
+from windowlog.waiting import pause
 from windowlog.wiring import Held, SinkIdentity, TargetColumns
 from windowlog.words import Fix
 
@@ -712,7 +712,7 @@ class Run:
                 return
             if isinstance(failure, NeedsSpark):
                 raise failure
-            time.sleep(random.uniform(0, _JITTER_S * min(lost, 10)))
+            pause(random.uniform(0, _JITTER_S * min(lost, 10)))
             self._read_back(after)
             if table.held == after and not is_clearing:
                 return

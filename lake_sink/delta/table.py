@@ -42,6 +42,7 @@ from lake_sink.delta.stored import (
     has_times,
     stored_files,
 )
+from lake_sink.delta.watching import TableInBucket, watch_deltalake
 from lake_sink.errors import (
     MergedInMemory,
     NeedsSpark,
@@ -59,6 +60,7 @@ from lake_sink.table import Change, Table
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets.in_tasks import reason_of, try_listing
 from windowlog.access.buckets.object_store import ObjectPlace
+from windowlog.access.folders import check_folder, forget_folder, remember_folder
 from windowlog.contracts import ExecutorNeeds, SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.rows import parquet
@@ -67,6 +69,8 @@ from windowlog.rows.pieces import map_slices, piece_bytes, slices
 from windowlog.rows.spill import Spill
 from windowlog.spark.casts import quoted
 from windowlog.storage.local import Disk, explain_os_error
+from windowlog.waiting import current_waits
+from windowlog.waits import ConnectionSilent
 from windowlog.wiring import Held
 
 _LOG = "_delta_log"
@@ -132,6 +136,7 @@ class Delta(Table):
         self._table: DeltaTable | None = None
         self._login: dict[str, str] | None = None
         self._tried_login: dict[str, str] | None = None
+        self._may_be_silent = current_waits().is_service
         self._disk = Disk()
         self._log = place.storage.within(_LOG)
         self._reader = FileReader(place.url, place.bucket)
@@ -209,12 +214,31 @@ class Delta(Table):
 
     def _newest(self) -> DeltaTable | None:
         if self._place.bucket is None and not os.path.isdir(os.path.join(self._place.url, _LOG)):
+            check_folder(self._place.url)
             return None  # deltalake would create the folder
+        remember_folder(os.path.join(self._place.url, _LOG))
+        if self._place.bucket is not None and self._may_be_silent:
+            # Each call that is given up leaves a thread behind, so our own client asks first.
+            self._place.storage.within(FOLDER).list()
+            self._may_be_silent = False
         self._login = self._tried_login = self._options()
         try:
-            return DeltaTable(self._place.uri, storage_options=self._login)
+            return self._open(None, self._login)
         except TableNotFoundError:
             return None
+
+    def _open(self, version: int | None, options: dict[str, str] | None) -> DeltaTable:
+        if (bucket := self._place.bucket) is None:
+            return DeltaTable(self._place.uri, version)
+        return TableInBucket(watch_deltalake(bucket), self._place.uri, version, options)
+
+    def _call(self, work: Callable[..., object], /, *positional: Any, **named: Any) -> None:
+        """Make a call of deltalake that is not a method of the table."""
+        if (bucket := self._place.bucket) is None:
+            check_folder(self._place.url)
+            work(*positional, **named)
+        else:
+            watch_deltalake(bucket).call(work, *positional, **named)
 
     def has_old_login(self) -> bool:
         """Compare the options, because deltalake keeps those that a table was loaded with."""
@@ -245,7 +269,7 @@ class Delta(Table):
         """Add up the statistics of the files."""
         if self._table is None:
             return None
-        return DeltaTable(self._place.uri, self._table.version(), self._options()).count()
+        return self._open(self._table.version(), self._options()).count()
 
     def read(self, names: Sequence[str], keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
         """Read plain files. deltalake reads the others, in batches of any size in bytes."""
@@ -285,7 +309,8 @@ class Delta(Table):
     def create(self, columns: pyarrow.Schema) -> None:
         """Commit version 0, which fails if it exists."""
         origin = {BY_COPY: "true"} if self.context.is_copy else {}
-        DeltaTable.create(
+        self._call(
+            DeltaTable.create,
             self._place.uri,
             columns,
             partition_by=[f.name for n in self._partition_by if (f := find_field(columns, n))],
@@ -312,7 +337,8 @@ class Delta(Table):
             raise self._needs_spark(f"column {limited[0]!r} has a length, and must get new fields")
         fields = Schema.from_arrow(pyarrow.schema(changed)).fields
         try:
-            self._table.alter.add_columns(
+            self._call(
+                self._table.alter.add_columns,
                 fields,
                 commit_properties=CommitProperties(max_commit_retries=0),
                 post_commithook_properties=PostCommitHookProperties(True, False),
@@ -365,7 +391,8 @@ class Delta(Table):
         if is_needed and "timestampNtz" not in (table.protocol().writer_features or ()):
             version = table.version() + 1
             self._require_same_table(table)
-            table.alter.add_feature(
+            self._call(
+                table.alter.add_feature,
                 TableFeatures.TimestampWithoutTimezone,
                 allow_protocol_versions_increase=True,
                 commit_properties=CommitProperties(max_commit_retries=0),
@@ -387,6 +414,7 @@ class Delta(Table):
     def drop(self) -> None:
         """Move the log into the ledger's folder, and delete that. Other files stay."""
         root, ledger = self._place.url, os.path.join(self._place.url, FOLDER)
+        forget_folder(root)
         os.makedirs(ledger, exist_ok=True)
         os.rename(os.path.join(root, _LOG), os.path.join(ledger, f".dropped-{uuid4().hex}"))
         shutil.rmtree(ledger)
@@ -626,10 +654,17 @@ class Delta(Table):
         try:
             if merges:
                 merge = delta_merge.upsert if mode.key else delta_merge.replace_groups
-                merge(table, columns, rows, mode, how)
+                self._call(merge, table, columns, rows, mode, how)
             elif len(rows):
                 size = 2 * piece_bytes()  # deltalake holds a whole file.
-                write_deltalake(table, _short(rows), mode=save_mode, target_file_size=size, **how)
+                self._call(
+                    write_deltalake,
+                    table,
+                    _short(rows),
+                    mode=save_mode,
+                    target_file_size=size,
+                    **how,
+                )
         except Exception as error:
             reason = reason_of(error, {})
             rules = expressions(columns, table.metadata().configuration)
@@ -752,6 +787,7 @@ class Delta(Table):
     def explain(self, error: Exception) -> KitError:
         """Tell outages and refusals of the storage from a table that deltalake cannot write."""
         bucket, name = self._place.bucket, self._place.name
+        self._may_be_silent |= isinstance(error, ConnectionSilent)
         if bucket is not None and (isinstance(error, OSError) or _IN_STORE.search(str(error))):
             failure = bucket.explain(error, "a request")
             if not failure.passing and self._renew_login(bucket):

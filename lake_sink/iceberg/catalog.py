@@ -4,23 +4,30 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from importlib.util import find_spec
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from pyiceberg.catalog import Catalog, load_catalog
+from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.utils.config import Config
 from sqlalchemy import Engine, event
 
 from lake_sink.iceberg.files import ARROW_IO
+from lake_sink.iceberg.watching import watch_server
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
+from windowlog.access.folders import check_folder, remember_folder
 from windowlog.access.local_paths import (
     HOME,
     expand_path,
     is_file_url,
 )
 from windowlog.errors import NoCloudCredentials
+from windowlog.waiting import current_waits
+
+_Answer = TypeVar("_Answer")
 
 # pyiceberg's properties for the settings of each cloud.
 _PROPERTIES = {
@@ -68,7 +75,30 @@ def open_catalog(settings: Mapping[str, str]) -> Catalog:
             known.setdefault("py-io-impl", ARROW_IO)
     if (uri := str(known.get("uri"))).startswith(_SQLITE + HOME):
         known["uri"] = _SQLITE + expand_path(uri.removeprefix(_SQLITE), once_literal=(HOME,))
-    return load_catalog(name, **known)
+    is_rest = known.get("type", "rest") == "rest" and uri.startswith("http")
+    load = _RestCatalog if is_rest and "py-catalog-impl" not in known else load_catalog
+    return ask_catalog(known, partial(load, name, **known))
+
+
+def ask_catalog(properties: Mapping[str, Any], request: Callable[[], _Answer]) -> _Answer:
+    """Make a call to the catalog with these properties. pyiceberg gives its clients no timeout."""
+    uri = str(properties.get("uri", ""))
+    if not uri.startswith("sqlite"):
+        return watch_server("the Iceberg catalog", properties).call(request)
+    # SQLite would create a missing file, and a database in memory belongs to its thread.
+    path = os.path.abspath(uri.partition(":///")[2].partition("?")[0])
+    check_folder(path)
+    remember_folder(path)
+    return request()
+
+
+class _RestCatalog(RestCatalog):
+    """Has a timeout, so that a request that was given up also frees its thread and its socket."""
+
+    def _create_session(self) -> Any:
+        session: Any = super()._create_session()
+        session.request = partial(session.request, timeout=current_waits().silence_timeout_s)
+        return session
 
 
 def undoing_failed_commits(catalog: Catalog) -> Catalog:

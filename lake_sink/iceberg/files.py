@@ -22,9 +22,11 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
+from lake_sink.iceberg.watching import watch_io
 from lake_sink.rows.columns import stored_type
 from lake_sink.rows.fields import ById
 from lake_sink.tasks import FILE_BYTES
+from windowlog.caller import with_caller
 from windowlog.rows import parquet
 from windowlog.rows.pieces import map_slices, slices
 
@@ -70,7 +72,8 @@ class IcebergFiles:
         def values_of(some: pyarrow.Table) -> list[Any]:
             return [_partition_values(f, metadata.schema(), some) for f in metadata.spec().fields]
 
-        written = ExecutorFactory.get_or_create().map(write, parquet.partitions(rows, values_of))
+        partitions = parquet.partitions(rows, values_of)
+        written = ExecutorFactory.get_or_create().map(with_caller(write), partitions)
         return [file for files in written for file in files]
 
 
@@ -189,7 +192,7 @@ def open_io(properties: Mapping[str, Any], location: str) -> Any:
     if properties.get("py-io-impl") != ARROW_IO:
         io = load_file_io(dict(properties), location)
         if type(io) is not PyArrowFileIO:
-            return io
+            return watch_io(io)
     return arrow_io(properties)
 
 
@@ -209,4 +212,4 @@ def arrow_io(properties: Mapping[str, Any]) -> Any:
 
     io = PyArrowFileIO(dict(properties))
     vars(io)["parse_location"] = parse_location
-    return io
+    return watch_io(io)

@@ -7,12 +7,14 @@ snapshot, even an empty one. Its summary has a copy of the entry, which shows wh
 from __future__ import annotations
 
 import itertools
+import os
 import re
 import time
 import traceback
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import pyarrow
@@ -28,11 +30,12 @@ from pyiceberg.table.snapshots import Snapshot
 
 from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUnsuitable
 from lake_sink.iceberg import history
-from lake_sink.iceberg.catalog import undoing_failed_commits
+from lake_sink.iceberg.catalog import ask_catalog, undoing_failed_commits
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
+from lake_sink.iceberg.watching import local_path
 from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
@@ -40,8 +43,9 @@ from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets import object_store
+from windowlog.access.folders import forget_folder, remember_folder
 from windowlog.contracts import ExecutorNeeds, SinkContext
-from windowlog.errors import KitError, tell, warn
+from windowlog.errors import KitError, Outage, tell, warn
 from windowlog.redaction import redacted
 from windowlog.rows.conversion import inner_types
 from windowlog.wiring import Held
@@ -68,9 +72,13 @@ _OUTAGES = (
 )
 # The same for the clients of SQL, Hive and Glue catalogs, which need not be installed.
 _OUTAGE_NAMES = re.compile("OperationalError|InterfaceError|TTransport|Connection|Timeout|Throttl")
-_REFUSED = re.compile(
-    "NO_SUCH_BUCKET|authentication failed|unable to open database|database .* does not exist"
+# pyiceberg has no class for these answers of a REST catalog, or of a proxy in front of it.
+_BUSY = re.compile(r"RESTError (408|429)|TooManyRequests|Too Many Requests")
+_MISSING = re.compile(
+    "NO_SUCH_BUCKET|unable to open database|database .* does not exist|Unknown database"
+    "|ReadOnlySqlTransaction"
 )
+_PASSWORD_REFUSED = re.compile("authentication failed|Access denied for user")
 _LOGIN_REFUSED = re.compile(
     "ACCESS_DENIED|INVALID_ACCESS_KEY|SIGNATURE_DOES_NOT|ExpiredToken|InvalidToken|PermissionError"
     "|HTTP status 40[13]|400. during HeadObject|UNAUTHENTICATED|PERMISSION_DENIED|ForbiddenError"
@@ -152,7 +160,7 @@ class Iceberg(Table):
             self._catalog, self._connected_at = self._connect(), time.monotonic()
         self._renew_at = self._connected_at + object_store.REFRESH_S
         try:
-            table = self._catalog.load_table(self._settings.table)
+            table = _load_table(self._catalog, self._settings.table)
         except (exceptions.NoSuchTableError, exceptions.NoSuchNamespaceError):
             self._take_login(self._catalog.properties)
             return None
@@ -169,6 +177,8 @@ class Iceberg(Table):
     def _with_login(self, table: pyiceberg.table.Table) -> pyiceberg.table.Table:
         properties = table.io.properties
         table.io = open_io(properties, table.location())
+        if path := local_path(table.metadata_location):
+            remember_folder(os.path.dirname(path))
         self._take_login(properties)
         return table
 
@@ -236,35 +246,32 @@ class Iceberg(Table):
         self._catalog = self._catalog or self._connect()
         name, properties = self._settings.table, _NEW_PROPERTIES | dict(self._settings.properties)
         properties |= {BY_COPY: "true"} if self.context.is_copy else {}
-        namespace = Catalog.namespace_from(name)
-        if not self._catalog.namespace_exists(namespace):
-            try:
-                self._catalog.create_namespace(namespace)
-            except Exception:
-                # Catalogs report a lost race for a namespace in different ways.
-                if not self._catalog.namespace_exists(namespace):
-                    raise
-        table = self._catalog.create_table(name, Schema(), properties=properties)
-        self._use(self._with_login(table))
+        create = partial(_create_table, self._catalog, name, properties)
+        self._use(self._with_login(ask_catalog(self._catalog.properties, create)))
 
     def create(self, columns: pyarrow.Schema) -> None:
         """Add the columns and the partition fields in one commit."""
         if self._table is None:
             self._create_empty()
-        with self._loaded.transaction() as transaction:
-            transaction.update_schema().union_by_name(columns).commit()
-            with transaction.update_spec() as spec:
-                for transform, name in self._settings.partition_by:
-                    field = find_field(columns, name)
-                    assert field is not None
-                    spec.add_field(field.name, transforms.parse_transform(transform))
+        transaction = self._loaded.transaction()
+        transaction.update_schema().union_by_name(columns).commit()
+        with transaction.update_spec() as spec:
+            for transform, name in self._settings.partition_by:
+                field = find_field(columns, name)
+                assert field is not None
+                spec.add_field(field.name, transforms.parse_transform(transform))
+        self._change_in_catalog(transaction.commit_transaction)
+
+    def _change_in_catalog(self, change: Callable[..., object], *arguments: object) -> None:
+        """After a failure, the table must be loaded again: an abandoned call may still move it."""
+        ask_catalog(self._loaded.catalog.properties, partial(change, *arguments))
 
     def alter(self, columns: pyarrow.Schema) -> None:
         """Add and widen columns, on the condition that the schema is still the one we have."""
         changes = self._loaded.update_schema().union_by_name(columns)
         for path in typed_paths(pyarrow.struct(self.columns), pyarrow.struct(columns)):
             changes.update_column(path, doc="")
-        changes.commit()
+        self._change_in_catalog(changes.commit)
 
     def can_alter(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
         """Accept the type promotions of format version 2."""
@@ -342,7 +349,9 @@ class Iceberg(Table):
 
     def drop(self) -> None:
         """Remove the table from the catalog, and delete its metadata."""
-        self._loaded.catalog.purge_table(self._loaded.name())
+        if path := local_path(self._loaded.location()):
+            forget_folder(path)
+        self._change_in_catalog(self._loaded.catalog.purge_table, self._loaded.name())
 
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Check the partition fields, and that no column would get NULL in place of its default."""
@@ -394,8 +403,8 @@ class Iceberg(Table):
             location = self._io_properties["warehouse"]
         else:
             return ExecutorNeeds(packages=packages)  # The catalog will choose the location.
-        if _is_local(location):
-            return ExecutorNeeds(packages=packages, writes=[re.sub("^file:(//)?", "", location)])
+        if path := local_path(location):
+            return ExecutorNeeds(packages=packages, writes=[path])
         file = table.metadata_location if table else f"{location.rstrip('/')}/metadata.json"
         return ExecutorNeeds(
             packages=packages,
@@ -420,7 +429,7 @@ class Iceberg(Table):
     def check_files(self, files: Sequence[Any]) -> None:
         """Look for local files. A task on another machine may have written to its own disk."""
         for path in (file.file_path for file in files):
-            if _is_local(path) and not self._loaded.io.new_input(path).exists():
+            if local_path(path) and not self._loaded.io.new_input(path).exists():
                 reason = f"a task wrote {path}, but the driver does not see that file"
                 remedy = 'Use a warehouse that all machines share, or pass load="driver".'
                 raise TableUnsuitable(table=self._name, reason=reason, remedy=remedy)
@@ -491,10 +500,10 @@ class Iceberg(Table):
         conditions = _conditions(metadata)
         is_stale = expired or time.monotonic() > self._seen_at + _FRESH_S
         if is_stale and not isinstance(table.catalog, MetastoreCatalog):
-            conditions[0].validate(table.catalog.load_table(table.name()).metadata)
+            conditions[0].validate(_load_table(table.catalog, table.name()).metadata)
         # `commit_transaction` would retry on top of a rival's commit, which doubles the rows. It
         # also deletes the manifests after a conflict, which can be with our own lost reply.
-        table._do_commit(tuple(updates), conditions)
+        self._change_in_catalog(table._do_commit, tuple(updates), conditions)
         self._use(table)
         self._was_refused = False
         if (count := len(table.snapshots())) >= LongHistory.FROM and not self._has_warned:
@@ -507,9 +516,17 @@ class Iceberg(Table):
         reason = " ".join(text.split())[:600]
         is_outage = isinstance(error, _OUTAGES) or bool(_OUTAGE_NAMES.search(type(error).__name__))
         is_token = isinstance(error, _TOKEN_REFUSED)
-        if is_token or _LOGIN_REFUSED.search(text):
+        outage = None
+        if _MISSING.search(reason):
+            outage = Outage.MISSING
+        elif _PASSWORD_REFUSED.search(reason):
+            outage = Outage.LOGIN
+        elif is_token or _LOGIN_REFUSED.search(text):
             is_outage = self._renews_login(is_token=is_token)
-        if is_outage and not (isinstance(error, FileNotFoundError) or _REFUSED.search(reason)):
+            outage = None if is_outage else Outage.LOGIN
+        elif _BUSY.search(f"{text} {error.__cause__}"):
+            is_outage = True
+        if is_outage and outage is None and not isinstance(error, FileNotFoundError):
             return TableUnavailable(table=self._name, reason=reason)
         remedy = "Check the catalog's settings, the table's files, and the permissions on both."
         if isinstance(error, FileNotFoundError):
@@ -518,7 +535,7 @@ class Iceberg(Table):
             )
         elif "No default path is set" in reason:
             remedy = 'Add a "warehouse" to the catalog\'s properties, or create the table yourself.'
-        return TableUnsuitable(table=self._name, reason=reason, remedy=remedy)
+        return TableUnsuitable(table=self._name, reason=reason, remedy=remedy).may_be(outage)
 
     def close(self) -> None:
         """Close the catalog, unless it is the user's."""
@@ -541,9 +558,20 @@ class _Unchanged(update.AssertTableUUID):
                 raise exceptions.CommitFailedException(f"Another writer changed the table's {name}")
 
 
-def _is_local(location: str) -> bool:
-    """A catalog that the user has loaded may have a relative path as its warehouse."""
-    return location.startswith("file:") or "://" not in location
+def _load_table(catalog: Catalog, name: str | tuple[str, ...]) -> pyiceberg.table.Table:
+    return ask_catalog(catalog.properties, partial(catalog.load_table, name))
+
+
+def _create_table(catalog: Catalog, name: str, properties: dict[str, str]) -> pyiceberg.table.Table:
+    namespace = Catalog.namespace_from(name)
+    if not catalog.namespace_exists(namespace):
+        try:
+            catalog.create_namespace(namespace)
+        except Exception:
+            # Catalogs report a lost race for a namespace in different ways.
+            if not catalog.namespace_exists(namespace):
+                raise
+    return catalog.create_table(name, Schema(), properties=properties)
 
 
 def _conditions(metadata: TableMetadata) -> tuple[Any, ...]:
