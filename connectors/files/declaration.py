@@ -23,7 +23,7 @@ from windowlog.declarations import (
     Location,
     UsageError,
 )
-from windowlog.declarations.command_line import Offer
+from windowlog.declarations.command_line import Offer, SourceEmpty
 from windowlog.declarations.options import split_commas
 from windowlog.declarations.places import DATA_FILE_SUFFIX, FILE_SCHEMES, split_folder_words
 from windowlog.errors import tell
@@ -149,7 +149,7 @@ def _choose_format(
     if not example_by_format:
         if logged_format:
             return logged_format
-        raise UsageError(f"No file was found at {redacted(line.source)}. Correct the source.")
+        raise SourceEmpty(f"No file was found at {redacted(line.source)}. Correct the source.")
     format_name, *other_formats = example_by_format
     if format_name is not None and not other_formats:
         return format_name

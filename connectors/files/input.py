@@ -48,6 +48,7 @@ from windowlog.contracts import (
 from windowlog.findings import Findings
 from windowlog.rows.column_choice import ColumnChoice
 from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
+from windowlog.waiting import current_waits
 from windowlog.wiring import InputIdentity
 
 if TYPE_CHECKING:
@@ -239,6 +240,7 @@ class FileInput(
         self.is_full = self._settings.scope == "all"
         self._outputs = PipelineOutputs(self._settings)
         self._range_reader = Reader(self._settings)
+        self._has_reported_no_files = False
         self._reset_run_state(context=None)
 
     def _reset_run_state(self, context: InputContext | None) -> None:
@@ -281,6 +283,8 @@ class FileInput(
         """Load the last saved file index and apply the plans that were logged after it."""
         check_reader_has_spark(self._settings, context)
         self._reset_run_state(context)
+        # A service opens its inputs again after each outage.
+        self._has_reported_no_files &= current_waits().is_service
         self._range_reader.in_run = context.in_run
         self._planner.load_index()
 
@@ -296,8 +300,8 @@ class FileInput(
         return self._lister.watch(wake)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
-        """Return the unread bytes of the files as they were listed."""
-        return Lag(bytes=self._planner.unread_bytes(bounds))
+        """Return the unread bytes of the files as they were listed, and what holds them back."""
+        return self._planner.measure_lag(bounds)
 
     def waiting(self, bounds: Bounds) -> list[str]:
         """Return the files that have data to read once they are quiet."""
@@ -327,8 +331,8 @@ class FileInput(
         file_format = self._reader.format_at(after)
         with self._reader.adding_advice():
             plan = self._planner.plan(after, bounds, file_format, self._completer)
-        if after is None:
-            self._lister.warn_if_nothing_matches()
+        if after is None and not self._has_reported_no_files:
+            self._has_reported_no_files = self._lister.report_if_no_files()
         self._reader.newest_plan = plan
         return plan
 

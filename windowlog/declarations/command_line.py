@@ -50,6 +50,10 @@ class UsageError(Exception):
         self.offers = offers
 
 
+class SourceEmpty(UsageError):
+    """The source has no file to tell its format from. A copy with --follow waits for one."""
+
+
 @known_arguments
 @dataclass(frozen=True)
 class CommandLine:

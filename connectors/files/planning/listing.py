@@ -14,8 +14,10 @@ from connectors.files.filesystems.local import LocalFileSystem, link_to
 from connectors.files.filesystems.locator import Decompressor, Locator
 from connectors.files.filesystems.watching import Watcher
 from connectors.files.settings import Settings
+from windowlog.access.folders import check_folder
 from windowlog.caller import words
-from windowlog.errors import BadArgument, warn
+from windowlog.errors import BadArgument, tell, warn
+from windowlog.waiting import current_waits
 
 if TYPE_CHECKING:
     from windowlog.contracts import InputContext
@@ -72,12 +74,17 @@ class Lister:
         self._watcher = Watcher(settings.folder.location, settings.pattern)
         self._polled_at_s = 0.0
         self._paused_until_s = 0.0
-        self._has_warned_of_no_match = False
 
     def list_folder(self) -> Tree:
         """Return a new listing without keeping it."""
         settings = self._settings
-        tree = settings.folder.walk(settings.pattern, self.input_name, self._report_slow_listing)
+        try:
+            tree = settings.folder.walk(
+                settings.pattern, self.input_name, self._report_slow_listing
+            )
+        finally:
+            # A share that goes during the listing looks like a folder whose files were deleted.
+            check_folder(settings.folder.location)
         self._outputs.refuse_links(tree, self.input_name)
         return tree
 
@@ -119,15 +126,17 @@ class Lister:
         """Return an opener of files, which lists the folder once if a file has been moved."""
         return Locator(self._settings.folder, self.input_name, self.list_folder, self._decompressor)
 
-    def warn_if_nothing_matches(self) -> None:
-        """Warn once in a run, because a mistyped pattern or prefix looks like an idle folder."""
-        if self.newest is None or self.newest.files or self._has_warned_of_no_match:
-            return
+    def report_if_no_files(self) -> bool:
+        """Return whether no file matches, and say so: a mistyped path looks like an idle folder."""
+        if self.newest is None or self.newest.files:
+            return False
         folder = self._settings.folder
         glob = self._settings.glob
         if glob == ALL_FILES and not folder.has_objects:
-            return
-        self._has_warned_of_no_match = True
+            if current_waits().is_service:
+                text = f"there is no file in {folder.location} yet. The job waits for one."
+                tell(f"Input {self.input_name}: {text}", logger)
+            return True
         argument = "" if words().has_flags else "pattern="
         suspect = "path or the pattern" if folder.has_objects else "pattern"
         text = (
@@ -135,3 +144,4 @@ class Lister:
             f" If one should, correct the {suspect}."
         )
         warn(NothingMatches(text))
+        return True

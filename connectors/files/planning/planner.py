@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple, NoReturn, Protocol
@@ -369,6 +369,7 @@ class Cutter:
     edits: Edits
     splits_compressed: bool = False
     surveys: Surveys | None = None
+    incomplete_paths: set[str] = field(default_factory=set)
     _misfits: int = 0
 
     def survey_whole(self, files: Iterable[tuple[FileId, Seen]]) -> bool:
@@ -530,6 +531,7 @@ class Cutter:
             f"{printable(path)} ends in the middle of its {kind} data, and will be read once it"
             " is complete. If nothing is writing it, replace it with an intact copy."
         )
+        self.incomplete_paths.add(path)
         self.notices.give(FileIncomplete, path, text)
 
     def _end(

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Sequence
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -35,7 +36,8 @@ from connectors.files.planning.surveys import Surveyor
 from connectors.files.settings import WIDEST_LIMITS, Settings
 from windowlog.errors import tell
 from windowlog.spark.tasks import is_cluster
-from windowlog.values import Bounds, Json, Plan
+from windowlog.values import Bounds, Json, Lag, Plan
+from windowlog.waiting import current_waits
 from windowlog.width import WindowLimits, with_usual_windows
 
 if TYPE_CHECKING:
@@ -109,6 +111,8 @@ class WindowPlanner:
         # The newest planner of new bytes, and the bounds that it was made for.
         self._last_planner: Planner | None = None
         self._last_bounds: Bounds | None = None
+        # The files that are quiet but cut off, and when each was first found so.
+        self._incomplete_since: dict[str, datetime] = {}
         self._surveyor = self._new_surveyor()
 
     def _new_surveyor(self) -> Surveyor | None:
@@ -206,6 +210,10 @@ class WindowPlanner:
             planner = self._new_planner(bounds, list_again=True)
             pieces = planner.plan(limits)
         planner.matches.tell_twins(pieces)
+        self._incomplete_since = {
+            path: self._incomplete_since.get(path) or self._settings.clock()
+            for path in planner.incomplete_paths
+        }
         edited_paths = [piece.path for piece in pieces if piece.replaces]
         if edited_paths:
             tell(f"Input {self._name}: changed, so read again whole: {named(edited_paths)}", logger)
@@ -235,7 +243,8 @@ class WindowPlanner:
             # No schema is inferred from files that are still being written.
             if not self.waits_for_first_files():
                 plan = completer.complete_plan(after, plan)
-        if self._scope.takes_all and not self._scope.waiting:
+        awaits_files = current_waits().is_service and not tree.files
+        if self._scope.takes_all and not self._scope.waiting and not awaits_files:
             completer.check_full_load(plan)
         return plan
 
@@ -335,7 +344,31 @@ class WindowPlanner:
         """Tell whether the file's last line may be read even if it has no terminator."""
         return self._tails.take and self._is_quiet(file)
 
-    def unread_bytes(self, bounds: Bounds) -> int:
+    def measure_lag(self, bounds: Bounds) -> Lag:
+        """Return the unread bytes, and what holds them back.
+
+        A file's times do not say when it arrived, because `mv` and `rsync` keep old ones. So the
+        run counts the seconds of ordinary data, from when it first saw it.
+        """
+        size_bytes = self._count_unread_bytes(bounds)
+        if not size_bytes:
+            return Lag(bytes=0, seconds=0.0)
+        if self._incomplete_since:
+            waited = self._settings.clock() - min(self._incomplete_since.values())
+            reason = (
+                f"The data of {named(sorted(self._incomplete_since))} is cut off. Finish the"
+                " upload, replace the file with an intact copy, or move it out of the folder."
+            )
+            return Lag(bytes=size_bytes, seconds=max(0.0, waited.total_seconds()), held_back=reason)
+        if self._scope.waiting:
+            reason = (
+                f"The next load waits until nothing writes to {named(self._scope.waiting)}."
+                " Let the writer finish, or have it write outside the folder."
+            )
+            return Lag(bytes=size_bytes, held_back=reason)
+        return Lag(bytes=size_bytes)
+
+    def _count_unread_bytes(self, bounds: Bounds) -> int:
         """Count the unread bytes of the files as they were listed."""
         if self._settings.scope != "new":
             return self._scope.unread_bytes(self.lister.recent_listing())
