@@ -8,30 +8,26 @@ from contextlib import contextmanager
 
 from windowed.components import Parts
 from windowlog.access.folders import check_all_folders, remember_folder
-from windowlog.caller import calling
 from windowlog.contracts import ReadsFiles, StateStore, Storage, has_ability
 from windowlog.contracts.asking import written_folders
 from windowlog.errors import FolderAway
 from windowlog.records import WINDOWS
 from windowlog.waiting import current_waits
-from windowlog.waits import Waits
 
 
 @contextmanager
-def needing_folders(waits: Waits) -> Iterator[None]:
-    """Raise FolderAway before the block, or in place of its error, if a folder is away.
+def blaming_folders() -> Iterator[None]:
+    """Raise FolderAway in place of the block's error if a folder is away.
 
     A folder that goes in the middle of a window causes errors of many kinds, also in Spark.
     """
-    with calling(waits=waits):
+    try:
+        yield
+    except FolderAway:
+        raise
+    except Exception:
         check_all_folders()
-        try:
-            yield
-        except FolderAway:
-            raise
-        except Exception:
-            check_all_folders()
-            raise
+        raise
 
 
 def watch_folders(parts: Parts) -> None:

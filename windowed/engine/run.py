@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from windowed.accounts import Account
 from windowed.components import error_name
+from windowed.engine.folders import blaming_folders, watch_folders
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Pace, Trigger
 from windowed.engine.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
@@ -235,7 +236,7 @@ class Run:
             self._duplicates_before = self.progress.duplicates
             loop.monitor = self._monitor
             try:
-                with opened_loop(loop), loop.working(), self._cut_short(loop):
+                with opened_loop(loop), loop.working(), blaming_folders(), self._cut_short(loop):
                     self._run_or_correct(loop)
                     away = loop.parts.is_mirror_away()
                 self.progress = replace(self.progress, mirror_away=away)
@@ -282,7 +283,7 @@ class Run:
             self._run_windows(loop)
             return
         except KitError as error:
-            if self._stop.is_set() or not loop.open_anew(error):
+            if self._stop.is_set() or error.outage or not loop.open_anew(error):
                 raise
         self._in_flight = None
         self._run_windows(loop)
@@ -298,6 +299,7 @@ class Run:
         while not self._stop.is_set():
             replayed = loop.replayed
             idle.begin_poll()
+            watch_folders(loop.parts)
             window = loop.next(cache.bounds)
             self._restarts.has_worked = True
             if window is None:
@@ -326,6 +328,7 @@ class Run:
 
         loop.work(window, make)
         self._update_progress(loop, window, fresh=fresh)
+        watch_folders(loop.parts)
 
     def _wait_for_more(
         self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod, pace: Pace
