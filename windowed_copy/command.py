@@ -21,6 +21,7 @@ from windowed.engine.run import forever
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowed.saved_copies import copy_name
+from windowed_copy.awaiting import await_job
 from windowed_copy.corrections import remove_start_over
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
@@ -233,7 +234,10 @@ def _copy_with_fallback(line: CommandLine, advisor: Advisor, listeners: list[Lis
 
 def _run_command(line: CommandLine, advisor: Advisor, listeners: list[Listener]) -> None:
     """Print the job, show what a start-over would delete, or save the job and run it."""
-    job = build_job(line)
+    may_wait = line.keeps_running and not (line.print or line.start_over)
+    job = await_job(line) if may_wait else build_job(line)
+    if job is None:
+        return
     pipeline = job.load_pipeline()
     if line.replace and not all(source.is_full for source in pipeline.parts.inputs.values()):
         tell(
