@@ -15,7 +15,7 @@ from typing import BinaryIO
 from uuid import uuid4
 
 from file_sink.filesystems.tree import Entry, Kind
-from windowlog.access.folders import check_folder, forget_folder
+from windowlog.access.folders import check_folders, forget_folder
 from windowlog.errors import (
     KitError,
     PreviousFailure,
@@ -181,7 +181,7 @@ class LocalTree:
             try:
                 mode = os.stat(path).st_mode
             except (FileNotFoundError, NotADirectoryError):
-                check_folder(path)
+                check_folders()
                 return None
         return "folder" if stat.S_ISDIR(mode) else "file"
 
@@ -192,13 +192,13 @@ class LocalTree:
                 with os.scandir(folder) as entries:
                     found = [entry for each in entries if (entry := _entry(each)) is not None]
             except FileNotFoundError:
-                check_folder(folder)
+                check_folders()
                 return []
         return sorted(found, key=lambda entry: entry.name)
 
     def make(self, folder: str, *, durable: bool = True) -> None:
         """Create a folder, and fsync its parents if `durable`."""
-        check_folder(folder)
+        check_folders()
         with self._explaining(folder, "creating it"):
             try:
                 os.mkdir(folder)
@@ -403,7 +403,7 @@ class LocalTree:
         self._disk.forget()
 
     def _missing(self, path: str) -> RecordNotFound:
-        check_folder(path)  # Callers take a missing file for the work of another driver.
+        check_folders()  # Callers take a missing file for the work of another driver.
         return RecordNotFound(name=os.path.basename(path), where=_above(path))
 
     @contextmanager

@@ -25,7 +25,7 @@ from pyarrow.parquet import ParquetWriter
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.text_lengths import fit_lengths
 from windowlog.access.buckets.in_tasks import open_store, reason_of
-from windowlog.access.folders import check_folder
+from windowlog.access.folders import check_folders
 from windowlog.rows import parquet, spill
 
 # Delta's own defaults for statistics. They are repeated for every file in each checkpoint.
@@ -123,7 +123,7 @@ class DeltaFiles:
         """Create a file, and return its size."""
         if self.login is None:
             full = os.path.join(self.root, path)
-            check_folder(self.root)
+            check_folders()
             os.makedirs(os.path.dirname(full), exist_ok=True)
             with open(full, "xb") as file:
                 fill(file)

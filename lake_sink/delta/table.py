@@ -60,7 +60,7 @@ from lake_sink.table import Change, Table
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets.in_tasks import reason_of, try_listing
 from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.access.folders import check_folder, forget_folder, remember_folder
+from windowlog.access.folders import check_folders, forget_folder, remember_folder
 from windowlog.contracts import ExecutorNeeds, SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.rows import parquet
@@ -214,7 +214,7 @@ class Delta(Table):
 
     def _newest(self) -> DeltaTable | None:
         if self._place.bucket is None and not os.path.isdir(os.path.join(self._place.url, _LOG)):
-            check_folder(self._place.url)
+            check_folders()
             return None  # deltalake would create the folder
         remember_folder(os.path.join(self._place.url, _LOG))
         if self._place.bucket is not None and self._may_be_silent:
@@ -235,7 +235,7 @@ class Delta(Table):
     def _call(self, work: Callable[..., object], /, *positional: Any, **named: Any) -> None:
         """Make a call of deltalake that is not a method of the table."""
         if (bucket := self._place.bucket) is None:
-            check_folder(self._place.url)
+            check_folders()
             work(*positional, **named)
         else:
             watch_deltalake(bucket).call(work, *positional, **named)

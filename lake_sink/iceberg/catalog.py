@@ -18,7 +18,7 @@ from sqlalchemy import Engine, event
 from lake_sink.iceberg.files import ARROW_IO
 from lake_sink.iceberg.watching import watch_server
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
-from windowlog.access.folders import check_folder, remember_folder
+from windowlog.access.folders import check_folders, remember_folder
 from windowlog.access.local_paths import (
     HOME,
     expand_path,
@@ -87,7 +87,7 @@ def ask_catalog(properties: Mapping[str, Any], request: Callable[[], _Answer]) -
         return watch_server("the Iceberg catalog", properties).call(request)
     # SQLite would create a missing file, and a database in memory belongs to its thread.
     path = os.path.abspath(uri.partition(":///")[2].partition("?")[0])
-    check_folder(path)
+    check_folders()
     remember_folder(path)
     return request()
 

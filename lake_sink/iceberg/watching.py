@@ -5,17 +5,23 @@ This also runs in Spark's tasks.
 
 from __future__ import annotations
 
+import atexit
+import ctypes
 import io
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 
-from windowlog.access.folders import check_folder
+from pyarrow import fs
+
+from windowlog.access.folders import check_folders
 from windowlog.access.transfers import Transfers
 from windowlog.redaction import redacted
 from windowlog.waiting import current_waits
 from windowlog.waits import ConnectionSilent, Stopped
+
+_Result = TypeVar("_Result")
 
 # Each call starts a thread, so the many small writes of Parquet and Avro are joined.
 _BUFFER_BYTES = 2**20
@@ -33,7 +39,30 @@ def watch_server(server: str, properties: Mapping[str, Any]) -> Transfers:
     timeout_s = max(own_s, current_waits().silence_timeout_s)
     # Only the name node knows the ports of the data nodes.
     addresses = None if server.startswith(("hdfs:", "viewfs:")) else tuple(properties.values())
-    return Transfers(server, addresses, timeout_s)
+    return _ArrowTransfers(server, addresses, timeout_s)
+
+
+class _ArrowTransfers(Transfers):
+    """Also keeps a call that was given up from delaying the end of the process."""
+
+    def call(self, work: Callable[..., _Result], /, *positional: Any, **named: Any) -> _Result:
+        try:
+            return super().call(work, *positional, **named)
+        except (ConnectionSilent, Stopped):
+            _exit_without_arrow()
+            raise
+
+
+def _exit_without_arrow() -> None:
+    """Skip Arrow's clean-up at exit, which waits for each request and all of its retries.
+
+    Python still finishes as usual. glibc then passes the exit status to `_exit`, before the
+    destructors of native libraries run.
+    """
+    system = ctypes.CDLL(None)
+    if hasattr(system, "on_exit") and hasattr(fs, "ensure_s3_finalized"):
+        atexit.unregister(fs.ensure_s3_finalized)
+        system.on_exit(system._exit, None)
 
 
 def call_storage(
@@ -61,8 +90,8 @@ def watch_io(file_io: Any) -> Any:
 
 
 def _new_file(properties: Mapping[str, Any], make: Callable[[str], Any], location: str) -> Any:
-    if path := local_path(location):
-        check_folder(path)  # Arrow would create it again.
+    if local_path(location):
+        check_folders()  # Arrow would create a missing one again.
         return make(location)
     transfers = _watch_storage(properties, location)
     return _RemoteFile(transfers.call(make, location), transfers)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from windowed.components import Parts
-from windowlog.access.folders import check_all_folders, remember_folder
+from windowlog.access.folders import check_folders, remember_folder
 from windowlog.contracts import ReadsFiles, StateStore, Storage, has_ability
 from windowlog.contracts.asking import written_folders
 from windowlog.errors import FolderAway
@@ -26,14 +26,14 @@ def blaming_folders() -> Iterator[None]:
     except FolderAway:
         raise
     except Exception:
-        check_all_folders()
+        check_folders()
         raise
 
 
 def watch_folders(parts: Parts) -> None:
     """Check the folders that a service has seen, and remember those that have appeared since."""
     if current_waits().is_service:
-        check_all_folders()
+        check_folders()
         # A target that is a single file may be taken away by its reader.
         for folder in filter(os.path.isdir, _list_folders(parts)):
             remember_folder(folder)

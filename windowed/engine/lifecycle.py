@@ -21,7 +21,7 @@ from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.refusals import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.run_errors import RedoUnfinished, TargetNotEmpty
-from windowlog.access.folders import check_all_folders
+from windowlog.access.folders import check_folders
 from windowlog.caller import words
 from windowlog.contracts import (
     InputContext,
@@ -73,7 +73,7 @@ def open_and_read(
     parts: Parts, run_id: str, spark: SparkSession | None = None, *, observes: bool = False
 ) -> Facts:
     """Open the log, the sinks and the state store, and read the facts. Creates nothing."""
-    check_all_folders()
+    check_folders()
     header = parts.log.open(parts.pipeline, run_id)
     open_sinks(parts, run_id, spark, observes=observes)
     if parts.store is not None:

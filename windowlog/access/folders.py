@@ -27,21 +27,18 @@ def forget_folder(path: str) -> None:
     """Note that the run itself deletes this folder, with all that is in it."""
     folders = current_waits().folders
     for known in list(folders):
-        if _contains(path, known):
+        if f"{known}/".startswith(f"{path}/"):
             folders.pop(known, None)
 
 
-def check_folder(path: str) -> None:
-    """Raise FolderAway if a remembered folder at, above or below this path is away."""
-    for known, mount in sorted(current_waits().folders.items()):
-        is_related = _contains(known, path) or _contains(path, known)
-        if is_related and (reason := _explain_absence(known, mount)):
-            raise FolderAway(path=known, reason=reason).may_be(Outage.MISSING)
+def check_folders() -> None:
+    """Raise FolderAway if any remembered folder is away.
 
-
-def check_all_folders() -> None:
-    """Raise FolderAway if any remembered folder is away."""
-    check_folder(os.sep)
+    Call it before you create a folder, and before you conclude anything from a missing file.
+    """
+    for path, mount in sorted(current_waits().folders.items()):
+        if reason := _explain_absence(path, mount):
+            raise FolderAway(path=path, reason=reason).may_be(Outage.MISSING)
 
 
 def _explain_absence(path: str, mount: str) -> str | None:
@@ -55,7 +52,3 @@ def _explain_absence(path: str, mount: str) -> str | None:
         reason = error.strerror
     # An unmounted share leaves its mount point behind as an ordinary folder.
     return reason if os.path.ismount(mount) else f"nothing is mounted at {mount}"
-
-
-def _contains(folder: str, path: str) -> bool:
-    return f"{path}{os.sep}".startswith(folder.rstrip(os.sep) + os.sep)

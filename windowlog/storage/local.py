@@ -10,7 +10,7 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from windowlog.access.folders import check_folder
+from windowlog.access.folders import check_folders
 from windowlog.access.local_paths import FILE_URL, check_local_path
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Storage
@@ -125,7 +125,7 @@ class Disk:
 
     def make_folders(self, folder: str) -> list[str]:
         """Create `folder` and its missing ancestors. Return those created, outermost first."""
-        check_folder(folder)
+        check_folders()
         # A folder that we had synced may have been deleted, so the cache is invalid.
         self._settled.clear()
         made: list[str] = []
@@ -250,7 +250,7 @@ class LocalStorage(Storage):
                 with open(path, "rb", buffering=0) as stream:
                     return stream.readall()
             except FileNotFoundError:
-                check_folder(self.folder)
+                check_folders()
                 raise RecordNotFound(name=name, where=self.folder) from None
 
     def create(self, name: str, data: bytes) -> None:
@@ -275,7 +275,7 @@ class LocalStorage(Storage):
                 with os.scandir(self.folder) as entries:
                     names = [entry.name for entry in entries if not entry.is_dir()]
             except FileNotFoundError:
-                check_folder(self.folder)
+                check_folders()
                 return []
         # Listing must change nothing, so the next `create` deletes these.
         self._leftovers = tuple(name for name in names if _TEMPORARY.fullmatch(name))

@@ -14,7 +14,7 @@ from connectors.files.filesystems.local import LocalFileSystem, link_to
 from connectors.files.filesystems.locator import Decompressor, Locator
 from connectors.files.filesystems.watching import Watcher
 from connectors.files.settings import Settings
-from windowlog.access.folders import check_folder
+from windowlog.access.folders import check_folders
 from windowlog.caller import words
 from windowlog.errors import BadArgument, tell, warn
 from windowlog.waiting import current_waits
@@ -84,7 +84,7 @@ class Lister:
             )
         finally:
             # A share that goes during the listing looks like a folder whose files were deleted.
-            check_folder(settings.folder.location)
+            check_folders()
         self._outputs.refuse_links(tree, self.input_name)
         return tree
 

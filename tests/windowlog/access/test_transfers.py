@@ -3,6 +3,7 @@
 import io
 import os
 import socket
+import subprocess
 import sys
 import threading
 import time
@@ -152,3 +153,38 @@ def test_traffic_with_another_server_is_no_sign_of_life(error):
 def test_a_read_timeout_is_read_as_obstore_does(text, seconds):
     login = {"bucket": "shop", "config": {}, "client": {"read_timeout": text}}
     assert watch_bucket(login).timeout_s == seconds
+
+
+STOPPED_UPLOAD = """
+import atexit, sys, threading
+from lake_sink.iceberg.files import arrow_io
+from windowlog.caller import calling
+from windowlog.waits import Stopped, Waits
+
+keys = {"s3.access-key-id": "any", "s3.secret-access-key": "any", "s3.region": "us-east-1"}
+files = arrow_io(keys | {"s3.endpoint": sys.argv[1], "s3.request-timeout": "3600"})
+atexit.register(print, "clean")
+stop = threading.Event()
+try:
+    with calling(waits=Waits(stop)):
+        file = files.new_output("s3://shop/file")
+        stop.set()
+        with file.create(overwrite=True) as stream:
+            stream.write(b"rows")
+except Stopped:
+    sys.exit(7)
+"""
+
+
+@pytest.mark.slow
+def test_a_process_ends_while_arrow_still_waits():
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        ended = subprocess.run(
+            [sys.executable, "-c", STOPPED_UPLOAD, f"http://127.0.0.1:{silent.getsockname()[1]}"],
+            env=os.environ | {"AWS_EC2_METADATA_DISABLED": "true"},
+            capture_output=True,
+            text=True,
+            timeout=60,
+            check=False,
+        )
+    assert (ended.returncode, ended.stdout, ended.stderr) == (7, "clean\n", "")
