@@ -43,7 +43,7 @@ _ADDRESS = re.compile(r"(?:(?:https?|socks\w*)://)?[^/\s]+:(\d{1,5})(?:[/?].*)?"
 _ADDRESS_VARIABLE = re.compile(r"(https?|all)_proxy|(aws|azure|google)_.*endpoint.*", re.IGNORECASE)
 _DESCRIPTORS = "/proc/self/fd"
 # tcpi_bytes_acked and tcpi_bytes_received in struct tcp_info.
-_TCP_INFO = struct.Struct("=120xQQ")
+_TCP_INFO = "=120xQQ"
 _END: Any = ...
 
 
@@ -137,7 +137,7 @@ def _count_bytes(ports: frozenset[int] | None) -> set[tuple[int, int, int]] | No
         info = _ask_kernel(system.getsockopt, descriptor, socket.IPPROTO_TCP, socket.TCP_INFO)
         if info is None:
             continue
-        sent, received = _TCP_INFO.unpack(info)
+        sent, received = struct.unpack(_TCP_INFO, info)
         if not sent and not received:
             return None  # Linux counts the handshake as a byte, but a sandbox's kernel may not.
         if received or sent >= _SENT_BYTES_MIN:
@@ -146,6 +146,6 @@ def _count_bytes(ports: frozenset[int] | None) -> set[tuple[int, int, int]] | No
 
 
 def _ask_kernel(function: Callable[..., int], *arguments: int) -> bytes | None:
-    answer = ctypes.create_string_buffer(_TCP_INFO.size)
-    length = ctypes.c_uint32(_TCP_INFO.size)
+    answer = ctypes.create_string_buffer(struct.calcsize(_TCP_INFO))
+    length = ctypes.c_uint32(len(answer))
     return None if function(*arguments, answer, ctypes.byref(length)) else answer.raw

@@ -12,14 +12,17 @@ from contextlib import closing, suppress
 import pytest
 
 from file_sink.filesystems.buckets import BucketTree
+from lake_sink.iceberg.files import arrow_io
 from tests.lake_sink.conftest import lake_on_s3  # noqa: F401 (a fixture)
 from tests.lake_sink.lakes import DeltaLake
 from tests.windowlog.storage.s3_world import objects
 from windowlog.access.buckets.client import _LentFile
-from windowlog.access.buckets.in_tasks import watch_bucket
+from windowlog.access.buckets.in_tasks import open_store, watch_bucket
+from windowlog.access.buckets.object_store import ObjectPlace
 from windowlog.access.transfers import Transfers
-from windowlog.caller import calling
+from windowlog.caller import calling, with_caller
 from windowlog.errors import KitError, Outage
+from windowlog.spark.shipping import pickled
 from windowlog.storage import ObjectStorage
 from windowlog.waits import ConnectionSilent, Stopped, Waits
 
@@ -188,3 +191,20 @@ def test_a_process_ends_while_arrow_still_waits():
             check=False,
         )
     assert (ended.returncode, ended.stdout, ended.stderr) == (7, "clean\n", "")
+
+
+def test_a_task_without_the_kit_can_upload(link, s3, on_s3, tmp_path):
+    place = ObjectPlace(on_s3)
+    login, key, data = place.login(), place.key, os.urandom(20 * PIECE_BYTES)
+    properties = {f"s3.{k.replace('_', '-')}": value for k, value in s3.storage_options.items()}
+    link.pause_s = 0.02
+
+    def task():
+        open_store(login).put(f"{key}/a", io.BytesIO(data))
+        for location in (f"{on_s3}/b", "local"):
+            with with_caller(arrow_io)(properties).new_output(location).create() as stream:
+                stream.write(data)
+
+    program = "import pickle, sys; sys.modules['windowlog'] = None; pickle.load(sys.stdin.buffer)()"
+    subprocess.run([sys.executable, "-c", program], input=pickled(task), cwd=tmp_path, check=True)
+    assert objects(s3, on_s3) == {"a": data, "b": data}
