@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from windowlog.declarations import Location, TargetDeclaration
+from windowlog.declarations import Call, Location, TargetDeclaration
+from windowlog.declarations.options import select_access_options
 from windowlog.declarations.places import split_words
 
 
@@ -29,3 +30,10 @@ class LakeTarget(TargetDeclaration):
             " target, as its files also hold deleted rows. Export its rows to plain files, or"
             " select other files with a quoted glob."
         )
+
+
+def select_shared_options(sink_call: Call) -> dict[str, Any]:
+    """Return the target's options that also hold for its table of rejects."""
+    options = sink_call.options
+    upkeep = {name: options[name] for name in ("upkeep", "retention_s") if name in options}
+    return select_access_options(options) | upkeep

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from windowlog.caller import words
 from windowlog.errors import KitError, KitWarning
+from windowlog.words import Fix
 
 
 class TableUnsuitable(KitError):
@@ -59,10 +60,12 @@ class LongHistory(KitWarning):
     @classmethod
     def of(cls, table: str, count: int) -> LongHistory:
         """Build the warning for a table with this many snapshots."""
+        one_hour = words().passing(Fix("keep one hour", target={"retention_s": 3600}))
         return cls(
             f"{table} has {count:,} snapshots. Each commit rewrites their list, so commits get"
-            " slower. Run Iceberg's expire_snapshots regularly. It keeps what the table's property"
-            " history.expire.max-snapshot-age-ms says, by default 5 days. See docs/lake.md."
+            f" slower. With {one_hour}, this job expires them after an hour. That sets the table's"
+            " property history.expire.max-snapshot-age-ms, by default 5 days, which Iceberg's"
+            " expire_snapshots also follows. See docs/lake.md."
         )
 
 

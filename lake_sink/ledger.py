@@ -20,6 +20,8 @@ KEY = re.compile(r"windowed/[^/]+/[^/]+")
 ROWS_IN = "windowed.rows-in"
 # The property of a table that a pipeline without a transform has created.
 BY_COPY = "windowed.created-by-copy"
+# This property has the key of the copy that has created the table, and that cleans it up.
+UPKEEP_BY = "windowed.upkeep-by"
 # The name of the plan in a window of a batch job.
 BATCH_JOB = "write_once"
 # A Delta table has the entries' files in this folder.

@@ -44,6 +44,7 @@ from lake_sink.rows.evolving import changed_fields, known_type
 from lake_sink.rows.fitting import Fitting
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
+from lake_sink.upkeep import Upkeep, UpkeepOptions
 from windowlog.caller import words
 from windowlog.contracts import ProposedChange, SinkContext
 from windowlog.errors import (
@@ -100,7 +101,7 @@ class Options:
 
     load: str
     evolve: str | None
-    compact_every: int | None
+    upkeep: UpkeepOptions
     patience_s: float
     other_rows: str | None = None
 
@@ -137,7 +138,7 @@ class Run:
         self.sweeper: Sweeper | None = None
         self._where = where
         self._options = options
-        self._is_compaction_due = False
+        self.upkeep = Upkeep(where, options.upkeep, self._forget_version)
         self._is_loaded = False
         self._schema: pyarrow.Schema | None = None
         self._layout: object = None
@@ -179,6 +180,7 @@ class Run:
         except NeedsSpark as error:
             table = self._through_spark(self.table.context, error)
             logger.info("%s is written through Spark: %s", self._where, error.values["reason"])
+        self.upkeep.tell_of_spark(self.table)
         staged = self._staged
         self.abandon()
         self.table.close()
@@ -194,6 +196,9 @@ class Run:
         self._is_loaded = False
         self.patiently(self.table.load)
         self._is_loaded = True
+
+    def _forget_version(self) -> None:
+        self._is_loaded = False
 
     def loaded(self) -> Table:
         """Return the table as it was last seen. A commit finds out whether that is outdated."""
@@ -256,6 +261,7 @@ class Run:
             self._is_loaded = False
             self.patiently(lambda: self._create(columns))
             self.load()
+            self.upkeep.tell_of_new_table(table)
         if self.patiently(lambda: self._following.renewed(stored)):
             self._is_loaded = False
             self.patiently(lambda: self._renew(stored))
@@ -597,6 +603,7 @@ class Run:
             return False
 
         before = self.table.columns
+        previous_entry = self.table.entry
         with self._naming(window):
             held = window.held_by(identity, context.run_id)
             self.commit(follows, held, change, is_window=True, claiming=self.owners.claim_window)
@@ -607,8 +614,7 @@ class Run:
         self.row_count = self.table.written_count if change.row_count is None else change.row_count
         self.abandon()
         self._previewed = None
-        every = self._options.compact_every
-        self._is_compaction_due |= every is not None and window.id % every == 0
+        self.upkeep.note_window(previous_entry, self.table.entry)
 
     def survey(self) -> Target:
         """Describe the table and its writers, as of the version that was last seen."""
@@ -667,21 +673,6 @@ class Run:
         self.load()
         if not keeps_rows and self.patiently(self.table.has_rows):
             self.either_way(empty)
-
-    def compact_if_due(self) -> None:
-        """Join small files. A failure changes no rows, so the run goes on with a warning."""
-        if not self._is_compaction_due:
-            return
-        self._is_compaction_due = self._is_loaded = False
-        try:
-            self.table.load()
-            self.table.compact()
-        except KitWarning:
-            raise
-        except Exception as error:  # noqa: BLE001 (each catalog and storage has its own)
-            known = error if isinstance(error, KitError) else self.table.explain(error)
-            message = "The small files of %s were not joined, and will be tried again later: %s"
-            logger.warning(message, self._where, known.values.get("reason", known))
 
     def commit(
         self,

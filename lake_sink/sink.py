@@ -23,6 +23,7 @@ from lake_sink.rows.modes import Mode
 from lake_sink.run import Options, Run
 from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
+from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
 from windowlog.contracts import (
@@ -100,16 +101,13 @@ class LakeSink(
     lacks = Special.UNFIT | Special.INFINITE_TIME
 
     def __init__(self, name: str, where: str, mode: Mode, options: Options) -> None:
-        load, every = options.load, options.compact_every
+        load = options.load
         check_choice("load", load, LOADS)
         if options.evolve is not None:
             check_choice("evolve", options.evolve, ("fail", "add_columns", "widen"))
         if load == "executors" and mode.merges:
             allowed = f"mode={mode.name!r} chooses by itself when tasks merge. Remove load="
             raise BadArgument(argument="load", value=load, allowed=allowed)
-        if every is not None and (type(every) is not int or every < 1):
-            allowed = "Pass a number of windows, such as 100, or None"
-            raise BadArgument(argument="compact_every", value=every, allowed=allowed)
         check_seconds("patience_s", options.patience_s)
         check_other_rows(options.other_rows)
         self._name, self._where = name, where
@@ -310,9 +308,9 @@ class LakeSink(
             self._run.abandon()
 
     def committed(self, window_id: int) -> None:
-        """Join small files if that is due. `hold` has made the rows visible."""
+        """Compact and clean up if that is due. `hold` has made the rows visible."""
         if self._run is not None and self._run.failure is None:
-            self._run.compact_if_due()
+            self._run.upkeep.work_if_due(self._run.table)
 
     def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
         """Yield the table's newest rows if the mode is `apply_changes`."""
@@ -391,6 +389,19 @@ def refuse_for_named_table(**given: object) -> None:
             )
             shown = type(value) if isinstance(value, Mapping) else value
             raise BadArgument(argument=argument, value=shown, allowed=allowed)
+
+
+def refuse_upkeep_of_named_table(options: UpkeepOptions) -> None:
+    """Refuse to clean up through Spark, whose commands cannot spare the files of other writers."""
+    if options.is_asked:
+        argument = "upkeep" if options.upkeep else "retention_s"
+        allowed = (
+            "The sink does not clean up a table of Spark's catalogs. Schedule that yourself, and"
+            f" remove {argument}="
+        )
+        raise BadArgument(
+            argument=argument, value=options.upkeep or options.retention_s, allowed=allowed
+        )
 
 
 def require(table: str, package: str, *, extra: str) -> None:

@@ -10,6 +10,7 @@ from typing import Any, ClassVar
 
 import pyarrow
 
+from lake_sink.cleaner import Cleaner
 from lake_sink.ledger import Entry, ledger_key
 from lake_sink.rows.columns import conform
 from lake_sink.rows.modes import Mode
@@ -280,6 +281,10 @@ class Table(ABC):
     @abstractmethod
     def compact(self) -> None:
         """Join small data files in a commit that changes neither rows nor the ledger."""
+
+    def cleaner(self) -> Cleaner | None:
+        """Return this version's cleaner without a request, or None if the back end has none."""
+        return None
 
     @abstractmethod
     def explain(self, error: Exception) -> KitError:

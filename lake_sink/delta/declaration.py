@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from lake_sink.declaration import LakeTarget
+from lake_sink.declaration import LakeTarget, select_shared_options
 from windowlog.declarations import Call, CopyRequest, Frames, LocalPath, Location
-from windowlog.declarations.options import select_access_options
 from windowlog.declarations.places import name_rejects_folder, parse_local_path
 from windowlog.declarations.table_targets import WRITE_FLAGS, build_write_options
 
@@ -29,4 +28,4 @@ class DeltaTarget(LakeTarget):
         folder = name_rejects_folder(target.place.rstrip("/"))
         if folder is None:
             return None
-        return Call(sink_call.function, (folder,), select_access_options(sink_call.options))
+        return Call(sink_call.function, (folder,), select_shared_options(sink_call))

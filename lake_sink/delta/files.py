@@ -80,6 +80,7 @@ class DeltaFiles:
     root: str
     partition_by: Sequence[str]
     login: Mapping[str, Any] | None = field(repr=False)
+    mark: str
     # The driver repeats requests under the pipeline's policy, and tasks leave it to the client.
     retries: int = 3
 
@@ -114,7 +115,7 @@ class DeltaFiles:
     ) -> dict[str, Any]:
         """Store a Parquet file under a new name, with statistics of the columns in `indexed`."""
         folders = [_folder(name, text) for name, text in partition.items()]
-        path = "/".join([*folders, f"part-{uuid.uuid4()}.snappy.parquet"])
+        path = "/".join([*folders, f"part-{uuid.uuid4()}-{self.mark}.snappy.parquet"])
         action = {"path": path, "size": self._put(path, fill), "partition_values": partition}
         action |= {"modification_time": int(time.time() * 1000), "data_change": True}
         return action | {"stats": _statistics(indexed)}

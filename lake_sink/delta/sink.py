@@ -15,11 +15,13 @@ from lake_sink.sink import (
     LakeSink,
     name_parts,
     refuse_for_named_table,
+    refuse_upkeep_of_named_table,
     require,
     required_session,
     text_properties,
 )
 from lake_sink.table import Table
+from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
 from windowlog.access.local_paths import (
     check_local_path,
@@ -65,7 +67,11 @@ class DeltaSink(LakeSink, WritesFiles):
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
             Default: "fail", but a table that a copy has created follows its source.
-        compact_every: Join small data files after every so many windows. Default: never.
+        compact_every: Join small data files after every so many windows. Default: see `upkeep`.
+        upkeep: Whether to join small files, and to delete this sink's old files and the table's
+            history after the retention. Default: only in a table that this copy has created.
+        retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
+            and makes True the default of `upkeep`. Default: the table's own, or else 7 days.
         storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
             Default: those in the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
@@ -104,6 +110,8 @@ class DeltaSink(LakeSink, WritesFiles):
         load: str = "auto",
         evolve: str | None = None,
         compact_every: int | None = None,
+        upkeep: bool | None = None,
+        retention_s: int | None = None,
         storage_options: Mapping[str, object] | None = None,
         patience_s: float = PATIENCE_S,
         other_rows: str | None = None,
@@ -127,7 +135,10 @@ class DeltaSink(LakeSink, WritesFiles):
             by=by,
             allow_empty=allow_empty,
         )
-        options = Options(load, evolve, compact_every, patience_s, other_rows)
+        upkeep_options = UpkeepOptions(upkeep, retention_s, compact_every)
+        if self._parts:
+            refuse_upkeep_of_named_table(upkeep_options)
+        options = Options(load, evolve, upkeep_options, patience_s, other_rows)
         super().__init__(name, f"Delta table {self._url}", checked, options)
         self._partition_by = column_names("partition_by", partition_by)
         self._properties = text_properties("properties", properties)
@@ -167,7 +178,8 @@ class DeltaSink(LakeSink, WritesFiles):
         else:
             storage = LocalStorage(self._url)
         place = DeltaPlace(self._url, bucket, storage)
-        return Delta(context, self._mode, place, self._partition_by, self._properties)
+        properties = self._options.upkeep.new_properties(context) | self._properties
+        return Delta(context, self._mode, place, self._partition_by, properties)
 
     def _in_spark(self, context: SinkContext, spark: Any, cause: NeedsSpark) -> Table | None:
         from lake_sink.delta.spark import DeltaInSpark

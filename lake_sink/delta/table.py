@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
+from operator import methodcaller
 from typing import Any
 from urllib.parse import unquote
 from uuid import uuid4
@@ -28,8 +29,10 @@ from deltalake import (
 from deltalake.exceptions import CommitFailedError, TableNotFoundError
 from deltalake.transaction import AddAction, RemoveAction
 
+from lake_sink.cleaner import until_stopped
 from lake_sink.delta import merge as delta_merge
 from lake_sink.delta import stored as delta_stored
+from lake_sink.delta.cleaner import DeltaCleaner
 from lake_sink.delta.features import columns_in, expressions, missing_features
 from lake_sink.delta.files import DeltaFiles, TaskBucket, can_partition, check_partition_values
 from lake_sink.delta.ledger import DeltaLedger, after_restores, is_taken_over
@@ -51,6 +54,7 @@ from lake_sink.errors import (
     TableUnsuitable,
 )
 from lake_sink.ledger import BY_COPY, FOLDER, Entry
+from lake_sink.marks import Mark
 from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, find_field
 from lake_sink.rows.evolving import changed_fields, typed_paths
 from lake_sink.rows.merge import merged
@@ -468,10 +472,14 @@ class Delta(Table):
     def _files(self) -> DeltaFiles:
         assert self._table is not None
         partition_by = self._table.metadata().partition_columns
+        mark = str(self._mark(self._table))
         if (bucket := self._place.bucket) is None:
-            return DeltaFiles(self._place.url, partition_by, None)
+            return DeltaFiles(self._place.url, partition_by, None, mark)
         self._file_login |= bucket.login()
-        return DeltaFiles(bucket.key, partition_by, self._file_login)
+        return DeltaFiles(bucket.key, partition_by, self._file_login, mark)
+
+    def _mark(self, table: DeltaTable) -> Mark:
+        return Mark.of(self.key, table.metadata().id, table.version())
 
     def executor_needs(self) -> ExecutorNeeds:
         """Return the folder or the bucket. Tasks do not use deltalake."""
@@ -541,13 +549,24 @@ class Delta(Table):
 
     def discard(self, files: Sequence[Any]) -> None:
         """Delete data files."""
+        self._delete_files([file["path"] for file in files])
+
+    def _delete_files(self, paths: Sequence[str]) -> None:
+        """Delete one by one, because some stores end a bulk request at the first missing file."""
         bucket = self._place.bucket
-        if bucket is None:
-            for file in files:
-                os.remove(os.path.join(self._place.url, file["path"]))
-        elif files:
-            keys = [f"{bucket.key}/{file['path']}".lstrip("/") for file in files]
-            bucket.request("deleting staged files", lambda store: store.delete(keys))
+        for path in paths:
+            with suppress(FileNotFoundError):
+                if bucket is None:
+                    os.remove(os.path.join(self._place.url, path))
+                else:
+                    key = f"{bucket.key}/{path}".lstrip("/")
+                    bucket.request(f"deleting {key}", methodcaller("delete", key))
+
+    def cleaner(self) -> DeltaCleaner | None:
+        """Return the cleaner once the table exists."""
+        if (table := self._table) is None:
+            return None
+        return DeltaCleaner(table, self._mark(table), self._read_commit, self._delete_files)
 
     # ------------------------------------------------------------------------
     # Committing
@@ -739,7 +758,7 @@ class Delta(Table):
         columns = pyarrow.schema(f for f in self.columns if f.name not in partition_by)
         small = filter(delta_stored.is_joinable, stored_files(add_actions(table), self.columns))
         ours = [file for file in small if file.path not in self._foreign]
-        for batch in delta_stored.batches_to_join(ours):
+        for batch in until_stopped(delta_stored.batches_to_join(ours)):
             parts = Spill()
             for file in batch:
                 with self._reader.opened(file) as stored:
@@ -762,6 +781,7 @@ class Delta(Table):
         added, removed = [new for new, _ in listed], [file for _, old in listed for file in old]
         self.check_files(added)
         self._commit_file(table, partial(delta_stored.moving_commit, removed, added), added)
+        self._rewritable -= {self._uri(table, file.path) for file in removed}
 
     def _commit_file(
         self, table: DeltaTable, encode: Callable[[bytes | None], bytes], added: Sequence[Any] = ()

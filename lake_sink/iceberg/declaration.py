@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from lake_sink.declaration import LakeTarget
+from lake_sink.declaration import LakeTarget, select_shared_options
 from windowlog.declarations import Call, CopyRequest, Frames, Location
-from windowlog.declarations.options import select_access_options
 from windowlog.declarations.table_targets import (
     WRITE_FLAGS,
     build_write_options,
@@ -30,5 +29,5 @@ class IcebergTarget(LakeTarget):
 
     def build_rejects_sink(self, target: Location, sink_call: Call) -> Call:
         """Return the sink of a second table in the same catalog."""
-        options = {"table": name_rejects_table(target), **select_access_options(sink_call.options)}
+        options = {"table": name_rejects_table(target), **select_shared_options(sink_call)}
         return Call(sink_call.function, options=options)

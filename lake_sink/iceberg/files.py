@@ -46,6 +46,7 @@ class IcebergFiles:
 
     metadata: str
     io_properties: Mapping[str, Any] = field(repr=False)
+    mark: str
 
     def __call__(self, rows: pyarrow.Table) -> list[Any]:
         """Write files with random names, and return pyiceberg's description of each."""
@@ -67,7 +68,10 @@ class IcebergFiles:
             else:
                 by_id = ById(metadata.schema().name_mapping.root)
                 part = map_slices(partial(by_id.table, columns=columns), part)
-            return [_write(metadata, schema, io, values, p, target) for p in slices(part, target)]
+            return [
+                _write(metadata, schema, io, values, some, self._new_name(some, target))
+                for some in slices(part, target)
+            ]
 
         def values_of(some: pyarrow.Table) -> list[Any]:
             return [_partition_values(f, metadata.schema(), some) for f in metadata.spec().fields]
@@ -75,6 +79,10 @@ class IcebergFiles:
         partitions = parquet.partitions(rows, values_of)
         written = ExecutorFactory.get_or_create().map(with_caller(write), partitions)
         return [file for files in written for file in files]
+
+    def _new_name(self, rows: pyarrow.Table, target_bytes: int) -> str:
+        is_full = 2 * rows.nbytes >= min(target_bytes, FILE_BYTES)
+        return f"{uuid.uuid4()}-{self.mark}{FULL if is_full else '.parquet'}"
 
 
 def plain(columns: pyarrow.Schema) -> pyarrow.Schema:
@@ -90,13 +98,12 @@ def plain(columns: pyarrow.Schema) -> pyarrow.Schema:
 
 
 def _write(
-    metadata: Any, schema: Any, io: Any, values: Sequence[Any], rows: pyarrow.Table, target: int
+    metadata: Any, schema: Any, io: Any, values: Sequence[Any], rows: pyarrow.Table, name: str
 ) -> Any:
     from pyiceberg.io.pyarrow import ParquetFormatWriter
     from pyiceberg.manifest import DataFile, DataFileContent, FileFormat
     from pyiceberg.typedef import Record
 
-    name = f"{uuid.uuid4()}{FULL if 2 * rows.nbytes >= min(target, FILE_BYTES) else '.parquet'}"
     output = io.new_output(_location(metadata, name, values))
     properties = dict(metadata.properties)
     if any(map(_has_far_dates, rows.columns)):  # pyiceberg makes Python's dates of the bounds

@@ -5,13 +5,15 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterator, Mapping
+from itertools import pairwise
 
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
 from lake_sink.ledger import KEY, ROWS_IN, Entry
 
-_AGE, _COUNT = "history.expire.max-snapshot-age-ms", "history.expire.min-snapshots-to-keep"
+MAX_AGE = "history.expire.max-snapshot-age-ms"
+_COUNT = "history.expire.min-snapshots-to-keep"
 _ICEBERG_AGE_MS = 5 * 86_400_000
 # After a restart, these writers follow the parents of the current snapshot to find their last one.
 _STREAM = re.compile(r"spark\.sql\.streaming\.|flink\.|kafka\.connect\.")
@@ -54,17 +56,43 @@ def after_rollbacks(metadata: TableMetadata, stored: Entry) -> Entry | None:
     return stored if oldest and (oldest.sequence_number or 0) > stored.version else None
 
 
+def may_delete(metadata: TableMetadata) -> bool:
+    """Tell whether the table allows a clean-up. One that shares its files forbids it."""
+    return bool(metadata.properties.get("gc.enabled", "true").lower() == "true")
+
+
+def retention_ms(metadata: TableMetadata) -> int:
+    """Return for how long the branch main keeps its snapshots."""
+    main = metadata.refs.get("main")
+    own_ms = main.max_snapshot_age_ms if main else None
+    return own_ms or int(metadata.properties.get(MAX_AGE, _ICEBERG_AGE_MS))
+
+
+def past_retention(metadata: TableMetadata) -> list[int]:
+    """Return the kit's snapshots that nobody relies on, and that the retention does not cover.
+
+    The time counts from when a snapshot was replaced. Otherwise the first window after a long pause
+    would delete the files that a query is still reading.
+    """
+    before_ms = time.time() * 1000 - retention_ms(metadata)
+    kept = {each.snapshot_id for each in metadata.snapshots if each.timestamp_ms > before_ms}
+    for replaced, successor in pairwise(metadata.snapshot_log):
+        if successor.timestamp_ms > before_ms:
+            kept.add(replaced.snapshot_id)
+    return [snapshot_id for snapshot_id in expired(metadata, 1) if snapshot_id not in kept]
+
+
 def expired(metadata: TableMetadata, keep: int | None) -> list[int]:
     """Return the kit's snapshots before its newest `keep`, except those that others rely on."""
-    if keep is None or metadata.properties.get("gc.enabled", "true").lower() != "true":
+    if keep is None or not may_delete(metadata):
         return []
     history = _ancestors(metadata, metadata.current_snapshot_id)
     on_main = {each.snapshot_id for each in history}
-    before_ms = time.time() * 1000 - int(metadata.properties.get(_AGE, _ICEBERG_AGE_MS))
+    before_ms = time.time() * 1000 - int(metadata.properties.get(MAX_AGE, _ICEBERG_AGE_MS))
     ours = [each for each in metadata.snapshots if any(map(KEY.fullmatch, summary(each)))]
     kept = {*_kept_by_refs(metadata), *_kept_for_streams(metadata, before_ms)}
     # What a rollback or an earlier gap has cut off is kept only for an age that the table sets.
-    if _AGE in metadata.properties:
+    if MAX_AGE in metadata.properties:
         kept |= {each.snapshot_id for each in ours if each.timestamp_ms > before_ms} - on_main
     old = sorted(ours, key=lambda each: each.sequence_number or 0)[:-keep]
     return [each.snapshot_id for each in old if each.snapshot_id not in kept]
@@ -77,7 +105,7 @@ def _kept_by_refs(metadata: TableMetadata) -> Iterator[int]:
         yield ref.snapshot_id
         if ref.snapshot_ref_type == "branch":
             default_ms = 0 if name == "main" else _ICEBERG_AGE_MS
-            age_ms = ref.max_snapshot_age_ms or int(properties.get(_AGE, default_ms))
+            age_ms = ref.max_snapshot_age_ms or int(properties.get(MAX_AGE, default_ms))
             count = ref.min_snapshots_to_keep or int(properties.get(_COUNT, 1))
             for number, each in enumerate(_ancestors(metadata, ref.snapshot_id)):
                 if number < count or each.timestamp_ms > now_ms - age_ms:

@@ -15,11 +15,13 @@ from lake_sink.sink import (
     LakeSink,
     name_parts,
     refuse_for_named_table,
+    refuse_upkeep_of_named_table,
     require,
     required_session,
     text_properties,
 )
 from lake_sink.table import Table
+from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S
 from windowlog.access.local_paths import expand_table_path
 from windowlog.access.urls import refuse_unusable_url, shown_place
@@ -70,9 +72,13 @@ class IcebergSink(LakeSink, WritesFiles):
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
             Default: "fail", but a table that a copy has created follows its source.
-        compact_every: Join small data files after every so many windows. Default: never.
+        compact_every: Join small data files after every so many windows. Default: see `upkeep`.
+        upkeep: Whether to join small files, and to delete this sink's old files and the table's
+            history after the retention. Default: only in a table that this copy has created.
+        retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
+            and makes True the default of `upkeep`. Default: the table's own, or else 5 days.
         keep_snapshots: Expire the kit's earlier snapshots except so many, and except those that
-            the table's settings, branches and tags keep. Default: expire none.
+            the table's settings, branches and tags keep. Default: only `upkeep` expires any.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For "apply_changes" and "history", whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.
@@ -107,6 +113,8 @@ class IcebergSink(LakeSink, WritesFiles):
         load: str = "auto",
         evolve: str | None = None,
         compact_every: int | None = None,
+        upkeep: bool | None = None,
+        retention_s: int | None = None,
         keep_snapshots: int | None = None,
         patience_s: float = PATIENCE_S,
         other_rows: str | None = None,
@@ -133,7 +141,10 @@ class IcebergSink(LakeSink, WritesFiles):
         )
         # The ledger has the name without Spark's catalog, as pyiceberg knows it.
         short = ".".join(self._parts[len(self._parts) > 2 :]) or table
-        options = Options(load, evolve, compact_every, patience_s, other_rows)
+        upkeep_options = UpkeepOptions(upkeep, retention_s, compact_every)
+        if self._parts:
+            refuse_upkeep_of_named_table(upkeep_options)
+        options = Options(load, evolve, upkeep_options, patience_s, other_rows)
         super().__init__(f"Iceberg table {short}", f"Iceberg table {table}", checked, options)
         self._catalog = {} if catalog is None else _checked_catalog(catalog)
         self._table = table
@@ -181,7 +192,8 @@ class IcebergSink(LakeSink, WritesFiles):
 
         catalog = self._catalog
         connect = partial(open_catalog, catalog) if isinstance(catalog, dict) else lambda: catalog
-        settings = Settings(self._table, self._partition_by, self._properties, self._keep_snapshots)
+        properties = self._options.upkeep.new_properties(context) | self._properties
+        settings = Settings(self._table, self._partition_by, properties, self._keep_snapshots)
         return Iceberg(
             context, self._mode, settings, connect, owns_catalog=isinstance(catalog, dict)
         )

@@ -31,7 +31,10 @@ from pyiceberg.table.snapshots import (
 )
 
 from lake_sink.errors import NeedsSpark
+from lake_sink.marks import Mark, read_mark
 
+# In a snapshot's summary, this is the lowest version in the marks of the files that it adds.
+FILES_FROM = "windowed.files-from"
 # Each append adds a manifest. So many small ones are merged into one.
 _MERGE_COUNT = 16
 # A manifest with so many files is not merged again, which keeps a merge in Python short.
@@ -47,7 +50,8 @@ def needs_spark(table: Table, reason: str) -> NeedsSpark:
 class NextSnapshot:
     """The files that one commit adds to the table's current snapshot, and those that it removes."""
 
-    def __init__(self, table: Table) -> None:
+    def __init__(self, table: Table, mark: Mark) -> None:
+        self._mark = mark
         self.added: list[DataFile] = []
         self._removed: dict[str, DataFile] = {}
         self._table, self._metadata = table, table.metadata
@@ -88,7 +92,7 @@ class NextSnapshot:
         """Write the manifests and their list, and return the snapshot for a commit."""
         manifests, sequence = list(self._next_manifests()), self._metadata.next_sequence_number()
         parent_id = None if self._parent is None else self._parent.snapshot_id
-        output = self._output(f"snap-{self._id}-0-{uuid.uuid4()}.avro")
+        output = self._output(f"snap-{self._id}-0-{uuid.uuid4()}-{self._mark}.avro")
         with write_manifest_list(
             2, output, self._id, parent_id, sequence, self._compression
         ) as writer:
@@ -110,6 +114,9 @@ class NextSnapshot:
             metrics.add_file(file)
         for file in self._removed.values():
             metrics.remove_file(file)
+        marks = [self._mark, *(read_mark(file.file_path) for file in self.added)]
+        first = min(mark.version for mark in marks if mark is not None)
+        properties = {**properties, FILES_FROM: str(first)}
         changes = Summary(Operation.OVERWRITE, **metrics.to_dict(), **properties)
         totals = update_snapshot_summaries(changes, self._parent.summary if self._parent else None)
         operation = Operation.APPEND
@@ -146,7 +153,7 @@ class NextSnapshot:
         self, spec_id: int, added: Sequence[DataFile], entries: Sequence[ManifestEntry]
     ) -> ManifestFile:
         spec, schema = self._metadata.specs()[spec_id], self._schema_of(spec_id)
-        output = self._output(f"{uuid.uuid4()}-m0.avro")
+        output = self._output(f"{uuid.uuid4()}-{self._mark}-m0.avro")
         with write_manifest(2, spec, schema, output, self._id, self._compression) as writer:
             for file in added:
                 status = ManifestEntryStatus.ADDED

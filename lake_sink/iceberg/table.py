@@ -28,15 +28,18 @@ from pyiceberg.table import update
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
+from lake_sink.cleaner import until_stopped
 from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUnsuitable
 from lake_sink.iceberg import history
 from lake_sink.iceberg.catalog import ask_catalog, undoing_failed_commits
+from lake_sink.iceberg.cleaner import IcebergCleaner
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.iceberg.watching import local_path
 from lake_sink.ledger import BY_COPY, KEY, Entry
+from lake_sink.marks import Mark
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
@@ -236,7 +239,7 @@ class Iceberg(Table):
 
     def read(self, names: Sequence[str], keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
         """Read the files of the current snapshot."""
-        return StoredRows(self._loaded, NextSnapshot(self._loaded)).read(names, keys)
+        return StoredRows(self._loaded, self._next_snapshot()).read(names, keys)
 
     # ------------------------------------------------------------------------
     # Columns
@@ -385,7 +388,11 @@ class Iceberg(Table):
             **{name: [] for name in ("snapshots", "snapshot_log", "metadata_log")},
         }
         metadata = table.metadata.model_copy(update=present)
-        return IcebergFiles(metadata.model_dump_json(), self._io_properties)
+        return IcebergFiles(metadata.model_dump_json(), self._io_properties, str(self._mark()))
+
+    def _mark(self) -> Mark:
+        metadata = self._loaded.metadata
+        return Mark.of(self.key, metadata.table_uuid, metadata.next_sequence_number() - 1)
 
     def executor_needs(self) -> ExecutorNeeds:
         """Return the table's storage, or the warehouse until there is a table."""
@@ -418,7 +425,7 @@ class Iceberg(Table):
 
     def task_files(self, keys: pyarrow.Table) -> list[StoredFile] | None:
         """Read the manifests of the current snapshot."""
-        self._listed = self._listed or NextSnapshot(self._loaded)
+        self._listed = self._listed or self._next_snapshot()
         return StoredRows(self._loaded, self._listed).task_files(keys)
 
     def file_access(self) -> FileAccess:
@@ -458,10 +465,13 @@ class Iceberg(Table):
             table.metadata = metadata
         self._publish(snapshot, *retyping, update.SetPropertiesUpdate(updates=ledger))
 
+    def _next_snapshot(self) -> NextSnapshot:
+        return NextSnapshot(self._loaded, self._mark())
+
     def _snapshot(self, change: Change) -> NextSnapshot:
         listed = self._listed if change.columns is None else None
         self._listed = None
-        snapshot = listed or NextSnapshot(self._loaded)
+        snapshot = listed or self._next_snapshot()
         snapshot.added += change.files
         if change.removed:
             snapshot.remove_paths({file.path for file in change.removed})
@@ -478,15 +488,21 @@ class Iceberg(Table):
         """Join small files. Any commit in the meantime, such as a delete, makes this one fail."""
         if self.entry is None or self.columns is None:
             return
-        snapshot = NextSnapshot(self._loaded)
+        snapshot = self._next_snapshot()
         stored = StoredRows(self._loaded, snapshot)
-        for entries in stored.small_files():
+        for entries in until_stopped(stored.small_files()):
             snapshot.added += self.written(stored.taken(entries))
         if snapshot.added:
             self._publish(snapshot.write({self.key: self.entry.encode()}, keeps_rows=True))
 
+    def cleaner(self) -> IcebergCleaner | None:
+        """Return the cleaner once the table exists."""
+        if self._table is None:
+            return None
+        return IcebergCleaner(self._table, self._mark(), self._commit_updates)
+
     def _publish(self, snapshot: Snapshot, *more: Any) -> None:
-        table, metadata = self._loaded, self._loaded.metadata
+        metadata = self._loaded.metadata
         # The branch keeps its retention only if the update repeats it.
         main = metadata.refs["main"].model_dump() if "main" in metadata.refs else {}
         head = main | {"ref-name": "main", "type": "branch", "snapshot-id": snapshot.snapshot_id}
@@ -497,8 +513,16 @@ class Iceberg(Table):
         ]
         if expired := history.expired(metadata, self._settings.keep_snapshots):
             updates.append(update.RemoveSnapshotsUpdate.model_validate({"snapshot-ids": expired}))
-        conditions = _conditions(metadata)
-        is_stale = expired or time.monotonic() > self._seen_at + _FRESH_S
+        self._commit_updates(updates)
+        if (count := len(self._loaded.snapshots())) >= LongHistory.FROM and not self._has_warned:
+            self._has_warned = True
+            warn(LongHistory.of(self._name, count))
+
+    def _commit_updates(self, updates: Sequence[Any]) -> None:
+        table = self._loaded
+        conditions = _conditions(table.metadata)
+        expires = any(isinstance(change, update.RemoveSnapshotsUpdate) for change in updates)
+        is_stale = expires or time.monotonic() > self._seen_at + _FRESH_S
         if is_stale and not isinstance(table.catalog, MetastoreCatalog):
             conditions[0].validate(_load_table(table.catalog, table.name()).metadata)
         # `commit_transaction` would retry on top of a rival's commit, which doubles the rows. It
@@ -506,9 +530,6 @@ class Iceberg(Table):
         self._change_in_catalog(table._do_commit, tuple(updates), conditions)
         self._use(table)
         self._was_refused = False
-        if (count := len(table.snapshots())) >= LongHistory.FROM and not self._has_warned:
-            self._has_warned = True
-            warn(LongHistory.of(self._name, count))
 
     def explain(self, error: Exception) -> KitError:
         """Tell outages from refusals. A refusal passes too if there are new credentials."""

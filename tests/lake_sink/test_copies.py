@@ -25,7 +25,8 @@ def test_its_own_table_gets_new_columns_and_says_so_once(lake, tmp_path, capsys)
     assert (source.target.adds, source.target.follows) == (True, True)
     assert lake.rows() == [(1, None), (2, None), (3, "x")]
     assert "windowed" not in str(lake.read().schema.field("id").metadata)
-    (line,) = capsys.readouterr().err.splitlines()
+    of_upkeep, line = capsys.readouterr().err.splitlines()
+    assert "keeps earlier versions" in of_upkeep
     assert line.endswith("follows its source: column note is new.")
 
 
@@ -52,7 +53,8 @@ def test_its_own_table_gets_wider_types(lake, tmp_path, capsys, options, tiny_bu
     expected = [{name: rows[name][0] for name in changes} for rows in (after, second)]
     expected = [expected[0] | {"note": None}, expected[1] | {"note": "x"}]
     assert sorted(lake.read().to_pylist(), key=lambda row: row["id"]) == expected
-    (line,) = capsys.readouterr().err.splitlines()
+    of_upkeep, line = capsys.readouterr().err.splitlines()
+    assert "keeps earlier versions" in of_upkeep
     assert line.endswith("note is new. Its rows were written again.")
 
 

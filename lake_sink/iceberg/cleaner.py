@@ -1,0 +1,130 @@
+"""Expires an Iceberg table's snapshots, and finds the files that the others do not need.
+
+pyiceberg 0.12's own expiry deletes no files, and ignores the retention of branches.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from posixpath import basename
+from typing import Any
+
+from pyarrow.fs import FileSelector
+from pyiceberg.io.pyarrow import PyArrowFileIO
+from pyiceberg.table import Table, update
+from pyiceberg.table.snapshots import Snapshot
+
+from lake_sink.cleaner import Cleaner
+from lake_sink.iceberg import history
+from lake_sink.iceberg.snapshots import FILES_FROM
+from lake_sink.marks import Mark, read_mark
+from windowlog.waiting import current_waits
+
+
+class IcebergCleaner(Cleaner):
+    """`commit` sends updates on the condition that the table is unchanged, and moves `table` on."""
+
+    own_command = "remove_orphan_files"
+
+    def __init__(self, table: Table, mark: Mark, commit: Callable[[Sequence[Any]], None]) -> None:
+        super().__init__(table.properties, mark)
+        self._table = table
+        self._commit = commit
+
+    def retention_s(self) -> float | None:
+        """Return the retention of the branch main."""
+        try:
+            return history.retention_ms(self._table.metadata) / 1000
+        except ValueError:
+            return None
+
+    def retention_properties(self, seconds: int) -> dict[str, str]:
+        """Return the greatest age of snapshots."""
+        return {history.MAX_AGE: str(seconds * 1000)}
+
+    def set_properties(self, properties: Mapping[str, str]) -> None:
+        """Commit the properties without a snapshot."""
+        self._commit([update.SetPropertiesUpdate(updates=dict(properties))])
+
+    def commit_time_s(self, version: int) -> float | None:
+        """Look for the snapshot with this sequence number."""
+        for snapshot in self._table.snapshots():
+            if snapshot.sequence_number == version:
+                return snapshot.timestamp_ms / 1000
+        return None
+
+    def file_count(self) -> int:
+        """Return the total in the current snapshot's summary."""
+        snapshot = self._table.current_snapshot()
+        return int(history.summary(snapshot).get("total-data-files", 0)) if snapshot else 0
+
+    def expire_history(self) -> None:
+        """Remove the kit's old snapshots in one commit."""
+        if expired := history.past_retention(self._table.metadata):
+            self._commit([update.RemoveSnapshotsUpdate.model_validate({"snapshot-ids": expired})])
+
+    def unused_files(self) -> Iterator[str]:
+        """Compare names only, because a catalog and a listing may spell a folder differently."""
+        if not history.may_delete(self._table.metadata):
+            return
+        versions, snapshots = self._split_history()
+        names: set[str] = set()
+        for snapshot in snapshots:
+            if current_waits().is_stopping:
+                return
+            self._add_names(snapshot, names)
+        provider = self._table.location_provider()
+        for folder in {provider.data_path, provider.metadata_path}:
+            for path in _list_files(self._table.io, folder):
+                mark = read_mark(path)
+                is_used = basename(path) in names or (mark is not None and mark.version in versions)
+                if path.endswith((".parquet", ".avro")) and not is_used:
+                    yield path
+
+    def _split_history(self) -> tuple[set[int], list[Snapshot]]:
+        """Return the versions whose marked files all stay, and the snapshots that must be read.
+
+        A snapshot of the kit has only files of its parent, and new ones whose marks its summary
+        gives. So a long history takes no more reading than a short one.
+        """
+        metadata = self._table.metadata
+        retained = {snapshot.snapshot_id for snapshot in metadata.snapshots}
+        versions: set[int] = set()
+        to_read = []
+        for snapshot in metadata.snapshots:
+            first = history.summary(snapshot).get(FILES_FROM)
+            if first is None or snapshot.parent_snapshot_id not in retained:
+                to_read.append(snapshot)
+            else:
+                versions.update(range(int(first), snapshot.sequence_number or 0))
+        return versions, to_read
+
+    def _add_names(self, snapshot: Snapshot, names: set[str]) -> None:
+        names.add(basename(snapshot.manifest_list))
+        for manifest in snapshot.manifests(self._table.io):
+            if basename(manifest.manifest_path) not in names:
+                names.add(basename(manifest.manifest_path))
+                entries = manifest.fetch_manifest_entry(self._table.io)
+                names.update(basename(entry.data_file.file_path) for entry in entries)
+
+    def delete(self, paths: Sequence[str]) -> None:
+        """Delete data files, manifests and manifest lists."""
+        for path in paths:
+            with suppress(FileNotFoundError):
+                self._table.io.delete(path)
+
+
+def _list_files(io: Any, folder: str) -> Iterator[str]:
+    """Yield the locations of all files below a folder. A FileIO has no call for that."""
+    if isinstance(io, PyArrowFileIO):
+        scheme, host, root = io.parse_location(folder, io.properties)
+        selector = FileSelector(root, allow_not_found=True, recursive=True)
+        found = io.fs_by_scheme(scheme, host).get_file_info(selector)
+        paths = (file.path for file in found if file.is_file)
+    else:
+        files = io.new_input(folder)._fs
+        root = files._strip_protocol(folder)
+        files.invalidate_cache()
+        paths = files.find(root)
+    return (folder + path.removeprefix(root) for path in paths)
