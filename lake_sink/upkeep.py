@@ -173,13 +173,16 @@ class Upkeep:
         return dict(wanted.items() - cleaner.properties.items())
 
     def _clean_up(self, table: Table, entry: Entry) -> None:
-        cleaner = self._cleaner(table)
+        def find_cleaner() -> Cleaner | None:
+            """After a rollback, the next start needs the history. A rival does its own upkeep."""
+            return self._cleaner(table) if table.entry == entry else None
+
+        cleaner = find_cleaner()
         if cleaner is not None and (missing := self._missing_properties(cleaner)):
             cleaner.set_properties(missing)
             table.load()
-            cleaner = self._cleaner(table)
-        # After a rollback, the next start needs the history. Another driver does its own upkeep.
-        if cleaner is None or table.entry != entry:
+            cleaner = find_cleaner()
+        if cleaner is None:
             return
         if cleaner.retention_s() is None:
             reason = f"its retention cannot be read. Set it with {words().passing(_ONE_DAY)}"

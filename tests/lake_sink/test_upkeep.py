@@ -1,6 +1,7 @@
 """A copy compacts and cleans up its own table. The formats' own readers say what has survived."""
 
 import os
+import random
 import re
 import shutil
 import threading
@@ -175,6 +176,7 @@ def test_iceberg_is_cleaned_up_through_fsspec(iceberg):
 # Which tables
 
 
+@pytest.mark.slow
 @pytest.mark.sample(4)
 @pytest.mark.usefixtures("every_window")
 @pytest.mark.parametrize("creator", ["a release", "another copy", "a transform"])
@@ -257,6 +259,7 @@ def test_the_tables_own_switch_keeps_its_history(lake):
     assert all(path.exists() for path in history)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_tags_branches_and_other_programs_snapshots_stay_readable(iceberg):
     job = Job(iceberg, **UPSERT)
@@ -274,6 +277,29 @@ def test_tags_branches_and_other_programs_snapshots_stay_readable(iceberg):
     job.run(4, 5)
     found = [{row["n"] for row in iceberg.rows_at(at)} for at in (tagged, branched, appended)]
     assert found == [{1}, {2, 20}, {3, 30}]
+
+
+@pytest.mark.slow
+@pytest.mark.sample(1)
+@pytest.mark.usefixtures("every_window")
+@pytest.mark.parametrize("seed", range(4))
+def test_every_retained_snapshot_keeps_its_rows_among_other_writers(iceberg, seed):
+    choices = random.Random(seed)
+    properties = no_retention(iceberg) | {"history.expire.min-snapshots-to-keep": "2"}
+    job = Job(iceberg, properties=properties, **(UPSERT if seed % 2 else {}))
+    first_read = {}
+    with job.driver() as sink:
+        for number in range(7):
+            sink.prepare(SCHEMA)
+            sink.stage(window := job.story.window(), frame((choices.choice("ab"), number)))
+            if choices.random() < 0.5:
+                iceberg.append(frame((f"other {number}", number)))
+            sink.hold(window)
+            finish(sink, window)
+            with iceberg.table() as table:
+                for version in (snapshot.snapshot_id for snapshot in table.snapshots()):
+                    rows = table.scan(snapshot_id=version).to_arrow().to_pylist()
+                    assert first_read.setdefault(version, rows) == rows
 
 
 @pytest.mark.usefixtures("every_window")
@@ -310,6 +336,7 @@ def test_a_backup_inside_the_table_stays(delta, tmp_path):
     assert pyarrow.table(DeltaTable(backup).scan())["n"].to_pylist() == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_another_jobs_staged_files_and_ledger_survive(lake, monkeypatch, capsys):
     monkeypatch.setattr(upkeep, "OTHER_FILES_TOLD", 1)
@@ -348,10 +375,10 @@ def test_a_paused_drivers_files_stay_for_as_long_as_it_can_commit(lake):
 
 @pytest.mark.usefixtures("every_window")
 def test_a_rollback_just_before_the_clean_up_is_still_found(lake):
-    job = Job(lake, **UPSERT)
+    job = Job(lake, properties={"delta.checkpointInterval": "1"}, **UPSERT)
     job.run(1)
     version = lake.version()
-    with job.driver() as sink:
+    with job.driver(retention_s=0) as sink:
         hold(sink, window := job.story.window(), ("a", 2))
         lake.roll_back(version)
         finish(sink, window)
@@ -379,6 +406,7 @@ def test_a_batch_job_keeps_its_runs_and_can_redo_one(lake):
 
 @pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
+@pytest.mark.sample(3)
 @pytest.mark.parametrize("step", ["set_properties", "expire_history", "delete"])
 def test_the_next_clean_up_finishes_a_killed_one(lake, monkeypatch, step):
     def die_afterwards(*arguments):
@@ -426,6 +454,7 @@ def test_nothing_begins_in_a_run_that_is_stopping(lake):
     assert set(lake.folder.rglob("*")) == before
 
 
+@pytest.mark.slow
 def test_only_the_first_run_of_a_period_lists_the_files(lake, tmp_path, monkeypatch):
     def run():
         source.add({"n": [1]})
