@@ -32,6 +32,7 @@ class DeltaCleaner(Cleaner):
     Args:
         read_commit: Returns the log file of a version, if it exists.
         delete_files: Deletes files by their paths within the table.
+        call: Makes a call of deltalake that can be given up.
     """
 
     own_command = "VACUUM"
@@ -42,11 +43,13 @@ class DeltaCleaner(Cleaner):
         mark: Mark,
         read_commit: Callable[[int], bytes | None],
         delete_files: Callable[[Sequence[str]], None],
+        call: Callable[..., None],
     ) -> None:
         super().__init__(table.metadata().configuration, mark)
         self._table = table
         self._read_commit = read_commit
         self._delete_files = delete_files
+        self._call = call
 
     def retention_s(self) -> float | None:
         """A version needs both its data files and its log, so the shorter retention counts."""
@@ -63,7 +66,8 @@ class DeltaCleaner(Cleaner):
 
     def set_properties(self, properties: Mapping[str, str]) -> None:
         """Commit the next version, which fails if it exists."""
-        self._table.alter.set_table_properties(
+        self._call(
+            self._table.alter.set_table_properties,
             dict(properties),
             commit_properties=CommitProperties(max_commit_retries=0),
             post_commithook_properties=PostCommitHookProperties(True, False),

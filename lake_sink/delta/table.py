@@ -566,7 +566,9 @@ class Delta(Table):
         """Return the cleaner once the table exists."""
         if (table := self._table) is None:
             return None
-        return DeltaCleaner(table, self._mark(table), self._read_commit, self._delete_files)
+        return DeltaCleaner(
+            table, self._mark(table), self._read_commit, self._delete_files, self._call
+        )
 
     # ------------------------------------------------------------------------
     # Committing

@@ -18,6 +18,7 @@ from pyiceberg.table.snapshots import Snapshot
 from lake_sink.cleaner import Cleaner
 from lake_sink.iceberg import history
 from lake_sink.iceberg.snapshots import FILES_FROM
+from lake_sink.iceberg.watching import call_storage
 from lake_sink.marks import Mark, read_mark
 from windowlog.waiting import current_waits
 
@@ -74,9 +75,10 @@ class IcebergCleaner(Cleaner):
             if current_waits().is_stopping:
                 return
             self._add_names(snapshot, names)
+        io = self._table.io
         provider = self._table.location_provider()
         for folder in {provider.data_path, provider.metadata_path}:
-            for path in _list_files(self._table.io, folder):
+            for path in call_storage(io.properties, folder, _list_files, io, folder):
                 mark = read_mark(path)
                 is_used = basename(path) in names or (mark is not None and mark.version in versions)
                 if path.endswith((".parquet", ".avro")) and not is_used:
@@ -116,7 +118,7 @@ class IcebergCleaner(Cleaner):
 
 
 def _list_files(io: Any, folder: str) -> Iterator[str]:
-    """Yield the locations of all files below a folder. A FileIO has no call for that."""
+    """List all files below a folder, and return their locations. A FileIO cannot do that."""
     if isinstance(io, PyArrowFileIO):
         scheme, host, root = io.parse_location(folder, io.properties)
         selector = FileSelector(root, allow_not_found=True, recursive=True)
