@@ -206,6 +206,22 @@ class Run:
             self.load()
         return self.table
 
+    def _read_last_seen(self, request: Callable[[], T]) -> T:
+        """Read the version that was last seen, or the newest if a clean-up has deleted that one."""
+
+        def attempt() -> T:
+            try:
+                return request()
+            except Exception as error:
+                # deltalake has no class for a missing file of its log.
+                if not isinstance(error, FileNotFoundError) and "not found" not in str(error):
+                    raise
+            self.load()
+            return request()
+
+        self.loaded()
+        return self.patiently(attempt)
+
     def rows(self, wanted: Sequence[str]) -> Iterator[pyarrow.Table]:
         """Yield the newest rows, with those of these columns that the table has."""
 
@@ -313,8 +329,7 @@ class Run:
 
     def target_columns(self) -> TargetColumns:
         """Implement `KnowsColumns.target_columns`."""
-        self.loaded()
-        return self.patiently(self._following.target_columns)
+        return self._read_last_seen(self._following.target_columns)
 
     def _renew(self, frame: pyarrow.Schema) -> None:
         """The commit is conditional on the version that had no rows."""
@@ -618,8 +633,7 @@ class Run:
 
     def survey(self) -> Target:
         """Describe the table and its writers, as of the version that was last seen."""
-        table = self.loaded()
-        target = self.patiently(lambda: self.owners.survey(table))
+        target = self._read_last_seen(lambda: self.owners.survey(self.table))
         return replace(target, count_rows=partial(self.patiently, target.count_rows))
 
     def store_claim(self, claim: Claim) -> None:

@@ -9,7 +9,6 @@ import time
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-import obstore
 import pyarrow
 import pytest
 from deltalake import DeltaTable
@@ -156,10 +155,15 @@ def test_appends_from_cron_are_joined_and_the_copy_says_so_once(lake, tmp_path, 
 
 @pytest.mark.usefixtures("every_window")
 def test_a_table_in_a_bucket_is_cleaned_up(lake_on_s3, on_s3):
-    Job(lake_on_s3, **UPSERT).run(1, 2, 3)
+    job = Job(lake_on_s3, **UPSERT)
+    job.run(1)
+    with job.driver("idle", patience_s=0) as idle:
+        assert idle.held().window_id == 1
+        job.run(2, 3)
+        assert idle.survey_targets()[0].has_own_rows
     bucket = ObjectPlace(on_s3)
-    found = bucket.request("listing", lambda store: obstore.list(store, bucket.key).collect())
-    paths = [file["path"] for file in found if "_delta_log" not in file["path"]]
+    pages = bucket.request("listing", lambda store: list(store.list(bucket.key)))
+    paths = [file["path"] for page in pages for file in page if "_delta_log" not in file["path"]]
     assert sum(path.endswith(".parquet") for path in paths) == 1
     assert lake_on_s3.rows() == [("a", 3)]
 
@@ -350,6 +354,7 @@ def test_another_jobs_staged_files_and_ledger_survive(lake, monkeypatch, capsys)
         date_files_back(lake)
         job.run(2, 3, 4)
         assert capsys.readouterr().err.count("unused files that may be from elsewhere") == 1
+        assert [writer.sink for writer in paused.survey_targets()[0].others] == ["out"]
         paused.hold(window)
         finish(paused, window)
     assert [n for _, n in lake.rows()] == [1, 2, 3, 4, 9]
