@@ -529,7 +529,7 @@ class Committer:
         refusal = NotHeld(choices=choices, refuses_rows=self._is_data_error(error), **values)
         return refusal.fixed_by(*self._fixes(reason) if refusal.refuses_rows else ())
 
-    def _is_trouble(self, error: BaseException | None) -> bool:
+    def _is_trouble(self, error: Exception | None) -> bool:
         """Tell whether the database is away, busy or full, whatever statement it was given."""
         if error is None or isinstance(error, KitError):
             return True

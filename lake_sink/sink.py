@@ -23,7 +23,7 @@ from lake_sink.rows.modes import Mode
 from lake_sink.run import Options, Run
 from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
-from lake_sink.upkeep import UpkeepOptions
+from lake_sink.upkeep import ROUND_WINDOWS, UpkeepOptions
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
 from windowlog.contracts import (
@@ -99,6 +99,8 @@ class LakeSink(
 
     takes_arrow = True
     lacks = Special.UNFIT | Special.INFINITE_TIME
+    # After so many appends, the upkeep rewrites their small files.
+    _append_rest_s = REWRITE_EVERY_S / ROUND_WINDOWS
 
     def __init__(self, name: str, where: str, mode: Mode, options: Options) -> None:
         load = options.load
@@ -295,8 +297,10 @@ class LakeSink(
             run.either_way(lambda: run.try_rows(window, rows))
 
     def begin_rest(self) -> float:
-        """Ask for a pause after a window that may have rewritten files."""
-        return REWRITE_EVERY_S if self._mode.name != "append" and self.held_row_count() else 0.0
+        """Ask for a pause with which files are rewritten at most once in REWRITE_EVERY_S."""
+        if not self.held_row_count():
+            return 0.0
+        return self._append_rest_s if self._mode.name == "append" else REWRITE_EVERY_S
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

@@ -12,6 +12,7 @@ from lake_sink.errors import NeedsSpark
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
 from lake_sink.sink import (
+    REWRITE_EVERY_S,
     LakeSink,
     name_parts,
     refuse_for_named_table,
@@ -95,6 +96,9 @@ class IcebergSink(LakeSink, WritesFiles):
         >>> print(write_once(rows, "orders", run="monday", sinks=sinks))
         orders, run monday: wrote 1 row to lake
     """
+
+    # Even an append rewrites the list of all snapshots.
+    _append_rest_s = REWRITE_EVERY_S
 
     def __init__(
         self,

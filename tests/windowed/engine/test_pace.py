@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from jdbc_sink import JdbcSink, upsert
-from lake_sink import DeltaSink
+from lake_sink import DeltaSink, IcebergSink
 from tests.windowed.engine.test_run import Arriving
 from tests.windowed.made import On, pipeline
 from windowed import every, forever, windows
@@ -78,6 +78,11 @@ def test_a_trigger_or_an_end_overrides_the_sinks(options, expected):
     assert starts(RestingSink(), backlog=3, **options) == expected
 
 
+def _iceberg_sink(folder):
+    catalog = {"uri": f"sqlite:///{folder}/catalog.db", "warehouse": str(folder / "lake")}
+    return IcebergSink(catalog=catalog, table="shop.words")
+
+
 @pytest.mark.parametrize(
     ("make_sink", "rest_s"),
     [
@@ -85,9 +90,10 @@ def test_a_trigger_or_an_end_overrides_the_sinks(options, expected):
         (lambda folder: JdbcSink("duckdb:///:memory:", table="words"), 0),
         (lambda folder: JdbcSink(f"sqlite:///{folder}/copy.db", table="words"), 0),
         (lambda folder: DeltaSink(folder / "lake", mode=upsert("word")), 60),
-        (lambda folder: DeltaSink(folder / "lake"), 0),
+        (lambda folder: DeltaSink(folder / "lake"), 3),
+        (_iceberg_sink, 60),
     ],
-    ids=["locked file", "memory", "shared file", "lake upsert", "lake append"],
+    ids=["locked file", "memory", "shared file", "Delta upsert", "Delta append", "Iceberg append"],
 )
 def test_each_target_has_its_pace(make_sink, rest_s, tmp_path, monkeypatch):
     clock = ManualClock()
