@@ -6,6 +6,7 @@ import contextvars
 import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent import futures
 from concurrent.futures import Future
 from contextlib import contextmanager
 from typing import TypeVar
@@ -53,6 +54,33 @@ def waiting_for(
         waits.end(wait)
 
 
+class ThreadCall(Future[_Result]):
+    """A call that starts at once, in a thread that does not keep the process from exiting."""
+
+    def __init__(self, work: Callable[[], _Result]) -> None:
+        super().__init__()
+        context = contextvars.copy_context()
+        self._thread = threading.Thread(target=context.run, args=(self._call, work), daemon=True)
+        try:
+            self._thread.start()
+        except RuntimeError:
+            # Python 3.12 starts no thread while it exits, and an exit handler may still write.
+            self._call(work)
+
+    def wait(self, timeout_s: float) -> bool:
+        """Tell whether the call ends within this time. If so, its thread has ended too."""
+        has_ended = bool(futures.wait([self], timeout_s).done)
+        if has_ended and self._thread.is_alive():
+            self._thread.join()
+        return has_ended
+
+    def _call(self, work: Callable[[], _Result]) -> None:
+        try:
+            self.set_result(work())
+        except BaseException as error:  # noqa: BLE001 (`result` raises it)
+            self.set_exception(error)
+
+
 def call_abandonable(
     work: Callable[[], _Result],
     what: str,
@@ -75,28 +103,10 @@ def call_abandonable(
         Stopped: The run was stopped, and the call gives no sign of life.
         ConnectionSilent: The call has given no sign of life for that long.
     """
-    outcome: Future[_Result] = Future()
-    ended = threading.Event()
-
-    def in_thread() -> None:
-        """Make the call, and keep its result or its error."""
-        try:
-            outcome.set_result(work())
-        except BaseException as error:  # noqa: BLE001 (`result` raises it)
-            outcome.set_exception(error)
-        ended.set()
-
-    context = contextvars.copy_context()
-    thread = threading.Thread(target=context.run, args=(in_thread,), daemon=True)
-    try:
-        thread.start()
-    except RuntimeError:
-        # Python 3.12 starts no thread while it exits, and an exit handler may still write.
-        return work()
+    outcome = ThreadCall(work)
     with waiting_for(what, timeout_s=timeout_s) as wait:
-        while not ended.wait(CHECK_EVERY_S):
+        while not outcome.wait(CHECK_EVERY_S):
             if is_alive is not None and is_alive(wait):
                 wait.note_life()
             current_waits().check_request(wait)
-    thread.join()
     return outcome.result()

@@ -7,6 +7,7 @@ import pytest
 from py4j.clientserver import JavaClient, JavaParameters, PythonParameters
 from py4j.java_gateway import GatewayProperty
 
+from jdbc_sink import JdbcSink, sql
 from tests.windowed.made import HeardSink, On, pipeline, rows, words
 from windowed import RetryPolicy, forever
 from windowed.testing import ListSink, ManualClock
@@ -92,6 +93,12 @@ def test_an_io_error_of_the_transform_ends_the_run(tmp_path):
 def test_an_io_error_of_a_listener_ends_the_run(tmp_path):
     listener = On(planned=(tmp_path / "typo").read_text)
     assert len(follow(pipeline(rows(["a"])), FileNotFoundError, [listener])) == 9
+
+
+def test_a_mistake_in_the_users_own_sql_ends_the_run(tmp_path):
+    mode = sql("INSERT INTO mistyped SELECT * FROM {rows}")
+    sink = JdbcSink(f"sqlite:///{tmp_path}/copy.db", table="words", mode=mode)
+    follow(pipeline(rows(["a"]), {"out": sink}), NotHeld)
 
 
 def test_a_jvm_that_has_ended_is_not_awaited():

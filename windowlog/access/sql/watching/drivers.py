@@ -5,14 +5,13 @@ from __future__ import annotations
 import math
 import os
 from collections.abc import Callable
-from concurrent import futures
 from functools import partial
 from typing import Any
 
 from windowlog.access.sql.watching.mysql import PyMySqlWatch
 from windowlog.access.sql.watching.postgresql import Psycopg2Watch, PsycopgWatch
-from windowlog.access.sql.watching.watch import Watch, start_in_thread
-from windowlog.waiting import CHECK_EVERY_S, current_waits, waiting_for
+from windowlog.access.sql.watching.watch import Watch
+from windowlog.waiting import CHECK_EVERY_S, ThreadCall, current_waits, waiting_for
 from windowlog.waits import SILENCE_TIMEOUT_S, ConnectionSilent
 
 WATCHES: dict[str, type[Watch]] = {
@@ -46,10 +45,10 @@ def connect_in_time(
 
 def await_connection(driver: str, connect: Callable[[], Any], what: str, allowed_s: float) -> Any:
     """Connect in a thread, for `allowed_s` or the silence timeout, whichever is longer."""
-    attempt = start_in_thread(connect)
+    attempt = ThreadCall(connect)
     try:
         with waiting_for(what, CONNECTING) as wait:
-            while not futures.wait([attempt], CHECK_EVERY_S).done:
+            while not attempt.wait(CHECK_EVERY_S):
                 try:
                     current_waits().check_request(wait)
                 except ConnectionSilent as silence:

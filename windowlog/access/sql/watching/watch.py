@@ -6,27 +6,23 @@ a quick statement costs nothing, and the time in which our side works on rows ne
 
 from __future__ import annotations
 
-import contextvars
 import logging
-import threading
 import time
 import weakref
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from concurrent import futures
 from contextlib import AbstractContextManager, suppress
-from typing import Any, TypeVar
+from typing import Any
 
 from windowlog.access.sql.server_errors import UNREACHABLE, diagnose
 from windowlog.access.sql.watching.sessions import Activity, Query, Session
 from windowlog.caller import calling
 from windowlog.errors import Outage
-from windowlog.waiting import NO_ANSWER, current_waits
+from windowlog.waiting import NO_ANSWER, ThreadCall, current_waits
 from windowlog.waits import STOP_GRACE_S, ConnectionSilent, Stopped, Wait, Waits
 
 logger = logging.getLogger(__name__)
 
-_Result = TypeVar("_Result")
 # Opens another connection with the same login. The argument replaces options, such as the host.
 Reconnect = Callable[[dict[str, Any]], AbstractContextManager[Any]]
 
@@ -38,25 +34,6 @@ _INQUIRY_PAUSE_AT_STOP_S = STOP_GRACE_S / 5
 _SHORTEST_INQUIRY_TIMEOUT_S = 4.0
 # How long a connection that is given up waits for the end of its session.
 _ENDING_S = 0.5
-
-
-def start_in_thread(work: Callable[[], _Result]) -> futures.Future[_Result]:
-    """Start a call in a thread that does not keep the process from exiting."""
-    outcome: futures.Future[_Result] = futures.Future()
-
-    def call() -> None:
-        """Keep the result or the error."""
-        try:
-            outcome.set_result(work())
-        except BaseException as error:  # noqa: BLE001 (`result` raises it)
-            outcome.set_exception(error)
-
-    try:
-        threading.Thread(target=contextvars.copy_context().run, args=(call,), daemon=True).start()
-    except RuntimeError:
-        # Python 3.12 starts no thread while it exits, and an exit handler may still write.
-        call()
-    return outcome
 
 
 class Watch(ABC):
@@ -136,7 +113,7 @@ class Watch(ABC):
             self.is_given_up = True
             self._cut()
             if self._inquirer is not None and silence.activity is Activity.IDLE:
-                futures.wait([start_in_thread(self._inquirer.end_session)], _ENDING_S)
+                ThreadCall(self._inquirer.end_session).wait(_ENDING_S)
             if isinstance(reason, Stopped):
                 raise
             logger.warning("Gave up a connection to %s: %s.", self.what, reason)
@@ -213,7 +190,7 @@ class _Silence:
         self._without_hope = Wait(what, NO_ANSWER)
         self._began_s = time.monotonic()
         self._asked_s = self._began_s
-        self._inquiry: futures.Future[Activity] | None = None
+        self._inquiry: ThreadCall[Activity] | None = None
         self._knows_of_stop = False
         self._waits.begin(self._without_work)
 
@@ -254,7 +231,7 @@ class _Silence:
         if inquiry is None and now_s - self._asked_s >= self._pause_s():
             # A pooler may have queued the statement for a while before it began.
             running_s = max(now_s - self._began_s - timeout_s / 2, 0)
-            self._inquiry = start_in_thread(lambda: inquirer.ask(running_s, timeout_s))
+            self._inquiry = ThreadCall(lambda: inquirer.ask(running_s, timeout_s))
             self._asked_s = now_s
         # The user's own way to connect may have no time limit.
         if inquiry is None or not (inquiry.done() or now_s - self._asked_s > 1.5 * timeout_s):
