@@ -8,8 +8,11 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
+from windowed.commands._service import serving_by_name
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
+from windowed_copy.naming import CopyNames
+from windowed_copy.request import parse_request
 from windowlog.caller import calling
 from windowlog.declarations import CommandLine
 from windowlog.declarations.command_line import SourceEmpty
@@ -28,14 +31,14 @@ def await_job(line: CommandLine) -> JobFile | None:
     """Return the job once the source shows its format, or None if a signal comes first."""
     try:
         # With `waits`, the clients make their requests in threads, so a signal is handled at once.
-        with _stopping_at_signals(), calling(waits=Waits()):
-            return _build_when_ready(line)
+        with _stopping_at_signals(), calling(waits=Waits()), ExitStack() as servers:
+            return _build_when_ready(line, servers)
     except Stopped:
         tell("The copy was stopped before it began. Nothing was changed.", logger)
         return None
 
 
-def _build_when_ready(line: CommandLine) -> JobFile:
+def _build_when_ready(line: CommandLine, servers: ExitStack) -> JobFile:
     has_seen_source = False
     told: type[Exception] | None = None
     while True:
@@ -49,6 +52,10 @@ def _build_when_ready(line: CommandLine) -> JobFile:
                 notice = f"{error.summary} The copy waits, and begins when that works again."
             else:
                 raise
+            if told is None:
+                # Without an answer from /health, a supervisor would restart the waiting copy.
+                name = CopyNames(parse_request(line)).pipeline
+                servers.enter_context(serving_by_name(name, line.http))
             if type(error) is not told:
                 told = type(error)
                 tell(notice, logger)

@@ -1,8 +1,12 @@
 """A copy with --follow waits for the file that shows its source's format."""
 
+import json
 import os
+import re
 import signal
+from contextlib import closing
 from functools import partial
+from http.client import HTTPConnection
 
 import pytest
 
@@ -30,6 +34,18 @@ def test_the_first_file_decides_the_format(copy, at_pauses):
     assert ask(LITE, "SELECT id FROM orders") == [(1,)]
     assert copy.said.count("There is no file at empty/ yet. The copy waits for one.") == 1
     assert "empty does not exist. The copy waits" in copy.said
+
+
+def test_health_is_served_during_the_wait(copy, at_pauses, capsys):
+    def ask_health():
+        port = re.search(r"http://127.0.0.1:(\d+)", capsys.readouterr().err)[1]
+        with closing(HTTPConnection("127.0.0.1", int(port))) as server:
+            server.request("GET", "/health")
+            assert json.load(server.getresponse())["state"] == "starting"
+
+    at_pauses += [ask_health, partial(signal.raise_signal, signal.SIGTERM)]
+    copy(f"{FOLLOW} --http 0")
+    assert not at_pauses
 
 
 def test_sigterm_ends_the_wait_and_leaves_nothing(copy, at_pauses):

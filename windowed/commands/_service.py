@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, contextmanager, suppress
+from pathlib import Path
 from typing import Annotated, Any
 
 import typer
 
 from windowed.engine.pace import Trigger, every
+from windowed.monitoring.json_lines import history_path
 from windowed.monitoring.output import JsonOutput, adding_timestamps
 from windowed.monitoring.server import Endpoint, StatusSite, serving
 from windowed.pipeline import Pipeline
@@ -105,13 +107,18 @@ def error_text(error: Exception) -> str:
     return f"{type(error).__name__}: {redacted(error)}"
 
 
-@contextmanager
-def serving_status(pipeline: Pipeline, http: str) -> Iterator[list[Listener]]:
+def serving_status(pipeline: Pipeline, http: str) -> AbstractContextManager[list[Listener]]:
     """Serve the job's status if --http has a value, and yield the listeners for the run."""
+    return serving_by_name(pipeline.name, http, history_path(pipeline.parts))
+
+
+@contextmanager
+def serving_by_name(name: str, http: str, history: Path | None = None) -> Iterator[list[Listener]]:
+    """Like `serving_status`, also for a job that is not built yet."""
     if not http:
         yield []
         return
-    site = StatusSite(pipeline.parts)
+    site = StatusSite(name, history)
     with serving(site, parse_endpoint(http)) as endpoint:
-        tell(f"{pipeline.name}: its status is at http://{endpoint}/, with /health and /metrics.")
+        tell(f"{name}: its status is at http://{endpoint}/, with /health and /metrics.")
         yield site.listeners

@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from http.server import BaseHTTPRequestHandler
+from pathlib import Path
 from socketserver import ThreadingTCPServer
 from typing import Any, NamedTuple
 
-from windowed.components import Parts
 from windowed.monitoring import page
 from windowed.monitoring.health import Health, JobState
-from windowed.monitoring.json_lines import Event, EventLines, history_path, parse_event, read_events
+from windowed.monitoring.json_lines import Event, EventLines, parse_event, read_events
 from windowed.monitoring.prometheus import PrometheusListener
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener
@@ -51,21 +51,21 @@ class _Response(NamedTuple):
 class StatusSite(WatchesHealth):
     """Answers requests from what its `listeners` have heard, and never asks a connector."""
 
-    def __init__(self, parts: Parts) -> None:
+    def __init__(self, pipeline: str, history: Path | None = None) -> None:
         from prometheus_client import CollectorRegistry
 
-        self._pipeline = parts.pipeline
+        self._pipeline = pipeline
         self._tracker: HealthTracker | None = None
         # The job may count the same events in the global registry.
         self._registry = CollectorRegistry()
         self._events: deque[Event] = deque(maxlen=_EVENTS_MAX)
-        if history := history_path(parts):
+        if history:
             with suppress(OSError):
-                self._events.extend(read_events(history, parts.pipeline))
+                self._events.extend(read_events(history, pipeline))
         self.listeners: list[Listener] = [
             self,
             PrometheusListener(registry=self._registry),
-            EventLines(self._keep_event, parts.pipeline),
+            EventLines(self._keep_event, pipeline),
         ]
 
     def watch_health(self, tracker: HealthTracker) -> None:

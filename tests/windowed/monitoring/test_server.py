@@ -15,6 +15,7 @@ from tests.windowed.monitoring.troubles import (
     following,
     short_intervals,  # noqa: F401 (a fixture)
 )
+from windowed.monitoring.json_lines import history_path
 from windowed.monitoring.server import Endpoint, StatusSite, serving
 
 ANY_PORT = Endpoint("127.0.0.1", 0)
@@ -31,7 +32,7 @@ def fetch(port, path, method="GET"):
 def test_it_answers_for_a_job_in_trouble_without_rows_or_secrets(trouble, state):
     source = Troubled()
     pipeline = build(source)
-    site = StatusSite(pipeline.parts)
+    site = StatusSite(pipeline.name, history_path(pipeline.parts))
     with serving(site, ANY_PORT) as (_, port), following(pipeline, *site.listeners):
         assert fetch(port, "/health")[0] == 200
         source.trouble = trouble
@@ -47,7 +48,7 @@ def test_it_answers_for_a_job_in_trouble_without_rows_or_secrets(trouble, state)
 
 
 def test_it_only_reads_and_a_silent_client_blocks_nobody(capsys):
-    site = StatusSite(build(Troubled()).parts)
+    site = StatusSite(build(Troubled()).name)
     with serving(site, ANY_PORT) as endpoint, socket.create_connection(endpoint):
         assert json.loads(fetch(endpoint.port, "/health?probe=1")[1])["state"] == "starting"
         assert fetch(endpoint.port, "/", "HEAD") == (200, "")
