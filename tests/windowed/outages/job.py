@@ -32,6 +32,7 @@ def run_job(source, sink, log):
         return execute(run)
 
     Run.execute = reporting
+    sink.begin_rest = lambda: 0.0  # A lake would add a minute to each step.
     retry = SHORT_TIMEOUTS if "short" in sys.argv else None
     pipeline = windowed.Pipeline(
         "orders", inputs={"orders": source}, sinks={"copy": sink}, log=log, retry=retry
