@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pyarrow
 
 from connectors.decoding.json_values import EPOCH_UNITS
+from connectors.notices import given_notices
 from connectors.table.aside import Aside
 from connectors.table.cleanup import Cleanup
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
@@ -24,7 +25,6 @@ from connectors.table.lag import CAUGHT_UP, LagMeter
 from connectors.table.meaning.by_type import MEANINGS
 from connectors.table.meaning.sqlite import sqlite_meanings
 from connectors.table.meaning.step import Meanings, converted
-from connectors.table.notices import GivenNotices
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
 from connectors.table.settings import (
@@ -269,7 +269,7 @@ class TableInput(
             self._full = FullLoads(self._source, named, refresh_s, aside, meanings, max_connections)
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
-        self._notices = GivenNotices()
+        self._notices: set[object] = set()
         self._reset_state()
 
     def _reset_state(self) -> None:
@@ -341,7 +341,7 @@ class TableInput(
         self.close()
         self._context = context
         self._source.link.input = context.name
-        self._notices.open()
+        self._notices = given_notices(__name__, context.name)
         self._reset_state()
         self._aside.open(context)
         self._meanings.open(context)

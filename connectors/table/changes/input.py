@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.notices import given_notices
 from connectors.table.aside import Aside
 from connectors.table.changes.catalog.selection import Selection
 from connectors.table.changes.position.state import Position
@@ -225,7 +226,7 @@ class ChangeInput(
         self._context = context
         self._server.input = context.name
         self._server.in_run = context.in_run
-        self._server.notices.open()
+        self._server.notices = given_notices(__name__, context.name)
         self._lag = LagMeter(self._server)
         self._tables = Tables(
             server=self._server,

@@ -22,7 +22,6 @@ from connectors.table.databases.postgresql import fix_settings
 from connectors.table.databases.postgresql_copy import sent_encoding
 from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind, TableUnreadable
 from connectors.table.link import Link
-from connectors.table.notices import GivenNotices
 from windowlog.access.sql.server_errors import RIGHTS, Trouble
 from windowlog.errors import Outage, pipeline_command, tell, warn
 from windowlog.retry import Backoff
@@ -159,7 +158,7 @@ class Server(Link):
         self.declares = True
         self.in_run = False
         self.timeline: int | None = None
-        self.notices = GivenNotices()
+        self.notices: set[object] = set()
         self._grant: Callable[[], str] | None = None
         self._stream: Stream | None = None
         # The processes of ended streams that may still hold the slot, also after a restart.
