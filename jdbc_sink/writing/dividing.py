@@ -36,9 +36,15 @@ _EXACT_TYPES = (arrow.is_integer, arrow.is_string, arrow.is_date32, arrow.is_tim
 
 
 class Divider:
-    """One kind of work on a table, in one transaction. Before any timeout, it divides nothing."""
+    """One kind of work on a table, in one transaction. Before any timeout, it divides nothing.
 
-    def __init__(self, connection: Connection, target: TargetTable, work: Work) -> None:
+    `merged` names the columns of the rows, if the work merges them by the mode's key.
+    """
+
+    def __init__(
+        self, connection: Connection, target: TargetTable, work: Work, merged: Sequence[str] = ()
+    ) -> None:
+        self._merged = merged
         self._connection = connection
         self._target = target
         self._size = target.sizes.size_of(target.name, work)
@@ -52,7 +58,16 @@ class Divider:
         table = self._target.name
         if work is Work.CLEAR and not checks.can_limit_deletes(self._connection, table):
             return False
+        if self._merged and self._needs_updates_first():
+            return False
         return work is Work.READ or not checks.needs_whole_statements(self._connection, table)
+
+    def _needs_updates_first(self) -> bool:
+        target = self._target
+        given = set(map(fold, self._merged))
+        serials = [name for name in target.stored.keys() - given if target.stored[name].serial]
+        checks = target.database.checks
+        return checks.needs_updates_first(self._connection, target.name, target.mode.key, serials)
 
     @contextmanager
     def timing(self, row_count: int) -> Iterator[None]:

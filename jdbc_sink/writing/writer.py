@@ -330,7 +330,7 @@ class Writer:
     def _merge(self, connection: Connection, rows: Part, window: Window) -> None:
         """Have the effect of one statement: all deletes come first, and no key is divided."""
         mode = self.target.mode
-        divider = Divider(connection, self.target, Work.WRITE)
+        divider = Divider(connection, self.target, Work.WRITE, merged=list(self.kinds))
         parts = divider.divide(rows, mode.key)
         if len(parts) == 1:
             with divider.timing(rows.num_rows):

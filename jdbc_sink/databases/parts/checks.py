@@ -79,6 +79,12 @@ class Checks:
         """Return whether a constraint that accepts a statement may refuse a part of its rows."""
         return False
 
+    def needs_updates_first(
+        self, connection: Connection, table: TableName, key: Sequence[str], serials: Sequence[str]
+    ) -> bool:
+        """Return whether a merge lets a new row take a unique value that a later row gives up."""
+        return False
+
     def can_limit_deletes(self, connection: Connection, table: TableName) -> bool:
         """Return whether `Statements.limited_delete_sql` works on this table."""
         return True

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.checks import Checks, RowSecurity
-from windowlog.access.sql.databases.names import TableName
+from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.access.sql.databases.postgresql.catalog import (
     ask_about_table,
     indexes_of_key,
@@ -106,10 +106,20 @@ _FLAW_TEXTS = {
     "t": "{name} is a temporary table, which is lost with the connection",
     "twins": "its columns {name} differ only in letter case: rename one",
 }
-_NEEDS_WHOLE_STATEMENTS = table_query(
-    "EXISTS (SELECT FROM pg_constraint WHERE conrelid = c.oid AND NOT condeferred"
-    " AND (confrelid = conrelid OR (condeferrable AND contype <> 'f')))"
-)
+_NEEDS_WHOLE_STATEMENTS = sql.text(f"""{_ROOTS}
+SELECT count(*) > 0 FROM roots
+JOIN pg_constraint ON conrelid = root OR conrelid IN (SELECT relid FROM pg_partition_tree(root))
+WHERE NOT condeferred AND (confrelid IN (root, conrelid) OR (condeferrable AND contype <> 'f'))
+""")
+# The positions in indkey begin at 0, and the columns of INCLUDE come last.
+_IMMEDIATE_UNIQUE_COLUMNS = sql.text(f"""{_ROOTS}
+SELECT ARRAY(
+    SELECT attname::text FROM generate_series(0, indnkeyatts - 1) AS place
+    JOIN pg_attribute ON attrelid = indrelid AND attnum = indkey[place])
+FROM roots
+JOIN pg_index ON indrelid = root OR indrelid IN (SELECT relid FROM pg_partition_tree(root))
+WHERE (indisunique OR indisexclusion) AND indimmediate
+""")
 _CAN_LIMIT_DELETES = table_query(
     "relkind IN ('r', 'p') AND NOT relhasrules AND has_table_privilege(c.oid, 'SELECT')"
 )
@@ -168,6 +178,18 @@ class PostgreSqlChecks(Checks):
     def needs_whole_statements(self, connection: Connection, table: TableName) -> bool:
         """Look for constraints among the table's own rows that are checked after each statement."""
         return bool(ask_about_table(connection, _NEEDS_WHOLE_STATEMENTS, table).scalar())
+
+    def needs_updates_first(
+        self, connection: Connection, table: TableName, key: Sequence[str], serials: Sequence[str]
+    ) -> bool:
+        """Look for another index in which two keys can collide. Only serials put updates first."""
+        if not serials:
+            return False
+        indexes = ask_about_table(connection, _IMMEDIATE_UNIQUE_COLUMNS, table).scalars()
+        return any(
+            columns.isdisjoint(map(fold, serials)) and not columns.issuperset(map(fold, key))
+            for columns in (set(map(fold, names)) for names in indexes)
+        )
 
     def can_limit_deletes(self, connection: Connection, table: TableName) -> bool:
         """Require a table without rules, whose rows have addresses that this user may read."""

@@ -232,6 +232,33 @@ def test_rows_that_refer_to_later_ones_do_not_become_dead_letters(postgresql_url
     assert ask(url, "SELECT count(*) FROM divided") == [(8,)]
 
 
+def test_a_view_does_not_hide_that_rows_refer_to_each_other(postgresql_url, start):
+    url = postgresql_url
+    ask(url, "CREATE TABLE divided (n BIGINT PRIMARY KEY, boss BIGINT REFERENCES divided)")
+    ask(url, "CREATE VIEW staff AS TABLE divided")
+    limit_statements(url)
+    driver = start(url, table="staff", dead_letters="rejected")
+    with pytest.raises(NotHeld, match="Raise this user's time limit"):
+        driver.hold(Tasks(pyarrow.table({"n": range(8), "boss": [7] * 8})))
+
+
+@pytest.mark.parametrize("unique", ["n", "abs(n)"])
+def test_a_row_whose_value_a_later_update_frees_is_no_dead_letter(postgresql_url, start, unique):
+    url = postgresql_url
+    ask(url, "CREATE TABLE divided (id SERIAL PRIMARY KEY, k BIGINT UNIQUE, n BIGINT)")
+    ask(url, f"CREATE UNIQUE INDEX other ON divided ({unique})")
+    ask(url, "INSERT INTO divided (k, n) VALUES (7, 0)")
+    limit_statements(url)
+    driver = start(url, table="divided", mode=upsert("k"), dead_letters="rejected")
+    rows = Tasks(pyarrow.table({"k": range(8), "n": range(8)}))
+    window = driver.story.window()
+    with pytest.raises(NotHeld, match="Raise this user's time limit"):
+        driver.hold(rows, window)
+    ask(url, "DROP INDEX other; ALTER TABLE divided ADD UNIQUE (n) INITIALLY DEFERRED")
+    driver.hold(rows, window)
+    assert ask(url, "SELECT k, n FROM divided ORDER BY k") == [(n, n) for n in range(8)]
+
+
 def test_the_driver_divides_what_times_out_in_tasks(postgresql_url, start):
     url = postgresql_url
     ask(url, "CREATE TABLE divided (n BIGINT)")
