@@ -148,6 +148,26 @@ def test_pgbouncer_hides_neither_silence_nor_work(
         connection.exec_driver_sql(sleeping(url))
 
 
+def test_silence_is_noticed_if_psycopg_always_reports_a_ready_socket(
+    postgresql_url, opened, waits, stop, monkeypatch
+):
+    def wait_like_version_3_2_3(steps, *_, **__):
+        wanted = next(steps)
+        for _ in range(100):
+            time.sleep(SHORT_S)
+            wanted = steps.send(wanted)
+        pytest.fail("The request was not given up.")
+
+    with Proxy(postgresql_url) as proxy, monkeypatch.context() as patch:
+        connection = opened(using("psycopg", proxy.url))
+        proxy.pause_before(b"")
+        proxy.refusing = True
+        patch.setattr("psycopg.waiting.wait", wait_like_version_3_2_3)
+        stop()
+        with pytest.raises(Stopped):
+            connection.exec_driver_sql("SELECT 1")
+
+
 def test_a_session_is_ended_once_its_server_is_back(server_url, proxy, opened, waits):
     ask(server_url, "CREATE TABLE words (n int PRIMARY KEY)")
     connection = opened(proxy.url)
@@ -175,6 +195,19 @@ def test_a_session_with_the_same_number_is_not_ended(server_url):
         for namesake in (replace(session, server="1"), replace(session, seen_s=1.0)):
             assert namesake.own_activity(query) is Activity.GONE
             namesake.end_if_idle(query)
+        assert run(other, "SELECT 1") == [(1,)]
+
+
+def test_a_session_on_a_replica_with_the_same_host_name_is_not_ended(mariadb_url):
+    with connect(mariadb_url) as other, connect(mariadb_url) as own:
+        query = WATCHES["pymysql"](own, "the server").query
+        session = MySqlSession.identify(partial(run, other), other.thread_id())
+        [(server_id,)] = query("SELECT @@global.server_id")
+        query(f"SET GLOBAL server_id = {server_id + 1}")
+        try:
+            session.end_if_idle(query)
+        finally:
+            query(f"SET GLOBAL server_id = {server_id}")
         assert run(other, "SELECT 1") == [(1,)]
 
 

@@ -8,6 +8,7 @@ import selectors
 import socket
 import sys
 import threading
+import time
 import weakref
 from collections.abc import Callable, Generator, Iterator
 from contextlib import contextmanager, suppress
@@ -110,13 +111,23 @@ class PsycopgWatch(_LibpqWatch):
         try:
             wanted = next(steps)
             while True:
-                if ready := (yield wanted):
+                began_s = time.monotonic()
+                ready = yield wanted
+                is_prompt = time.monotonic() - began_s < CHECK_EVERY_S / 2
+                if ready and (is_prompt or self._is_ready(wanted)):
                     self.end_silence()
                 else:
+                    ready = 0
                     self.note_silence()
                 wanted = steps.send(ready)
         except StopIteration as end:
             return end.value
+
+    def _is_ready(self, events: int) -> bool:
+        """Ask the system, since psycopg 3.2.3 reports each interval's end as a ready socket."""
+        with selectors.DefaultSelector() as selector:
+            selector.register(self._connection().fileno(), events)
+            return bool(selector.select(0))
 
     def _cut(self) -> None:
         self._connection().pgconn.finish()

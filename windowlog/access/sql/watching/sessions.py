@@ -144,7 +144,8 @@ class PostgreSqlSession(Session):
 # ----------------------------------------------------------------------------
 # MySQL and MariaDB
 
-_HOST = "CONCAT(@@hostname, ':', @@port)"
+# A primary and its replica may both call themselves localhost, but their ids must differ.
+_HOST = "CONCAT(@@hostname, ':', @@port, ':', @@global.server_id)"
 _ON_NETWORK = ("reading from net", "writing to net", "receiving from client", "sending to client")
 
 
