@@ -78,7 +78,7 @@ class Job:
 
     def follow_beyond(self, window):
         """Start the job unless it runs, and wait until it has logged a later window."""
-        self._process = self._process or self._start(*self._words, "--follow")
+        self._process = self._process or self._start(*self._words, "--follow", "--every", "0")
         deadline = time.monotonic() + HANGS_AFTER_S
         while self.newest_window() <= window:
             assert self._process.poll() is None, self.output[-4000:]
