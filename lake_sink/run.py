@@ -25,6 +25,7 @@ from lake_sink.errors import (
     NeedsSpark,
     RowsUnsuitable,
     TableRolledBack,
+    TableUnavailable,
     TableUnsuitable,
 )
 from lake_sink.following import Evolution, Following
@@ -734,12 +735,16 @@ class Run:
     def _send(self, after: Held, change: Change, claiming: Claiming | None) -> KitError | None:
         """Return the failure of a commit, whose outcome is then unknown."""
         self._is_loaded = False
+        compared_version = self.table.version
         try:
             with self._refusing_changes():
                 derived = change.derive(self.table) if change.derive else change
                 if self._cluster:
                     derived = self._on_cluster().merge_rows(derived)
                 self.table.next_claim = claiming(self.table, derived) if claiming else None
+                if self.table.version != compared_version:
+                    reason = "another writer committed first"
+                    return TableUnavailable(table=self._where, reason=reason)
                 if change.files:
                     self._unsent = ()  # the commit may arrive at any time, so its files must stay
                 self.table.commit(after, derived)

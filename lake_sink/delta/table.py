@@ -264,10 +264,11 @@ class Delta(Table):
         return TableUnsuitable(table=self._place.name, reason=reason, remedy=remedy)
 
     def entries(self) -> Iterator[Entry]:
-        """Yield the ledger entries of all sinks."""
-        if self._table is not None and self.has_old_login():
-            self.load()
-        return self._ledger.entries(self._table)
+        """Yield the ledger entries of all sinks in the loaded version, also with new keys."""
+        table = self._table
+        if table is not None and self.has_old_login():
+            table = self._open(table.version(), self._options())
+        return self._ledger.entries(table)
 
     def row_count(self) -> int | None:
         """Add up the statistics of the files."""

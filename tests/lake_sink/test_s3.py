@@ -10,11 +10,12 @@ from deltalake import DeltaTable
 
 from lake_sink import DeltaSink
 from lake_sink.errors import SharedWithSpark
+from lake_sink.owners import Owners
 from tests.lake_sink.lakes import DeltaLake
 from tests.windowlog.storage.s3_proxy import S3Proxy
 from windowed import RetryPolicy, write_once
 from windowed.testing.sink_story import Story, frame, hold
-from windowlog.errors import KitError, NoCloudCredentials
+from windowlog.errors import Fenced, KitError, NoCloudCredentials
 from windowlog.storage.objects import ObjectStorage
 
 SUMS = {"mode": "accumulate", "key": ["word"], "add": ["n"]}
@@ -119,3 +120,31 @@ def test_a_running_sink_looks_its_keys_up_again_after_a_refusal(on_s3, monkeypat
     hold(story.sink, story.window(), ("a", 1))
     assert story.sink.held().window_id == 1
     story.sink.close()
+
+
+@pytest.mark.parametrize("event", ["renewal", "load"])
+def test_a_commit_stays_on_the_version_whose_ledger_was_compared(
+    tmp_path, on_s3, proxy, monkeypatch, event
+):
+    lake = DeltaLake(tmp_path, on_s3)
+    story = Story(lake.sink())
+    claim_window = Owners.claim_window
+
+    def claim_after_rival(owners, table, change):
+        patch.setattr(Owners, "claim_window", claim_window)
+        with closing(story.open(lake.sink(), run_id="rival")) as rival:
+            hold(rival, window, ("a", 1))
+        if event == "renewal":
+            patch.setenv("AWS_ENDPOINT_URL", proxy.options()["endpoint"])
+            table._place.bucket.renew()
+        else:
+            table.load()
+        return claim_window(owners, table, change)
+
+    with closing(story.open(story.sink)) as sink, monkeypatch.context() as patch:
+        sink.adopt(None, story.beginning)
+        window = story.window()
+        patch.setattr(Owners, "claim_window", claim_after_rival)
+        with pytest.raises(Fenced):
+            hold(sink, window, ("a", 1))
+    assert lake.rows() == [("a", 1)]
