@@ -6,7 +6,6 @@ import time
 from dataclasses import replace
 from datetime import UTC, date, datetime
 from decimal import Decimal
-from types import SimpleNamespace
 from uuid import UUID
 
 import fastavro
@@ -295,8 +294,7 @@ def test_ids_that_no_node_knows_are_waited_for_together_and_once(topic, monkeypa
     pauses = []
     monkeypatch.setattr(client, "BEHIND_S", 2.0)
     monkeypatch.setattr(client, "_BEHIND_PAUSE_S", 2.0)
-    clock = SimpleNamespace(monotonic=time.monotonic, sleep=lambda s: pauses.append(time.sleep(s)))
-    monkeypatch.setattr(client, "time", clock)
+    monkeypatch.setattr(client, "pause", lambda seconds: pauses.append(time.sleep(seconds)))
     with topic.running(schema="id int", on_bad_record="set_aside") as run:
         for _ in range(2):
             topic.broker.send(topic.name, *(number.to_bytes(5) for number in range(50, 60)))
