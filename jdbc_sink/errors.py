@@ -40,6 +40,13 @@ class DatabaseLocked(KitError, OSError):
     code = "JS1"
     passing = True
 
+    def public_remedy(self) -> str:
+        """Leave out the holder, since a server's description of it may quote a row."""
+        return (
+            f"Close the program or the transaction that locks {self.values['database']}."
+            " The job's output says how to find it."
+        )
+
 
 class DatabaseUnusable(KitError):
     """{database} cannot be used: {reason}. Nothing was written. {remedy}"""

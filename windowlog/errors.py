@@ -18,7 +18,7 @@
     ├── PlanTooLarge                  WL14  a window that lists more than a log record may hold
     ├── StorageFailed (OSError)       WL15  the disk is full or failing (transient)
     │   └── ExecutorLost              WL29  rows that an executor stored are gone (transient)
-    ├── FolderAway                    WL31  a folder that a service has used is not there now
+    ├── FolderAway                    WL30  a folder that a service has used is not there now
     ├── MirrorMismatch                WL16  the two sides of a log do not belong together
     ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
     ├── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
@@ -133,6 +133,12 @@ class KitError(Exception):
         """Note that this is an outage if the same thing has worked before, and return the error."""
         self.outage = outage
         return self
+
+    def public_remedy(self) -> str:
+        """Return what a person must do, without rows or secrets, for a job's health to show."""
+        if self.outage is Outage.LOGIN:
+            return "A login was refused. Correct it soon, because the attempts are limited."
+        return ""
 
     def call_pipeline(self, locator: str, note: str) -> None:
         """Replace MODULE:PIPELINE with `locator` and append `note`. Only the first call counts."""
@@ -308,7 +314,11 @@ class FolderAway(KitError):
     again or put it back, and the job continues by itself. If it was removed on purpose, stop the
     job and start it again."""
 
-    code = "WL31"
+    code = "WL30"
+
+    def public_remedy(self) -> str:
+        """Name the folder."""
+        return f"Put {self.values['path']} back, or mount its file system again."
 
 
 class MirrorMismatch(KitError):

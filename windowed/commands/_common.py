@@ -270,6 +270,8 @@ def _load(locator: str, place: str) -> ModuleType:
         if isinstance(error, KeyError) and frame.f_globals.get("__name__") == "os":
             reason = f"it needs the environment variable {error}"
             remedy = f"Set it first, as in: export {error.args[0]}=VALUE"
+            if error.args[0] in ("WINDOWED_SOURCE", "WINDOWED_TARGET"):
+                remedy += ", where VALUE is the whole URL that `copy` was given"
             raise _problem(locator, reason, remedy) from error
         raise _problem(locator, reason) from error
 

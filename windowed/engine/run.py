@@ -347,7 +347,8 @@ class Run:
     def _pause(self, loop: Loop, cache: _BoundsCache, pause_s: float) -> None:
         if pause_s:
             loop.idle()
-            loop.clock.wait(pause_s, self._stop)
+            with self._monitor.tracker.pausing(pause_s):
+                loop.clock.wait(pause_s, self._stop)
             cache.expire()
 
     def _check_timeout(self, loop: Loop, started_s: float) -> None:

@@ -18,11 +18,13 @@ DAMAGED_JSON = (ValueError, TypeError, KeyError, AttributeError, OverflowError)
 
 
 class JobState(StrEnum):
-    """What a job is doing. The first five are the states of a running job."""
+    """What a job is doing. The first six are the states of a running job."""
 
     STARTING = "starting"
     WORKING = "working"
     UP_TO_DATE = "up to date"
+    # Its trigger or its sinks' pace keeps it from looking for new data just now.
+    PAUSED = "paused"
     # It waits for a server or a lock, or its data is held back.
     STALLED = "stalled"
     # Its last attempt has failed, and it will try again.
@@ -43,7 +45,7 @@ class Health:
         pipeline: The job's name.
         state: What the job is doing. It equals a text such as "stalled"; see docs/monitoring.md.
         since: When that state began.
-        reason: Why the job is not well, in full sentences.
+        reason: Why the job is paused or not well, in full sentences.
         advice: What to do about it, in full sentences.
         last_commit: When the job last committed a window, in this run or an earlier one.
         rows: The records that the current or last run has read.

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import threading
 import time
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
@@ -13,11 +14,14 @@ from windowed.monitoring.backlog import Backlog
 from windowed.monitoring.health import READ_THE_ERROR, Health, JobState
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowlog.access.urls import redacted
+from windowlog.errors import KitError
 from windowlog.values import Lag
 from windowlog.waits import Wait, Waits
 from windowlog.window import Window
 
 _GOES_ON = "The job goes on by itself when the cause ends."
+# A shorter pause is over before a person has read of it.
+_SHOWN_PAUSE_S = 5.0
 _UNKNOWN_LAG = Lag()
 
 
@@ -159,6 +163,22 @@ class HealthTracker(Listener):
                 for name, lag in lags.items()
             }
 
+    @contextmanager
+    def pausing(self, seconds: float) -> Iterator[None]:
+        """Note a pause between windows, in which the run cannot know whether it is up to date."""
+        before = self._activity
+        if seconds >= _SHOWN_PAUSE_S:
+            end = datetime.now(UTC) + timedelta(seconds=seconds)
+            reason = (
+                f"It looks for new data again at {end:%Y-%m-%d %H:%M:%S} UTC."
+                " To change this pace, use --every or a trigger."
+            )
+            self._activity = _Verdict(JobState.PAUSED, time.monotonic(), reason)
+        try:
+            yield
+        finally:
+            self._activity = before
+
     def note_end(self, error: BaseException | None) -> None:
         """Note that the run is over, and will not restart."""
         with self._lock:
@@ -201,7 +221,7 @@ class HealthTracker(Listener):
                 JobState.FAILING,
                 since_s=earlier.since_s if earlier else time.monotonic(),
                 reason=f"Its last attempt has failed with {self._last_error}{waited}.",
-                advice="The job's output has the full message. The job tries again by itself.",
+                advice=_advise(error),
             )
 
     def retrying(self, error: Exception, pause_s: float) -> None:
@@ -220,6 +240,13 @@ class HealthTracker(Listener):
     def _enter(self, state: JobState) -> None:
         if state is not self._activity.state:
             self._activity = _Verdict(state, time.monotonic())
+
+
+def _advise(error: BaseException) -> str:
+    """Say what to do about a failure. The error's own message could quote a row."""
+    remedy = error.public_remedy() if isinstance(error, KitError) else ""
+    remedy = remedy or "If this goes on, read the cause and its remedy in the job's output."
+    return f"{remedy} The job tries again by itself."
 
 
 def _has_data(lag: Lag, *, is_idle: bool, is_unready: bool) -> bool:

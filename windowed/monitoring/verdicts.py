@@ -133,7 +133,7 @@ def _describe_health(status: Status) -> Verdict:
     elif health.since and not health.is_well:
         detail += f" This began {status.ago(health.since)}."
     tone = "good" if health.is_well else "bad"
-    if health.state in (JobState.UNKNOWN, JobState.STARTING):
+    if health.state in (JobState.UNKNOWN, JobState.STARTING, JobState.PAUSED):
         tone = "plain"
     return Verdict(tone, headline, detail, health.advice)
 

@@ -52,7 +52,7 @@ def _list_advice(error: KitError, *, names_options: bool) -> list[str]:
             advice.append(sentence)
     if options and names_options:
         option_list = ", ".join(dict.fromkeys(options))
-        advice.append(f"See also the options {option_list}, which -s and -t set.")
+        advice.append(f"With -s or -t, you can also set: {option_list}.")
     return advice
 
 

@@ -133,9 +133,7 @@ class Lister:
         folder = self._settings.folder
         glob = self._settings.glob
         if glob == ALL_FILES and not folder.has_objects:
-            if current_waits().is_service:
-                text = f"there is no file in {folder.location} yet. The job waits for one."
-                tell(f"Input {self.input_name}: {text}", logger)
+            self._tell_of_empty_folder()
             return True
         argument = "" if words().has_flags else "pattern="
         suspect = "path or the pattern" if folder.has_objects else "pattern"
@@ -145,3 +143,8 @@ class Lister:
         )
         warn(NothingMatches(text))
         return True
+
+    def _tell_of_empty_folder(self) -> None:
+        if current_waits().is_service:
+            text = f"there is no file in {self._settings.folder.location} yet."
+            tell(f"Input {self.input_name}: {text} The job waits for one.", logger)

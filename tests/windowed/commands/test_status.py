@@ -21,6 +21,7 @@ VERDICTS = {
     "starting": ("Starting", 0),
     "working": ("Working", 0),
     "up to date": ("Up to date", 0),
+    "paused": ("Paused", 0),
     "stalled": ("Stalled", 1),
     "failing": ("Failing", 1),
     "ended": ("Last run succeeded", 0),

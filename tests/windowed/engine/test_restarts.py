@@ -2,6 +2,8 @@
 
 import pickle
 import socket
+import sqlite3
+from contextlib import closing
 
 import pytest
 from py4j.clientserver import JavaClient, JavaParameters, PythonParameters
@@ -96,6 +98,8 @@ def test_an_io_error_of_a_listener_ends_the_run(tmp_path):
 
 
 def test_a_mistake_in_the_users_own_sql_ends_the_run(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "copy.db")) as database:
+        database.execute("CREATE TABLE words (word)")
     mode = sql("INSERT INTO mistyped SELECT * FROM {rows}")
     sink = JdbcSink(f"sqlite:///{tmp_path}/copy.db", table="words", mode=mode)
     follow(pipeline(rows(["a"]), {"out": sink}), NotHeld)

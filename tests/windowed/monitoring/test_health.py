@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from prometheus_client import CollectorRegistry
 
+from jdbc_sink.errors import DatabaseLocked
 from tests.connectors.kafka.broker import until
 from tests.windowed.monitoring import jobs
 from tests.windowed.monitoring.troubles import (
@@ -21,8 +22,11 @@ from tests.windowed.monitoring.troubles import (
 from windowed import every
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.monitoring.health_file import read_health
+from windowed.monitoring.tracker import HealthTracker
 from windowed.testing import ManualClock
+from windowlog.errors import FolderAway, Outage, StorageUnsuitable
 from windowlog.values import Lag
+from windowlog.waits import Waits
 
 
 def metric(registry, name, **labels):
@@ -78,11 +82,13 @@ def test_a_stalled_job_says_why_again_and_again_and_says_when_it_goes_on(capsys)
     assert jobs.lines_of("events")[0]["lag"]["rows"]["seconds"] == 0
 
 
-@pytest.mark.parametrize("trigger", [None, every(3600)])
-def test_an_idle_or_pausing_job_is_well(trigger, monkeypatch):
+@pytest.mark.parametrize(("trigger", "state"), [(None, "up to date"), (every(3600), "paused")])
+def test_an_idle_or_pausing_job_is_well(trigger, state, monkeypatch):
     with following(build(Troubled()), trigger=trigger) as run:
         skip_time(monkeypatch, 3000)
-        assert (run.health.state, run.health.lag["rows"].seconds) == ("up to date", 0)
+        until(lambda: run.health.state == state)
+        assert (run.health.is_well, run.health.lag["rows"].seconds) == (True, 0)
+        assert ("looks for new data again at" in run.health.reason) == (state == "paused")
 
 
 def test_a_short_wait_is_well():
@@ -126,3 +132,18 @@ def test_a_run_leaves_no_thread():
     before = set(threading.enumerate())
     build(Troubled()).run()
     until(lambda: set(threading.enumerate()) <= before)
+
+
+@pytest.mark.parametrize(
+    ("error", "remedy"),
+    [
+        (FolderAway(path="/data/landing", reason=PRIVATE), "Put /data/landing back"),
+        (DatabaseLocked(database="shop.duckdb", holder=PRIVATE, waited_s=1), "locks shop.duckdb"),
+        (StorageUnsuitable(where="log", reason=PRIVATE, remedy="").may_be(Outage.LOGIN), "login"),
+    ],
+)
+def test_a_failure_that_needs_a_person_says_what_to_do(error, remedy):
+    tracker = HealthTracker("orders", Waits())
+    tracker.failed(error)
+    assert remedy in tracker.health().advice
+    assert PRIVATE not in str(tracker.health())
