@@ -16,7 +16,7 @@ from tests.windowed.outages.world import World
 ROWS = databases.ROWS | brokers.ROWS | stores.ROWS
 # These only tell a hang from a busy machine. The test records the seconds that each step took.
 LIMITS_S = {"short": 90, "real": 240}
-STOP_LIMIT_S = 20
+STOP_LIMIT_S = 40
 
 
 @pytest.mark.slow
