@@ -200,6 +200,11 @@ class EventLines(WatchesHealth):
         if self._last_event not in ("failed", "interrupted"):
             self._record("ended")
 
+    def finished(self) -> None:
+        """Write the event `interrupted` after a stop in the pause before a restart."""
+        if self._last_event == "failed":
+            self._record("interrupted", error="Stopped")
+
     def _all_lags(self, reported: Mapping[str, Lag]) -> dict[str, Any]:
         tracked = self._tracker.health().lag if self._tracker else {}
         return lags_to_json({**tracked, **reported})

@@ -61,6 +61,8 @@ class HealthMonitor:
             raise
         else:
             self.tracker.note_end(None)
+            for watcher in self._notices.watchers:
+                watcher.finished()
         finally:
             ended.set()
             if thread.is_alive():

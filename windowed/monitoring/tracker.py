@@ -37,6 +37,9 @@ class WatchesHealth(Listener):
     def resumed(self, health: Health) -> None:
         """The run is well again after a long trouble. Called in another thread."""
 
+    def finished(self) -> None:
+        """The run is over without an error, even if it was stopped after a failed attempt."""
+
 
 @dataclass(frozen=True)
 class _Verdict:

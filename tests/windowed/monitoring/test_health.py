@@ -1,5 +1,6 @@
 """The health of a running job, as the run, the metrics, the events and standard error give it."""
 
+import json
 import threading
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -19,7 +20,7 @@ from tests.windowed.monitoring.troubles import (
     short_intervals,  # noqa: F401 (a fixture)
     skip_time,
 )
-from windowed import every
+from windowed import every, forever
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.monitoring.health_file import read_health
 from windowed.monitoring.tracker import HealthTracker
@@ -147,3 +148,14 @@ def test_a_failure_that_needs_a_person_says_what_to_do(error, remedy):
     tracker.failed(error)
     assert remedy in tracker.health().advice
     assert PRIVATE not in str(tracker.health())
+
+
+def test_a_stop_before_a_restart_is_the_last_event():
+    source = Troubled()
+    source.trouble = "failing"
+    run = build(source).start(until=forever(), listeners=[JsonLinesListener("events")])
+    until(lambda: run.health.state == "failing")
+    run.stop()
+    run.wait()
+    events = [json.loads(line)["event"] for line in Path("events").read_text().splitlines()]
+    assert events[-2:] == ["failed", "interrupted"]
