@@ -86,7 +86,9 @@ class Waits:
         self._open.discard(wait)
 
     def note_failure(self, wait: Wait) -> None:
-        """Note that a request has failed and will be repeated."""
+        """Note that a request has failed. Raise Stopped if a stopped run must not repeat it."""
+        if self.is_stopping:
+            self._give_up_after(wait.elapsed_s)
         self._failed_s = time.monotonic()
         self._failure = wait
 

@@ -1,6 +1,7 @@
 """Waits are visible and limited, and end when their run is stopped."""
 
 import threading
+import time
 
 import pytest
 
@@ -8,7 +9,7 @@ from tests.sleeps import instead_of_sleep
 from windowlog.caller import calling
 from windowlog.retry import Backoff, RetryPolicy
 from windowlog.waiting import call_abandonable, pause
-from windowlog.waits import ConnectionSilent, Stopped, Waits
+from windowlog.waits import ConnectionSilent, Stopped, Wait, Waits
 
 
 @pytest.fixture
@@ -41,6 +42,14 @@ def test_a_stopped_run_still_retries_for_a_moment(waits, monkeypatch):
     with pytest.raises(Stopped):
         all(backoff.wait("it is locked") for _ in range(99))
     assert 1 < sum(slept) < 2
+
+
+def test_after_a_stop_the_failed_attempts_count_as_waiting_too(waits):
+    slow = Wait("the shop", "it is unreachable", since_s=time.monotonic() - 3)
+    waits.note_failure(slow)
+    waits.stop.set()
+    with pytest.raises(Stopped):
+        waits.note_failure(slow)
 
 
 def test_a_repeated_request_shows_until_the_run_makes_progress(waits):

@@ -20,7 +20,7 @@ from tests.windowed.monitoring.troubles import (
     short_intervals,  # noqa: F401 (a fixture)
     skip_time,
 )
-from windowed import every, forever
+from windowed import RetryPolicy, every, forever
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.monitoring.health_file import read_health
 from windowed.monitoring.tracker import HealthTracker
@@ -153,7 +153,9 @@ def test_a_failure_that_needs_a_person_says_what_to_do(error, remedy):
 def test_a_stop_before_a_restart_is_the_last_event():
     source = Troubled()
     source.trouble = "failing"
-    run = build(source).start(until=forever(), listeners=[JsonLinesListener("events")])
+    pipeline = build(source)
+    pipeline.retry = RetryPolicy(first_pause_s=60)
+    run = pipeline.start(until=forever(), listeners=[JsonLinesListener("events")])
     until(lambda: run.health.state == "failing")
     run.stop()
     run.wait()
