@@ -150,12 +150,13 @@ def test_only_a_transform_may_leave_a_column_out(mirror, tell):
     assert "and NULL in the mirror" in tell("compare", status=1)
 
 
-def test_a_lake_table_is_compared(mirror, tell, tmp_path):
+def test_a_lake_table_is_compared(mirror, tell, tmp_path, capsys):
     from deltalake import DeltaTable
 
     sinks = {"lake": DeltaSink(tmp_path / "lake", mode="apply_changes")}
     mirror.change(insert(1, 3))
     mirror.pipeline(sinks=sinks).run(progress=False)
+    capsys.readouterr()
     assert tell("compare", sinks=sinks) == "Sink lake equals its source (3 rows)."
     DeltaTable(tmp_path / "lake").delete("id = 2")
     assert "in 1 row. id='2': only in the source" in tell("compare", status=1, sinks=sinks)
