@@ -1,0 +1,1 @@
+"""`once`: the writers that stand for `DataFrameWriter` and `DataStreamWriter`."""
