@@ -21,6 +21,7 @@ from windowed.progress import Listener, Summary, WindowMetrics
 from windowed.spark.session import local_session
 from windowed.state import State
 from windowed.version import __version__ as __version__
+from windowed.writers.entry import OnceWriter, once
 from windowlog.contracts import Input, InputContext, Sink, SinkContext
 from windowlog.errors import (
     PIPELINE,
@@ -61,6 +62,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Lag",
     "Listener",
     "NotHeld",
+    "OnceWriter",
     "PIPELINE",
     "Part",
     "Pipeline",
@@ -91,6 +93,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "exactly_once",
     "forever",
     "local_session",
+    "once",
     "to_arrow",
     "to_dataframe",
     "windows",

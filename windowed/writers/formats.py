@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from windowlog.declarations.writes import NotHonoured, TakesSparkWrites, WriteRequest, WriteTarget
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
+    from pyspark.sql import DataFrame, SparkSession
 
 _FILES = "file_sink.declaration:FileTarget"
 _DECLARATIONS = {
@@ -17,6 +17,13 @@ _DECLARATIONS = {
     "kafka": "connectors.kafka.declaration:KafkaTarget",
     "delta": "lake_sink.delta.declaration:DeltaTarget",
     "iceberg": "lake_sink.iceberg.declaration:IcebergTarget",
+}
+_LONG_NAMES = {
+    "com.databricks.spark.avro": "avro",
+    "com.databricks.spark.csv": "csv",
+    "org.apache.spark.sql.jdbc": "jdbc",
+    "org.apache.spark.sql.json": "json",
+    "org.apache.spark.sql.parquet": "parquet",
 }
 
 
@@ -30,3 +37,33 @@ def translate_write(request: WriteRequest, frame: DataFrame) -> WriteTarget:
         )
     declaration: TakesSparkWrites = pkgutil.resolve_name(_DECLARATIONS[request.format])()
     return declaration.translate_write(request, frame)
+
+
+def choose_format(frame: DataFrame, given: str | None, table: str | None) -> str:
+    """Return the short name of the format that Spark would write."""
+    chosen = given
+    if chosen is None and table is not None:
+        chosen = _find_table_format(frame.sparkSession, table)
+    if chosen is None:
+        chosen = frame.sparkSession.conf.get("spark.sql.sources.default")
+    name = str(chosen).lower()
+    return _LONG_NAMES.get(name, name)
+
+
+def _find_table_format(spark: SparkSession, table: str) -> str | None:
+    """Return the format of an existing table, or that which a new one gets from its catalog."""
+    first_part, has_more_parts, _ = table.partition(".")
+    catalog_class = None
+    if has_more_parts:
+        catalog_class = spark.conf.get(f"spark.sql.catalog.{first_part.strip('`')}", None)
+    if catalog_class is None:
+        catalog_class = spark.conf.get(f"spark.sql.catalog.{spark.catalog.currentCatalog()}", None)
+    if catalog_class == "org.apache.iceberg.spark.SparkCatalog":
+        return "iceberg"
+    # This call also refuses a text that is not a table's name, before it becomes part of SQL.
+    if not spark.catalog.tableExists(table):
+        return None
+    description = spark.sql(f"DESCRIBE TABLE EXTENDED {table}").collect()
+    # A column may be called Provider too, but the columns come first.
+    providers = [str(row[1]) for row in description if row[0] == "Provider"]
+    return providers[-1] if providers else None

@@ -1,0 +1,89 @@
+"""`once`, which stands where `.write` or `.writeStream` stood."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import date
+from typing import TYPE_CHECKING, Literal
+
+from windowed import validation
+from windowed.spark.frames import type_name
+from windowed.writers.batch import OnceBatchWriter
+from windowed.writers.settings import OnceSettings
+from windowed.writers.stream import OnceStreamWriter
+from windowlog.arguments import check_choice, known_arguments
+from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+    from windowed.progress import Listener
+    from windowlog.retry import RetryPolicy
+
+
+class OnceWriter(OnceBatchWriter, OnceStreamWriter):
+    """What `once` returns. It has the methods of `DataFrameWriter` and of `DataStreamWriter`.
+
+    It is one class because a frame's type does not tell an editor whether it is a stream.
+
+    Example:
+        >>> def write_days(writer: OnceWriter) -> None:
+        ...     writer.mode("overwrite").partitionBy("day").parquet("orders")
+    """
+
+
+@known_arguments
+def once(
+    frame: DataFrame,
+    name: str | None = None,
+    *,
+    run: str | int | date | None = None,
+    if_repeated: Literal["stop", "skip"] = "stop",
+    adopt: str | int | None = None,
+    listeners: Sequence[Listener] = (),
+    retry: RetryPolicy | None = None,
+    sink_arguments: Mapping[str, object] | None = None,
+) -> OnceWriter:
+    """Return a writer like `frame.write` or `frame.writeStream`, whose rows take effect once.
+
+    After any failure, run the program again. See docs/once.md.
+
+    Args:
+        frame: A Spark DataFrame, static or streaming.
+        name: What tells this program's rows from those of others. A batch append needs it.
+        run: What a retry has in common with the first attempt, such as the day. A batch append
+            needs it.
+        if_repeated: What happens if this process has already appended the run to the target:
+            "stop" (the default), or "skip".
+        adopt: The answer to a refusal, which gives the value. Default: none.
+        listeners: They hear of commits, retries and failures. Default: none.
+        retry: How transient failures are retried. Default: `RetryPolicy()`.
+        sink_arguments: Arguments of the sink for which Spark has no option, such as
+            `{"dead_letters": "bad_orders"}`. Default: none.
+
+    Raises:
+        BadArgument: An argument is invalid.
+
+    Example:
+        >>> def save(orders, day, url):
+        ...     once(orders, "orders_eu", run=day).mode("append").jdbc(url, "orders")
+    """
+    if not hasattr(frame, "isStreaming"):
+        allowed = (
+            "Pass the Spark DataFrame itself, without .write or .writeStream."
+            " For a pyarrow.Table, use write_once"
+        )
+        raise BadArgument(argument="frame", value=type_name(frame), allowed=allowed)
+    if name is not None:
+        validation.check_name(name)
+    check_choice("if_repeated", if_repeated, ("stop", "skip"))
+    settings = OnceSettings(
+        name=name,
+        run=run,
+        if_repeated=if_repeated,
+        adopt=adopt,
+        listeners=listeners,
+        retry=retry,
+        sink_arguments=dict(sink_arguments or {}),
+    )
+    return OnceWriter(frame, settings)
