@@ -55,6 +55,7 @@ from windowlog.contracts.sink_abilities import (
     KnowsColumns,
     MirrorsChanges,
     NeedsRest,
+    Presence,
     PreviewsRows,
     PublishesWindowIds,
     RedoesRuns,
@@ -63,6 +64,7 @@ from windowlog.contracts.sink_abilities import (
     StagesBatches,
     StartsOver,
     TakesWideWindows,
+    TracesRows,
     WritesFiles,
 )
 from windowlog.contracts.state import STATE, Checkpoint, Staged, StateContext, StateStore
@@ -117,7 +119,9 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "Output",
     "OwnsResources",
     "Plan",
+    "Presence",
     "PreviewsRows",
+    "TracesRows",
     "ProposedChange",
     "PublishesWindowIds",
     "REJECTS",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum
 from typing import TYPE_CHECKING
 
 from windowlog.contracts.abilities import Ability
@@ -165,6 +166,44 @@ class RedoesRuns(Ability):
         With `keeps_runs`, the ledger must be at this window, with the digest `window.previous`.
         Otherwise this is the ledger's next window. Readers must see the old rows or the new ones,
         never both or neither.
+        """
+
+
+class Presence(Enum):
+    """Whether a target still has the rows of a window.
+
+    Attributes:
+        PRESENT: Nothing shows that another program has removed any of them.
+        PARTLY: Some of the window's files are there, and others are not.
+        GONE: None of the rows is there, not even in a copy that another program has made.
+        UNKNOWN: Another program has replaced or rewritten data, and may have kept the rows.
+    """
+
+    PRESENT = "present"
+    PARTLY = "partly"
+    GONE = "gone"
+    UNKNOWN = "unknown"
+
+
+class TracesRows(Ability):
+    """A sink that notices when rows were removed, so that `once` does not skip their append."""
+
+    @required
+    def has_rows(self) -> bool | None:
+        """Tell cheaply whether the target has anyone's rows. None means that it cannot tell."""
+
+    @required
+    def make_receipt(self) -> str:
+        """Return a few characters for `check_receipt`. It is called between `stage` and `hold`.
+
+        The ledger keeps a receipt for each run, so avoid random text, which does not compress.
+        """
+
+    @required
+    def check_receipt(self, window_id: int, receipt: str) -> Presence:
+        """Tell whether the rows of a published window are still there. Changes nothing.
+
+        The caller allows for the partitions that later windows of this ledger have replaced.
         """
 
 

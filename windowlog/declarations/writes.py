@@ -62,7 +62,13 @@ class WriteRequest:
 
 
 class WriteTarget(ABC):
-    """The target of one write. It holds no session or connection, so it can be pickled."""
+    """The target of one write. It holds no session or connection, so it can be pickled.
+
+    Attributes:
+        appends_by_default: Spark appends to it in the mode `errorifexists`, as it does to a topic.
+    """
+
+    appends_by_default: bool = False
 
     @property
     @abstractmethod
