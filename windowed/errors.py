@@ -34,6 +34,10 @@ KitError
 ├── JobNameTaken            WD33  a ledger entry is not this batch job's
 ├── JobSinkChanged          WD34  a batch job's target is gone, or its target or mode has changed
 ├── RedoUnsupported         WD35  a sink cannot replace a run's rows
+├── AppendRepeated          WD69  one process gave `once` the same append twice
+├── AppendInDoubt           WD70  the rows of a repeated append may or may not be there
+├── TargetExists            WD71  the mode `errorifexists` has found its target
+├── RunNeeded               WD72  an append of `once` lacks its name or run
 ├── DecisionRefused         WD36  a sink refuses rows that were recorded and decided
 ├── SparkTooOld             WD45  the job runs on Spark 3.4 or older, or on Spark Connect 3.5
 ├── TooLargeToShare         WD49  sinks share more rows than fit without persist()
@@ -110,6 +114,7 @@ from windowed.run_errors import (
     WrongOutputs,
 )
 from windowed.spark.version import SparkTooOld
+from windowed.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, TargetExists
 from windowlog.errors import (
     ColumnBecomesText,
     KitError,
@@ -120,6 +125,10 @@ from windowlog.errors import (
 )
 
 __all__ = [
+    "AppendInDoubt",
+    "AppendRepeated",
+    "RunNeeded",
+    "TargetExists",
     "BatchDiffers",
     "BatchRefused",
     "BatchesMissing",

@@ -192,9 +192,9 @@ def write_once(
         deterministic=deterministic,
         record_in=record_in,
     )
-    run = _parse_run(run)
+    run = parse_run(run)
     _check_frame(frame)
-    _refuse_micro_batch(run)
+    refuse_micro_batch(run, "write_once")
     _check_options(transform, redo, adopt)
     with ExitStack() as at_end, job.work_on(run) as listener:
         at_end.callback(listener.ended)
@@ -213,7 +213,7 @@ def write_once(
 # Arguments
 
 
-def _parse_run(run: object) -> str:
+def parse_run(run: object) -> str:
     """Return the argument `run` as text, or raise BadArgument if it cannot identify a run."""
     if isinstance(run, datetime) and run.utcoffset() is not None:
         run = run.astimezone(UTC)
@@ -243,11 +243,11 @@ def _check_frame(frame: Any) -> None:
     refuse_streaming(frame, "The frame for write_once")
 
 
-def _refuse_micro_batch(run: str) -> None:
+def refuse_micro_batch(run: str, function: str) -> None:
     """Raise BadArgument if the caller is a function of `foreachBatch`, also in `run_batches`."""
     if classic.running_query_id() or StreamWriter.stand_in or _is_in_connect_worker():
         allowed = (
-            "Inside foreachBatch, write_once would skip new rows whenever a run repeats, as batch"
+            f"Inside foreachBatch, {function} would skip new rows whenever a run repeats, as batch"
             " ids do with a new checkpoint. Use foreachBatch(exactly_once(NAME, sinks=…)) instead"
         )
         raise BadArgument(argument="run", value=run, allowed=allowed)
@@ -294,6 +294,32 @@ def _check_redo(job: Job, run: str) -> None:
 # Writing
 
 
+def write_with_retries(job: Job, listener: Listener, attempt_write: Callable[[], None]) -> None:
+    """Attempt the write until it succeeds, and close the sinks and pause in between.
+
+    A race that is lost to another call has its own limit. Other errors follow the retry policy.
+    """
+    retries = Retries(job, listener)
+    lost_races = 0
+    while True:
+        try:
+            with explaining_worker_errors():
+                attempt_write()
+            return
+        except Fenced:
+            lost_races += 1
+            if lost_races == LOST_RACES_MAX:
+                raise
+            pause_s = random.uniform(0, min(_JITTER_S, job.retry.max_pause_s))
+        except KitError as error:
+            planned_pause_s = retries.plan_retry(error)
+            if planned_pause_s is None:
+                raise
+            pause_s = planned_pause_s
+        job.close()
+        pause(pause_s)
+
+
 class _RunWrite:
     """One call of `write_once`. Each attempt starts from what the ledgers say.
 
@@ -329,7 +355,7 @@ class _RunWrite:
     def complete_run(self) -> RunResult:
         """Write the run where it is missing, report the measurements, and return the result."""
         with self._caches:
-            self._write_with_retries()
+            write_with_retries(self._job, self._listener, self._attempt_write)
         skipped_sinks = tuple(name for name in self._job.sinks if name not in self._written_counts)
         if self._written_counts:
             metrics = WindowMetrics(
@@ -355,31 +381,6 @@ class _RunWrite:
             window_ids=self._held_window_ids,
             counts=known(self._written_counts),
         )
-
-    def _write_with_retries(self) -> None:
-        """Attempt the write until it succeeds, and close the sinks and pause in between.
-
-        A race that is lost to another call has its own limit. Other errors follow the retry policy.
-        """
-        retries = Retries(self._job, self._listener)
-        lost_races = 0
-        while True:
-            try:
-                with explaining_worker_errors():
-                    self._attempt_write()
-                return
-            except Fenced:
-                lost_races += 1
-                if lost_races == LOST_RACES_MAX:
-                    raise
-                pause_s = random.uniform(0, min(_JITTER_S, self._job.retry.max_pause_s))
-            except KitError as error:
-                planned_pause_s = retries.plan_retry(error)
-                if planned_pause_s is None:
-                    raise
-                pause_s = planned_pause_s
-            self._job.close()
-            pause(pause_s)
 
     def _attempt_write(self) -> None:
         """Write the sinks that need the run, publish it in all sinks, and delete its recording."""
@@ -497,7 +498,7 @@ class _RunWrite:
         held_window_ids = {}
         for name, sink_run in self._visit_sinks(self._sink_runs):
             sink_run.store_job_entry()
-            window_id = sink_run.find_window_id()
+            window_id = sink_run.find_window_id(redo=self._redo)
             if window_id is not None:
                 held_window_ids[name] = window_id
         self._held_window_ids = held_window_ids

@@ -33,9 +33,10 @@ from typing import TYPE_CHECKING, Any
 from windowed.engine.decisions import NO_MARK
 from windowlog.contracts import SinkContext
 from windowlog.errors import Fenced, KitError, tell
+from windowlog.stored_modes import stored_mode
 from windowlog.values import Plan
 from windowlog.window import Window
-from windowlog.wiring import Held
+from windowlog.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:
     from windowed.jobs.job import Job
@@ -128,11 +129,12 @@ class ListedRun:
         change = self._describe_target_change(stored) if has_runs else None
         if change and adopt is None:
             replaces_all = not self.sink.tables and self.sink.mode_of_table(None).replaces_all
-            if stored.identity != identity or not replaces_all:
+            fits = stored.identity == identity or _overwrites_same_target(stored.identity, identity)
+            if not (replaces_all and fits):
                 raise JobSinkChanged(
                     **self._error_values, finding=change, choices=_CHANGED_SINK_CHOICES
                 )
-            self._missing_target_text = change
+            self._missing_target_text = self._describe_missing_target()
         if change and adopt == FORGET_RUNS:
             self._job_entry = self._job_entry_without_runs(stored.window_id)
         elif stored.identity != identity:
@@ -169,6 +171,9 @@ class ListedRun:
                 f"it has changed from {stored.target} ({stored.mode})"
                 f" to {current.target} ({current.mode})"
             )
+        return self._describe_missing_target()
+
+    def _describe_missing_target(self) -> str | None:
         if not self.sink.target().exists:
             return f"{self._target_name()} no longer exists"
         return None
@@ -207,15 +212,15 @@ class ListedRun:
         if self._job_entry != self._stored_job_entry:
             self.sink.adopt(self._stored_job_entry, self._job_entry)
 
-    def find_window_id(self) -> int | None:
+    def find_window_id(self, *, redo: bool) -> int | None:
         """Return the run's window id if the run is written, or else None.
 
-        Raises JobSinkChanged if the run is written, but its target is gone.
+        Raises JobSinkChanged if the run would be skipped, although its target is gone.
         """
         window_id = self._look_up_run()
         finding = self._missing_target_text
         if finding:
-            if window_id is not None:
+            if window_id is not None and not redo:
                 raise JobSinkChanged(
                     **self._error_values, finding=finding, choices=_CHANGED_SINK_CHOICES
                 )
@@ -309,14 +314,16 @@ class SeparateRun(ListedRun):
     def begin_window(self, schema: Schema) -> Window:
         """Register the run if it is new, prepare the target, and return the window to commit.
 
-        A redo gets the run's window id again. It is refused if the sink's mode has changed.
+        A redo gets the run's window id again. It is refused if the sink's mode has changed, except
+        from one overwrite of all rows to another.
         """
         entry = self._run_entry
         if entry is None:
             entry = self._register_run(schema)
         identity = self.sink.identity()
         is_redo = _notes_of(entry)["written"]
-        if is_redo and entry.identity.mode != identity.mode:
+        has_other_mode = entry.identity.mode != identity.mode
+        if is_redo and has_other_mode and not _overwrites_same_target(entry.identity, identity):
             reason = f"they were written in the mode {entry.identity.mode!r}"
             raise RedoUnsupported(**self._error_values, run=self._run, reason=reason)
         if entry.identity != identity:
@@ -351,6 +358,14 @@ class SeparateRun(ListedRun):
         run_entry = self._new_entry(window_id - 1, {"run": self._run, "written": False})
         self.sink.adopt(None, run_entry)
         return run_entry
+
+
+def _overwrites_same_target(stored: SinkIdentity, current: SinkIdentity) -> bool:
+    """Tell whether both replace all rows of one target, perhaps with other partitions."""
+    both_replace_all = all(
+        stored_mode(identity, None).replaces_all for identity in (stored, current)
+    )
+    return stored.target == current.target and both_replace_all
 
 
 def _notes_of(entry: Held) -> Any:

@@ -1,23 +1,263 @@
-"""Decides whether a batch write of `once` is new or a retry."""
+"""Decides whether a batch write of `once` is new or a retry, and which of its rows are missing.
+
+    an overwrite, or an upsert without a run   always writes
+    an append, or another mode with a run      writes the rows that the target lacks of that run
+    errorifexists and ignore                   write a missing target, or finish their own attempt
+
+committing.py carries the decision out, and asks again if another call commits first.
+"""
 
 from __future__ import annotations
 
+import hashlib
+import logging
+import re
+import threading
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
 
-from windowed.jobs.batch import write_once
+from windowed.jobs.batch import parse_run, refuse_micro_batch
+from windowed.jobs.job import Job
+from windowed.spark.frames import arrow_schema, cached
+from windowed.writers.committing import BatchCommit, Rules, Write
+from windowed.writers.history import History, WrittenRun
+from windowed.writers.ledger import TargetLedger
+from windowed.writers.losses import Partitions, find_loss
+from windowed.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, build_target_exists
+from windowlog.errors import BadArgument, KitError, tell
+from windowlog.rows.modes import WriteMode
 
 if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
-
     from windowed.writers.settings import OnceSettings
+    from windowlog.contracts import Frame
     from windowlog.declarations.writes import WriteRequest, WriteTarget
+
+logger = logging.getLogger(__name__)
+
+_CREATING_MODES = ("errorifexists", "ignore")
+_MODES_WITHOUT_RUN = ("overwrite", "upsert", *_CREATING_MODES)
+_ANSWER = re.compile(r"(write|skip)-[0-9a-f]{8}")
+_REPEATED_CHOICES = (
+    ('If these are the same rows, as when a cell runs again, pass if_repeated="skip" to once', ""),
+    ("If they are further rows, give this call a new name. That adds all of its rows", ""),
+)
+
+# The ledger's id and the run's key, for each call with a run that has returned in this process.
+_finished_runs: set[tuple[str, str]] = set()
+# Threads take turns at a target, so that each one sees what the others have finished.
+_target_locks: WeakValueDictionary[str, threading.RLock] = WeakValueDictionary()
+_target_locks_lock = threading.Lock()
+
+
+def forget_appends() -> None:
+    """Make this process look new, so that a test's repeated append counts as a retry."""
+    _finished_runs.clear()
 
 
 def write_batch(
-    frame: DataFrame, request: WriteRequest, target: WriteTarget, settings: OnceSettings
+    frame: Frame, request: WriteRequest, target: WriteTarget, settings: OnceSettings
 ) -> None:
-    """Write the frame as a run of the target's job."""
+    """Write what the target lacks of the frame, by the rules of the request's mode."""
+    mode = request.mode.name if isinstance(request.mode, WriteMode) else request.mode
+    if mode == "errorifexists" and target.appends_by_default:
+        mode = "append"
+    run = _choose_run(mode, settings, target.label)
+    if settings.adopt is not None and not _ANSWER.fullmatch(str(settings.adopt)):
+        allowed = "Remove it, or pass the value that an error of this write gives"
+        raise BadArgument(argument="adopt", value=settings.adopt, allowed=allowed)
     sinks = {target.find_sink_name(frame): target.build_sink()}
-    run = f"{settings.name} {settings.run}"
-    is_overwrite = request.mode == "overwrite"
-    write_once(target.adapt_frame(frame), "once", run=run, sinks=sinks, redo=is_overwrite)
+    job = Job(settings.name or "once", sinks, None, settings.listeners, settings.retry)
+    with _target_locks_lock:
+        lock = _target_locks.setdefault(target.label, threading.RLock())
+    with lock, ExitStack() as caches:
+        rules = _Rules(job, frame, target, settings, mode=mode, run=run, caches=caches)
+        BatchCommit(job, rules, frame, label=target.label, run=run).complete()
+        rules.remember_run()
+
+
+def _choose_run(mode: str, settings: OnceSettings, label: str) -> str | None:
+    """Return the run as text, or None if the write has no use for one."""
+    if mode == "overwrite" or (mode in _MODES_WITHOUT_RUN and settings.run is None):
+        return None
+    if settings.name is None or settings.run is None:
+        raise RunNeeded(mode=mode, target=label)
+    run = parse_run(settings.run)
+    refuse_micro_batch(run, "once")
+    return run
+
+
+class _Rules(Rules):
+    """The decisions of one call. Each attempt makes them anew, from what the ledger says."""
+
+    def __init__(
+        self,
+        job: Job,
+        frame: Frame,
+        target: WriteTarget,
+        settings: OnceSettings,
+        *,
+        mode: str,
+        run: str | None,
+        caches: ExitStack,
+    ) -> None:
+        self._job = job
+        self._settings = settings
+        self._mode = mode
+        self._caches = caches
+        self._label = target.label
+        self._target_exists = partial(target.exists, frame)
+        self._rows = target.adapt_frame(frame)
+        self._schema = arrow_schema(self._rows, job.name)
+        # Neither a name nor a run can contain a tab.
+        self._key = None if run is None else f"{settings.name}\t{run}"
+        self._run_text = f"run {run} of {settings.name}"
+        self._ledger_id = ""
+        self._has_begun_creation = False
+
+    def open_ledger(self) -> TargetLedger | None:
+        """Implement `Rules.open_ledger`."""
+        try:
+            ledger = TargetLedger(self._job, self._rows, self._label)
+        except KitError as error:
+            # A target that the sink refuses to open, such as another job's folder, still exists.
+            is_only_asking = self._mode in _CREATING_MODES and not self._has_begun_creation
+            if error.passing or not is_only_asking or not self._target_exists():
+                raise
+            self._leave_existing_target()
+            return None
+        self._ledger_id = ledger.history.ledger_id
+        return ledger
+
+    def plan_write(self, ledger: TargetLedger) -> Write | None:
+        """Implement `Rules.plan_write`."""
+        history = ledger.history
+        # Every write asks, because its own rows would hide the loss from the next one.
+        if history.runs and ledger.has_rows() is False:
+            if self._key in history.runs and self._mode not in _CREATING_MODES:
+                self._tell_of_lost_rows()
+            history = history.forget_runs()
+        if self._mode in _CREATING_MODES:
+            write = self._plan_creation(ledger, history)
+        elif self._key is not None and self._key in history.runs:
+            write = self._plan_repeated_append(ledger, history, history.runs[self._key])
+        else:
+            write = Write(self._rows, self._schema, history)
+        if write is not None:
+            _finished_runs.discard((self._ledger_id, self._key))
+        return write
+
+    def record_write(self, ledger: TargetLedger, write: Write, window_id: int) -> History:
+        """Implement `Rules.record_write`."""
+        history = replace(write.history, creation=None)
+        mode = ledger.sink.mode_of_table(None)
+        if mode.replaces_all:
+            history = history.forget_runs()
+        elif mode.by and history.runs:
+            history = self._record_partitions(history, mode, window_id)
+        if self._mode in _CREATING_MODES:
+            history = replace(history, creator=self._key)
+        if self._key is None:
+            is_unfinished = self._mode == "errorifexists"
+            return replace(history, creation="committed") if is_unfinished else history
+        run = write.completes or WrittenRun(window_id, ledger.make_receipt(), window_id)
+        return history.add_run(self._key, run._replace(complete_at=window_id))
+
+    def finish_write(self, ledger: TargetLedger) -> None:
+        """Note that the target is complete, so that the next `errorifexists` is refused."""
+        if self._mode == "errorifexists" and ledger.history.creation == "committed":
+            ledger.store_history(replace(ledger.history, creation=None))
+
+    def _record_partitions(self, history: History, mode: WriteMode, window_id: int) -> History:
+        partitions = Partitions.find(self._rows, self._schema, mode.by)
+        if partitions is None:
+            return replace(history, unknown_at=window_id)
+        return history.replace_partitions(window_id, partitions.columns, partitions.list_keys())
+
+    def remember_run(self) -> None:
+        """Note that the call has succeeded. A skip counts, or a retry could drop a second frame."""
+        if self._key is not None and self._mode != "ignore":
+            _finished_runs.add((self._ledger_id, self._key))
+
+    def _may_skip(self) -> bool:
+        is_repeated = (self._ledger_id, self._key) in _finished_runs
+        return not is_repeated or self._settings.if_repeated == "skip"
+
+    # ------------------------------------------------------------------------
+    # errorifexists and ignore
+
+    def _plan_creation(self, ledger: TargetLedger, history: History) -> Write | None:
+        ledger.sink.idle()  # The target may need the database file to answer.
+        is_creator = self._key is not None and history.creator == self._key and self._may_skip()
+        if (
+            not self._target_exists()
+            or (history.creation == "begun" and not ledger.has_rows())
+            or (is_creator and ledger.has_rows() is False)
+        ):
+            self._has_begun_creation = True
+            return Write(self._rows, self._schema, replace(history, creation="begun"))
+        # If this call has begun to create the target, the unfinished commit is that of a rival.
+        is_interrupted = history.creation == "committed" and not self._has_begun_creation
+        if is_creator:
+            tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
+        elif is_interrupted and self._key is None and self._mode == "errorifexists":
+            tell(f"Skipped {self._label}: an interrupted call had committed its rows.", logger)
+        else:
+            self._leave_existing_target()
+        return None
+
+    def _leave_existing_target(self) -> None:
+        if self._mode == "errorifexists":
+            raise build_target_exists(self._label)
+        tell(f'Skipped {self._label}: it exists, and the mode is "ignore".', logger)
+
+    # ------------------------------------------------------------------------
+    # A repeated append
+
+    def _plan_repeated_append(
+        self, ledger: TargetLedger, history: History, run: WrittenRun
+    ) -> Write | None:
+        if history.list_replaced_after(run.window_id):
+            self._caches.enter_context(cached([self._rows]))
+        loss = find_loss(ledger, run, self._rows, self._schema)
+        if loss.is_total or (loss.doubt and self._ask_whether_gone(run, loss.doubt)):
+            self._tell_of_lost_rows()
+            return Write(self._rows, self._schema, history)
+        if not self._may_skip():
+            raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
+        if loss.replaced_rows is None:
+            tell(f"Skipped {self._label}: {self._run_text} was written before.", logger)
+            return None
+        text = (
+            f"Skipped a part of {self._run_text}, which was written to {self._label} before."
+            " Only its rows in the partitions that were overwritten since are written again."
+        )
+        tell(text, logger)
+        return Write(loss.replaced_rows, self._schema, history, completes=run)
+
+    def _ask_whether_gone(self, run: WrittenRun, finding: str) -> bool:
+        """Return the user's answer, or raise AppendInDoubt.
+
+        An answer names one commit of one run, so it does not apply to others if it is left in.
+        """
+        commit = f"{self._ledger_id} {self._key} {run.window_id}"
+        token = hashlib.sha256(commit.encode()).hexdigest()[:8]
+        if self._settings.adopt in (f"write-{token}", f"skip-{token}"):
+            return self._settings.adopt == f"write-{token}"
+        choices = (
+            "If your program overwrites the target with Spark's writer, use once for that too",
+            f'If all of the run\'s rows are gone, pass adopt="write-{token}" to once',
+            "If some of them are gone, delete the others and pass the same",
+            f'If they are there, or were deleted on purpose, pass adopt="skip-{token}" to once',
+        )
+        raise AppendInDoubt(
+            run=self._run_text,
+            target=self._label,
+            finding=finding,
+            choices=[(choice, "") for choice in choices],
+        )
+
+    def _tell_of_lost_rows(self) -> None:
+        tell(f"Writing {self._run_text} again, because {self._label} lacks its rows.", logger)

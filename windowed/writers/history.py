@@ -1,0 +1,154 @@
+"""What a target's ledger entry remembers of the batch writes of `once`, and its stored form.
+
+It is committed together with each write's rows, so no crash can make the two disagree.
+"""
+
+from __future__ import annotations
+
+import base64
+import json
+import uuid
+import zlib
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from os.path import commonprefix
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from windowlog.errors import NewerFormat
+
+if TYPE_CHECKING:
+    from windowlog.values import Json
+
+_FORMAT = 1
+
+
+class WrittenRun(NamedTuple):
+    """An append whose rows no overwrite of the whole target has removed.
+
+    Attributes:
+        window_id: The window that wrote all of its rows.
+        receipt: What the sink needs to look for that window's rows.
+        complete_at: That window, or a later one that wrote its rows of replaced partitions again.
+    """
+
+    window_id: int
+    receipt: str
+    complete_at: int
+
+
+class Turn(NamedTuple):
+    """A call's request that others wait for its commit, for at most this many seconds."""
+
+    call_id: str
+    seconds: int
+
+
+@dataclass(frozen=True)
+class History:
+    """The names of the fields are stored, so never change them.
+
+    Attributes:
+        ledger_id: A random value that tells this entry from that of any other target.
+        runs: The appends, by their name and run.
+        replaced: The last window that replaced each partition, noted only while there are runs.
+        partition_columns: The names and kinds of the columns of those partitions.
+        unknown_at: The last window that replaced rows which `replaced` does not describe.
+        creation: How far an unfinished call of the mode `errorifexists` or `ignore` has come.
+        creator: The name and run of such a call that has created the target.
+        turn: It is set by a call that has lost a race.
+    """
+
+    ledger_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    runs: Mapping[str, WrittenRun] = field(default_factory=dict)
+    replaced: Mapping[str, int] = field(default_factory=dict)
+    partition_columns: Mapping[str, str] = field(default_factory=dict)
+    unknown_at: int = 0
+    creation: Literal["begun", "committed"] | None = None
+    creator: str | None = None
+    turn: Turn | None = None
+
+    def forget_runs(self) -> History:
+        """Return the history of a target that has lost all rows."""
+        return replace(self, runs={}, replaced={}, partition_columns={}, unknown_at=0)
+
+    def add_run(self, key: str, run: WrittenRun) -> History:
+        """Return the history with this append."""
+        return replace(self, runs={**self.runs, key: run})
+
+    def replace_partitions(
+        self, window_id: int, columns: Mapping[str, str], partitions: Iterable[str]
+    ) -> History:
+        """Return the history after an overwrite of these partitions."""
+        replaced = dict.fromkeys(partitions, window_id)
+        if not replaced:
+            return self
+        if columns == self.partition_columns:
+            return replace(self, replaced={**self.replaced, **replaced})
+        unknown_at = max([self.unknown_at, *self.replaced.values()])
+        return replace(self, replaced=replaced, partition_columns=columns, unknown_at=unknown_at)
+
+    def list_replaced_after(self, window_id: int) -> set[str]:
+        """Return the partitions that a later window has replaced."""
+        return {partition for partition, last_id in self.replaced.items() if last_id > window_id}
+
+    def to_json(self) -> Json:
+        """Return the stored form."""
+        return {
+            **vars(self),
+            "format": _FORMAT,
+            "runs": _pack_rows((key, *run) for key, run in self.runs.items()),
+            "replaced": _pack_rows(self.replaced.items()),
+            "turn": list(self.turn) if self.turn else None,
+        }
+
+    @classmethod
+    def from_json(cls, stored: Any, target: str) -> History:
+        """Read the stored form. `target` names the ledger in an error."""
+        if stored["format"] > _FORMAT:
+            name = f"The ledger of {target}"
+            raise NewerFormat(name=name, version=stored["format"], known=_FORMAT)
+        return cls(
+            ledger_id=stored["ledger_id"],
+            runs={
+                key: WrittenRun(int(window_id), receipt, int(complete_at))
+                for key, window_id, receipt, complete_at in _unpack_rows(stored["runs"])
+            },
+            replaced={key: int(last_id) for key, last_id in _unpack_rows(stored["replaced"])},
+            partition_columns=stored["partition_columns"],
+            unknown_at=stored["unknown_at"],
+            creation=stored["creation"],
+            creator=stored["creator"],
+            turn=Turn(*stored["turn"]) if stored["turn"] else None,
+        )
+
+
+def _pack_rows(rows: Iterable[Sequence[str | int]]) -> str:
+    """Compress rows, so that years of scheduled runs fit an entry and none has to be forgotten.
+
+    Each value is stored as the length that it shares with the one above it, and the rest. For times
+    and counters these differences repeat, and compress to almost nothing.
+    """
+    columns = [list(_shorten_texts(map(str, column))) for column in zip(*sorted(rows), strict=True)]
+    text = json.dumps(columns, separators=(",", ":"))
+    return base64.b64encode(zlib.compress(text.encode())).decode()
+
+
+def _shorten_texts(texts: Iterable[str]) -> Iterator[str]:
+    previous = ""
+    for text in texts:
+        shared_length = len(commonprefix((previous, text)))
+        yield f"{shared_length} {text[shared_length:]}"
+        previous = text
+
+
+def _unpack_rows(packed: str) -> Iterator[tuple[str, ...]]:
+    columns = json.loads(zlib.decompress(base64.b64decode(packed)))
+    return zip(*map(_restore_texts, columns), strict=True)
+
+
+def _restore_texts(shortened: Iterable[str]) -> Iterator[str]:
+    text = ""
+    for difference in shortened:
+        shared_length, _, rest = difference.partition(" ")
+        text = text[: int(shared_length)] + rest
+        yield text

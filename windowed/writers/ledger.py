@@ -1,0 +1,151 @@
+"""The one ledger entry that all batch writes of `once` to a target share.
+
+Each write is the entry's next window, whatever its name and mode. Appends and overwrites therefore
+have one order, and a write commits only if the history that it was planned on is still the newest.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+import secrets
+import time
+from contextlib import suppress
+from dataclasses import replace
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+from windowed.jobs.runs import BATCH_JOB, batch_log_id
+from windowed.writers.history import History
+from windowlog.contracts import Presence, PublishesWindowIds, TracesRows, has_ability
+from windowlog.errors import tell
+from windowlog.values import Plan
+from windowlog.waiting import pause
+from windowlog.window import Window
+from windowlog.wiring import Held
+
+if TYPE_CHECKING:
+    from windowed.jobs.job import Job
+    from windowed.writers.history import WrittenRun
+    from windowlog.contracts import Frame
+
+logger = logging.getLogger(__name__)
+
+# Ledgers store this name, so never change it.
+SHARED_JOB = "windowed.once"
+_POLL_MAX_S = 5.0
+
+
+class TargetLedger:
+    """The entry as one attempt sees it. Creating the object opens the sink and reads the entry.
+
+    Attributes:
+        entry: The entry that was last read or stored, or None if the target has none.
+        history: The history in that entry.
+    """
+
+    def __init__(self, job: Job, frame: Frame, label: str) -> None:
+        (context,) = job.new_sink_contexts(batch_log_id(SHARED_JOB), frame).values()
+        self._context = replace(context, pipeline=SHARED_JOB)
+        self._job = job
+        self._label = label
+        self.sink = job.sinks[context.sink]
+        job.open_sink(self._context)
+        self.entry = self.sink.held()
+        self.history = History()
+        if self.entry is not None:
+            self.history = History.from_json(self.entry.positions[BATCH_JOB], label)
+
+    def publish(self) -> None:
+        """Make all committed rows visible, also those of a call that has died."""
+        if self.entry is not None:
+            self.sink.committed(self.entry.window_id)
+
+    def has_rows(self) -> bool | None:
+        """Tell whether the target has anyone's rows, or return None if the sink cannot tell."""
+        if not self.sink.target().may_have_rows:
+            return False
+        return self.sink.has_rows() if has_ability(self.sink, TracesRows) else None
+
+    def make_receipt(self) -> str:
+        """Return what the sink needs to look for the staged rows later."""
+        return self.sink.make_receipt() if has_ability(self.sink, TracesRows) else ""
+
+    def find_rows(self, run: WrittenRun) -> Presence:
+        """Ask the sink whether a run's rows are still there."""
+        if has_ability(self.sink, TracesRows):
+            return self.sink.check_receipt(run.window_id, run.receipt)
+        return Presence.PRESENT
+
+    def store_history(self, history: History) -> None:
+        """Store the history and the sink's present mode without rows, unless the entry has both."""
+        identity = self.sink.identity()
+        has_identity = self.entry is not None and self.entry.identity == identity
+        if has_identity and history == self.history:
+            return
+        known_id = self.entry.window_id if self.entry else 0
+        window_id = known_id
+        if not has_identity and has_ability(self.sink, PublishesWindowIds):
+            window_id = max(known_id, self.sink.free_from() - 1)
+        entry = Held(
+            log_id=self._context.log_id,
+            window_id=window_id,
+            digest=secrets.token_hex(32),
+            run_id=self._context.run_id,
+            identity=identity,
+            positions={BATCH_JOB: history.to_json()},
+        )
+        self.sink.adopt(self.entry, entry)
+        self.entry = entry
+        self.history = history
+        if window_id > known_id:
+            text = (
+                f"{self._label} has files of earlier runs that its ledger lacks, so a retry of such"
+                " a run adds its rows again."
+            )
+            tell(text, logger, logging.WARNING)
+
+    def build_window(self) -> Window:
+        """Return the entry's next window. It gets its history only when it is committed."""
+        assert self.entry is not None, "store_history() comes first"
+        return Window(
+            id=self.entry.window_id + 1,
+            planned_at=datetime.now(UTC),
+            plans={BATCH_JOB: Plan((), None)},
+            inputs={},
+            sinks={self._context.sink: self.entry.identity},
+            run_id=self._context.run_id,
+            log_id=self.entry.log_id,
+            previous=self.entry.digest,
+            digest=secrets.token_hex(32),
+        )
+
+    def commit(self, window: Window, history: History) -> None:
+        """Commit the staged rows together with the history."""
+        window = replace(window, plans={BATCH_JOB: Plan((), history.to_json())})
+        self.sink.hold(window)
+        self.entry = window.held_by(self.sink.identity(), self._context.run_id)
+        self.history = history
+
+    def abandon(self, window: Window) -> bool:
+        """Discard the staged rows, ignoring errors. Return whether another call moved the entry."""
+        with suppress(Exception):
+            self.sink.abandon(window)
+            entry = self.sink.held()
+            return entry is not None and entry.digest not in (window.previous, window.digest)
+        return False
+
+    def wait_for_change(self, seconds: float) -> bool:
+        """Return True once another call has moved the entry, or False after this time.
+
+        The sink must be opened again before it can write.
+        """
+        self._job.open_sink(replace(self._context, observes=True))
+        start = time.monotonic()
+        while self.sink.held() == self.entry:
+            waited_s = time.monotonic() - start
+            if waited_s >= seconds:
+                return False
+            self.sink.idle()
+            pause(random.uniform(0, min(0.2 + waited_s / 10, _POLL_MAX_S)))
+        return True
