@@ -136,7 +136,7 @@ def _pack_rows(rows: Iterable[Sequence[str | int]]) -> str:
 def _shorten_texts(texts: Iterable[str]) -> Iterator[str]:
     previous = ""
     for text in texts:
-        shared_length = len(commonprefix((previous, text)))
+        shared_length = len(commonprefix((previous, text)))  # noqa: RUF071 (these are no paths)
         yield f"{shared_length} {text[shared_length:]}"
         previous = text
 

@@ -6,8 +6,8 @@ from windowlog.errors import KitError
 
 
 class AppendRepeated(KitError):
-    """This process has already appended {run} to {target}. This call may have other rows, so it
-    does not count as a retry. Nothing was written."""
+    """An earlier call in this process has appended {run} to {target}. This call may have other
+    rows, so it does not count as a retry. Nothing was written."""
 
     code = "WD69"
 

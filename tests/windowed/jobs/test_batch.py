@@ -439,3 +439,26 @@ def test_a_new_run_that_overwrites_everything_creates_a_deleted_target(tmp_path,
         assert pyarrow.parquet.read_table(folder).to_pydict() == {"n": [2]}
     else:
         assert ask("SELECT n FROM t") == [(2,)]
+
+
+@pytest.mark.parametrize("kind", ["files", "sqlite"])
+def test_the_redo_of_a_whole_overwrite_creates_a_deleted_target(kind, request):
+    place = place_of(kind, request)
+    write(sink_at(place, mode="overwrite"), "all", [1], redo=True)
+    shutil.rmtree(place) if kind == "files" else query(place, "DROP TABLE t")
+    write(sink_at(place, mode="overwrite"), "all", [2], redo=True)
+    assert numbers(place) == [2]
+
+
+@pytest.mark.parametrize("run", ["first", "second"])
+def test_a_whole_overwrite_may_change_the_partitions_of_another_but_not_an_append(run, tmp_path):
+    def save(folder, run, n, *, redo=True, **options):
+        sinks = {"out": sink_at(str(tmp_path / folder), **options)}
+        write_once(pyarrow.table({"n": [n], "day": [1]}), "job", run=run, sinks=sinks, redo=redo)
+
+    save("report", "first", 1, mode="overwrite")
+    save("report", run, 2, mode="overwrite", partition_by=["day"])
+    assert numbers(str(tmp_path / "report")) == numbers(str(tmp_path / "report/day=1")) == [2]
+    save("orders", "first", 1, redo=False)
+    with pytest.raises(JobSinkChanged):
+        save("orders", run, 2, mode="overwrite")

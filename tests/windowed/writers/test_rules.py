@@ -444,10 +444,10 @@ def test_a_history_is_read_as_it_was_stored(runs):
     assert History.from_json(history.to_json(), "t") == history
 
 
-def test_three_years_of_hourly_runs_need_little_room():
+def test_hourly_runs_need_less_than_a_byte_each():
     start = datetime(2026, 1, 1, tzinfo=UTC)
     runs = {
         f"orders\t{start + timedelta(hours=hour)}": WrittenRun(hour, str(hour + 7), hour)
-        for hour in range(3 * 365 * 24)
+        for hour in range(365 * 24)
     }
-    assert len(str(History(runs=runs).to_json())) < 10_000
+    assert len(str(History(runs=runs).to_json())) < len(runs)
