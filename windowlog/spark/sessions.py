@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import logging
+import os
 import re
 import threading
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -109,6 +111,45 @@ def session_setting(spark: Any, name: str) -> str:
         if not _REFUSED.search(str(error)):
             raise
         return ""
+
+
+def hadoop_setting_reader(spark: Any) -> Callable[[str], str]:
+    """Return a function that gives a Hadoop setting of the session, or "" if it is not set."""
+    try:
+        settings = spark._jsparkSession.sessionState().newHadoopConf()
+    except Exception:  # noqa: BLE001 (Connect has no JVM, and some platforms restrict calls to it)
+        return partial(_ask_for_hadoop_setting, spark)
+
+    def read_setting(name: str) -> str:
+        """The value may be a secret."""
+        with without_jvm_logs():
+            return str(settings.get(name) or "")
+
+    return read_setting
+
+
+def _ask_for_hadoop_setting(spark: Any, name: str) -> str:
+    value = session_setting(spark, name) or session_setting(spark, f"spark.hadoop.{name}")
+    if value or not re.fullmatch(r"fs\.defaultFS|(dfs|hadoop|fs\.s3a)\.[\w.-]+", name):
+        return value
+    # Only SET shows what the server's own files say, such as core-site.xml. It hides secrets.
+    try:
+        value = str(spark.sql(f"SET `{name}`").collect()[0].value)
+    except Exception as error:
+        if not _REFUSED.search(str(error)):
+            raise
+    return "" if value == "<undefined>" or value.endswith("(redacted)") else value
+
+
+def find_working_folder(spark: Any) -> str:
+    """Return the folder in which Spark's relative paths begin. `os.chdir` does not change it."""
+    with suppress(Exception):  # Some platforms allow neither way.
+        if not is_connect(spark):
+            return str(spark._jvm.java.lang.System.getProperty("user.dir"))
+        return str(
+            spark.sql("SELECT reflect('java.lang.System', 'getProperty', 'user.dir')").first()[0]
+        )
+    return os.getcwd()
 
 
 def session_zone(spark: Any) -> str | None:
