@@ -1,8 +1,9 @@
-"""Declares a folder or a single file as a target of `windowed copy`."""
+"""Declares a folder or a single file as a target of `windowed copy` and `once`."""
 
 from __future__ import annotations
 
 import os
+from typing import TYPE_CHECKING
 
 from windowlog.access.local_paths import expand_path
 from windowlog.declarations import (
@@ -11,7 +12,6 @@ from windowlog.declarations import (
     Frames,
     LocalPath,
     Location,
-    TargetDeclaration,
     UsageError,
 )
 from windowlog.declarations.options import select_access_options
@@ -22,9 +22,13 @@ from windowlog.declarations.places import (
     parse_local_path,
     split_folder_words,
 )
+from windowlog.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
 
 
-class FileTarget(TargetDeclaration):
+class FileTarget(TakesSparkWrites):
     """Builds a FileSink. It also gets each path that has no scheme and is not a database."""
 
     schemes = FILE_SCHEMES
@@ -62,6 +66,12 @@ class FileTarget(TargetDeclaration):
         elif options.get("format") == "csv" and isinstance(format_options, dict):
             options["options"] = {"header": True, **format_options}
         return Call("file_sink.FileSink", (place,), options)
+
+    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        """Return the folder that Spark would write."""
+        from file_sink.once.target import translate_file_write
+
+        return translate_file_write(request, frame)
 
     def build_rejects_sink(self, target: Location, sink_call: Call) -> Call | None:
         """Return the sink of the folder `out_rejects` for the target `out/` or `out.csv`."""

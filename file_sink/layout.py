@@ -56,6 +56,8 @@ LAYOUTS = (WINDOWS, FILES)
 
 # Not `window`: Spark's own F.window makes a column of that name.
 WINDOW_COLUMN = "window_id"
+# Spark's streaming file sink lists its files in this folder.
+STREAM_LOG = "_spark_metadata"
 
 # Task, and the number inside the task: `part-00003-UUID-c001.snappy.parquet`, and with partitions
 # `part-00003-UUID.c001.snappy.parquet`.
@@ -135,6 +137,7 @@ def from_spark(name: str, window_id: int, tag: str = "") -> str | None:
 # part-00000001-to-00000042-000.parquet           rows of windows 1 to 42, joined by a roll-up
 # part-00000042-00003-000.v3-5f0c21ab.parquet     rows of window 42, from redo 3
 # part-00000042-00003-000.5f0c21ab77d0.parquet    rows of window 42, from an overwrite
+# part-00000042-00003-000.r5f0c21ab.parquet       rows of window 42, from a batch append of `once`
 
 _FOLDER = re.compile(rf"{WINDOW_COLUMN}=(\d{{8,18}})")
 _FILE = re.compile(
@@ -176,6 +179,17 @@ def overwrite_window(path: str) -> int:
     """Return the window of a file that an overwrite wrote, or 0 for any other file."""
     file = published_file(FILES, path)
     return file.last if file and re.match(r"\.[0-9a-f]{12}\.", file.ending) else 0
+
+
+def append_tag(attempt: str) -> str:
+    """Return what sets the names of a batch append's files apart from those of other ledgers."""
+    return f".r{attempt[-8:]}"
+
+
+def append_window(path: str) -> int:
+    """Return the window of a file that has an `append_tag`, or 0 for any other file."""
+    file = published_file(FILES, path)
+    return file.last if file and re.match(r"\.r[0-9a-f]{8}\.", file.ending) else 0
 
 
 def joined_name(first: int, last: int, number: int, ending: str) -> str:

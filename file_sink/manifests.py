@@ -52,11 +52,12 @@ class StagedFile:
 class Overwrite:
     """Files replace the partitions of their first `depth` columns, or with 0 the whole folder.
 
-    `is_atomic` is recorded because all drivers must carry it out in the same way.
+    The other fields are recorded because all drivers must carry it out in the same way.
     """
 
     depth: int
     is_atomic: bool
+    leaves_success: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -324,10 +325,15 @@ def _to_json(manifest: Manifest, previous: str) -> dict[str, Json]:
     if manifest.past_window is not None:
         body["past_window"] = manifest.past_window
     if staged.overwrite is not None:
-        body["overwrite"] = {"depth": staged.overwrite.depth, "atomic": staged.overwrite.is_atomic}
+        body["overwrite"] = _overwrite_to_json(staged.overwrite)
     if (run := manifest.run) is not None:
         body["run"] = {"key": run.key, "number": run.number, "held": _held_to_json(run.held)}
     return body | _lasting_to_json(manifest)
+
+
+def _overwrite_to_json(overwrite: Overwrite) -> Json:
+    body: dict[str, Json] = {"depth": overwrite.depth, "atomic": overwrite.is_atomic}
+    return body if overwrite.leaves_success else body | {"success": False}
 
 
 def _lasting_to_json(manifest: Manifest) -> dict[str, Json]:
@@ -362,7 +368,7 @@ def _from_bytes(number: int, data: bytes) -> Manifest:
     name = records.record_name(number)
     body: Any = codec.decode(data, kind=KIND, record_id=number, name=name)
     how, run = body.get("overwrite"), body.get("run")
-    overwrite = Overwrite(how["depth"], how["atomic"]) if how else None
+    overwrite = Overwrite(how["depth"], how["atomic"], how.get("success", True)) if how else None
     return Manifest(
         number,
         body["pipeline"],

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from os import PathLike
-from typing import TYPE_CHECKING, Any, BinaryIO, cast
+from typing import TYPE_CHECKING, Any, BinaryIO, Literal, cast
 
 from file_sink.filesystems.buckets import ObjectTree
 from file_sink.filesystems.hdfs import HdfsTree
@@ -30,7 +30,10 @@ if TYPE_CHECKING:
 # ----------------------------------------------------------------------------
 # Arguments
 
-FORMATS = ("parquet", "orc", "csv", "json", "text", "avro")
+FORMATS = ("parquet", "orc", "csv", "json", "text", "avro", "xml")
+# pyarrow cannot write these.
+SPARK_ONLY = ("avro", "xml")
+OVERWRITE_MODE = "spark.sql.sources.partitionOverwriteMode"
 # The values of `evolve`.
 WARN, FAIL, ADD_COLUMNS, ANY = "warn", "fail", "add_columns", "any"
 
@@ -40,7 +43,7 @@ _LINES_CODECS = (*_PLAIN, "bzip2", "deflate", "gzip", "lz4", "snappy")
 _CODECS = {
     "parquet": (*_PLAIN, "snappy", "gzip", "zstd", "lz4", "lz4_raw", "lzo", "brotli"),
     "orc": (*_PLAIN, "snappy", "zlib", "zstd", "lz4", "lzo", "brotli"),
-    **dict.fromkeys(("csv", "json", "text"), _LINES_CODECS),
+    **dict.fromkeys(("csv", "json", "text", "xml"), _LINES_CODECS),
     "avro": ("uncompressed", "deflate", "snappy", "bzip2", "xz", "zstandard"),
 }
 _PLACES = (
@@ -84,6 +87,9 @@ class Settings:
     single_file: bool = False
     # An overwrite deletes only the files of the kit's sinks and of Spark's tasks.
     spares_other_files: bool = False
+    # Under `once`, the sink stands for this writer of Spark, and has its defaults.
+    spark_writer: Literal["batch", "stream"] | None = None
+    marks_success: bool = True
 
     @property
     def overwrites(self) -> bool:
@@ -98,7 +104,7 @@ class Settings:
     @property
     def keeps_empty_file(self) -> bool:
         """Whether a frame without rows leaves a file, from which readers get the columns."""
-        return self.mode.allow_empty and not self.partition_by
+        return (self.mode.allow_empty or self.spark_writer is not None) and not self.partition_by
 
     def is_enabled(self, option: str) -> bool:
         """Return whether the option is "true", ignoring case as Spark does."""
@@ -186,7 +192,7 @@ def single_file_settings(path: str, **given: Any) -> Settings:
     codec = _CODEC_OF[endings.pop()] if endings and endings[-1] in _CODEC_OF else None
     ending = endings[-1] if endings else ""
     file_format = given["format"] or _FORMAT_OF.get(ending)
-    if file_format in (None, "orc", "avro") or (codec and file_format == "parquet"):
+    if file_format in (None, "orc", *SPARK_ONLY) or (codec and file_format == "parquet"):
         allowed = "One file can be .csv, .tsv, .jsonl, .txt or .parquet. Choose one, or a folder"
         raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
     settings = checked_settings(**given | {"format": file_format, "layout": FILES})
@@ -366,7 +372,7 @@ def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:
                 hint = f" (did you mean {meant}?)" if meant else ""
                 yield f"column {column} of {argument} is missing{hint}"
     for column in settings.partition_by:
-        if column.startswith(("_", ".")):
+        if column.startswith("." if settings.spark_writer else ("_", ".")):
             yield (
                 f"column {column} of partition_by would be hidden, because readers skip"
                 f" folders whose names start with {column[0]!r}"

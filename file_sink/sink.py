@@ -139,8 +139,8 @@ class FileSink(
         path: A local folder, a folder that the driver and all executors have mounted, a folder in
             a bucket (`s3://`, `s3a://`, `gs://`, `abfss://`), or an HDFS path as Spark sees it,
             such as `hdfs://namenode:8020/out`.
-        format: "parquet" (default for a folder), "orc", "csv", "json", "text" (also "lines") or
-            "avro".
+        format: "parquet" (default for a folder), "orc", "csv", "json", "text" (also "lines"),
+            "avro" or "xml".
         layout: "windows" publishes each window as a folder such as `window_id=00000042`, which is
             atomic outside buckets. With "files", windows share folders and files appear one by
             one. Default: "windows" for appends. Overwrites have the layout "files".
@@ -242,6 +242,9 @@ class FileSink(
         if self._settings.format == "parquet":
             self.lacks = Special.UNFIT | Special.INFINITE_TIME
         self._reads = OwnReads(fspath(path))
+        if isinstance(self._tree, LocalTree):
+            # Spark would not expand ~, and would look for the path in its default file system.
+            self._reads = OwnReads(self._tree.spark_path(self._tree.absolute_path(self._path)))
 
     def __repr__(self) -> str:
         return f"FileSink({self._path!r}, format={self._settings.format!r})"
@@ -292,12 +295,17 @@ class FileSink(
         if places.is_hidden and not is_single and self._tree.kind(Places(places.path).staging):
             self._may_hide = False  # An earlier version has created it.
             places = self._places(context.batch_run)
-        batch = OverwritingRun if self._settings.overwrites else BatchRun
-        kind = batch if context.batch_run else RedoRun if context.redo else SinkRun
-        run: type[SinkRun] = SingleFileRun if is_single else kind
+        run = self._choose_run(context)
         settings = replace(self._settings, spares_other_files=spares_other_files(places, context))
         self._run = run(self._tree, places, settings, self.identity(), context, self._reads)
         remember_open(self, places, context)
+
+    def _choose_run(self, context: SinkContext) -> Callable[..., SinkRun]:
+        if self._settings.single_file:
+            return SingleFileRun
+        if context.batch_run:
+            return OverwritingRun if self._settings.overwrites else BatchRun
+        return RedoRun if context.redo else SinkRun
 
     def held(self) -> Held | None:
         """Return this sink's ledger entry from the newest manifest."""

@@ -169,7 +169,11 @@ class LocalTree:
 
     def place(self, path: str) -> str:
         """Resolve `~` and links, so that staging happens on the target's file system."""
-        return os.path.realpath(os.path.join(self._working_folder, os.path.expanduser(path)))
+        return os.path.realpath(self.absolute_path(path))
+
+    def absolute_path(self, path: str) -> str:
+        """Resolve `~` and a relative path, but no links."""
+        return os.path.join(self._working_folder, os.path.expanduser(path))
 
     def spark_path(self, path: str) -> str:
         """Prefix the path with `file:`."""

@@ -83,6 +83,21 @@ def find_columns(
 
     `recorded` is None in manifests from before columns were recorded. `given` is the next frame's.
     """
+    if not settings.spark_writer:
+        return _find_sinks_columns(tree, path, settings, recorded, given)
+    # Spark's writer takes no options from the files that are there.
+    if settings.evolve != ANY:
+        return replace(_find_sinks_columns(tree, path, settings, recorded, given), options={})
+    is_compared = settings.format in COUNTED and not settings.overwrites
+    name = next(data_files(tree, path, settings), None) if is_compared else None
+    if name is None:
+        return FolderColumns()
+    return FolderColumns(foreign=inspect_file(tree, join_path(path, name), settings).schema)
+
+
+def _find_sinks_columns(
+    tree: Tree, path: str, settings: Settings, recorded: Json, given: pyarrow.Schema
+) -> FolderColumns:
     known = FolderColumns.from_json(recorded) if recorded else FolderColumns()
     names = _sample(tree, path, settings)
     if not names:
@@ -279,12 +294,14 @@ class Conforming:
 
     def compare(self, schema: pyarrow.Schema, foreign: pyarrow.Schema | None) -> None:
         """Warn of columns that have another type in the files of another program."""
+        if self._settings.evolve == ANY and not self._settings.spark_writer:
+            return
         theirs = {each.name.lower(): normalized(each.type) for each in foreign or ()}
         for name, given in _kinds(schema).items():
             pair = normalized(given), theirs.get(name.lower(), pyarrow.null())
             # Writers store times in different ways, which readers reconcile.
             vague = (types.is_null(k) or types.is_temporal(k) for one in pair for k in leaves(one))
-            if pair[0] != pair[1] and not any(vague) and self._settings.evolve != ANY:
+            if pair[0] != pair[1] and not any(vague):
                 self._warn(_FOREIGN.format(name=name, given=pair[0], foreign=pair[1]))
 
     def _for_spark(

@@ -45,6 +45,7 @@ class Committing:
         publish: Callable[[Manifest], None],
         staging: Staging,
         rolling: Rolling | None,
+        refresh_cache: Callable[[], None],
     ) -> None:
         self._sink = sink
         self._manifests = manifests
@@ -52,6 +53,7 @@ class Committing:
         self._publish_one = publish
         self._staging = staging
         self._rolling = rolling
+        self._refresh_cache = refresh_cache
         self._swept = False
 
     def committed(self, window_id: int) -> None:
@@ -108,6 +110,7 @@ class Committing:
             return
         assert self._rolling is not None, "it was rolled up here"
         self._rolling.settle(manifest)
+        self._refresh_cache()
 
     def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
         """Record a roll-up and switch to it. Return False if another driver was faster."""

@@ -14,6 +14,7 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.tree import walk
 from file_sink.layout import (
     FILES,
+    STREAM_LOG,
     WINDOW_COLUMN,
     WINDOWS,
     PublishedFile,
@@ -65,11 +66,12 @@ def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> N
         return
     more = f" and {len(others) - 1} more" if len(others) > 1 else ""
     rows = f"the sink's {ours}=… folders" if ours else "the sink's files"
+    layout = f"layout {settings.layout!r}{_by(settings.partition_by)}"
     raise FolderUnsuitable(
         sink=sink,
         path=places.path,
-        reason=f"it contains the folder {found}{more}, which layout"
-        f" {settings.layout!r}{_by(settings.partition_by)} does not use, and readers"
+        reason=f"it contains the folder {found}{more}, which"
+        f" {'this write' if settings.spark_writer else layout} does not use, and readers"
         f" cannot read that together with {rows}",
         remedy=_mixed_remedy(settings, {_column(name) for name in others}),
     )
@@ -78,7 +80,7 @@ def refuse_mixed(tree: Tree, places: Places, settings: Settings, sink: str) -> N
 _OWN_FOLDER = "or give the sink a folder of its own."
 # The folders of logs that list a table's files: whose log each is, and how to take over.
 _LOGS = {
-    "_spark_metadata": (
+    STREAM_LOG: (
         "Spark's file stream",
         (
             "To take the folder over, stop that query. Its failed batches may have left files:"
@@ -100,8 +102,12 @@ def check_logs(tree: Tree, places: Places, settings: Settings, sink: str) -> Non
     """Raise FolderUnsuitable if the folder's readers go by a log.
 
     An append outside a bucket only warns: it has always been accepted, and may have other readers.
+    That does not apply to `once`, which continues or replaces the log of a stream where Spark does.
     """
     folders = {entry.name for entry in tree.list(places.path) if entry.kind == "folder"}
+    continues_log = settings.spark_writer == "stream" and not settings.overwrites
+    if continues_log or (settings.spark_writer and settings.replaces_all):
+        folders.discard(STREAM_LOG)
     for name in sorted(_LOGS.keys() & folders):
         if pattern := _LOG_FILES.get(name):
             files = tree.list(join_path(places.path, name))
@@ -112,7 +118,7 @@ def check_logs(tree: Tree, places: Places, settings: Settings, sink: str) -> Non
             f"it contains {name}, the log of {owner}. Readers that go by this log do not see the"
             " sink's files"
         )
-        if settings.overwrites or isinstance(tree, BucketTree):
+        if settings.overwrites or settings.spark_writer or isinstance(tree, BucketTree):
             raise FolderUnsuitable(sink=sink, path=places.path, reason=reason, remedy=remedy)
         warn(ReadersMayDiffer(f"Sink {sink}, folder {places.path}: {reason}. {remedy}"))
 
@@ -125,11 +131,14 @@ def warn_of_hidden_files(tree: Tree, places: Places, settings: Settings, sink: s
     files = (entry.name for entry in tree.list(places.path) if entry.kind == "file")
     if names := [name for name in files if is_data(name, settings)]:
         more = f" and {len(names) - 1:,} more" if names[1:] else ""
+        remedy = f"use layout={FILES!r} without partition_by"
+        if settings.spark_writer:
+            remedy = "leave out partitionBy()"
         warn(
             ReadersMayDiffer(
                 f"Sink {sink}: {places.path} already contains the file {names[0]}{more}. Spark"
                 f" silently leaves out the rows of files that lie next to the sink's {column}=…"
-                f" folders. To add to such files, use layout={FILES!r} without partition_by."
+                f" folders. To add to such files, {remedy}."
                 " Otherwise move them away, or choose another path."
             )
         )
@@ -158,11 +167,17 @@ def data_files(
     tree: Tree, folder: str, settings: Settings, *, reverse: bool = False
 ) -> Iterator[str]:
     """Yield the relative paths of anyone's visible files in the sink's format, listing lazily."""
+    names = visible_files(tree, folder, reverse=reverse)
+    return (name for name in names if is_data(name.rpartition("/")[2], settings))
+
+
+def visible_files(tree: Tree, folder: str, *, reverse: bool = False) -> Iterator[str]:
+    """Like `data_files`, for files in any format."""
     for entry in tree.list(folder)[:: -1 if reverse else 1]:
-        if entry.kind == "file" and is_data(entry.name, settings):
+        if entry.kind == "file" and is_read(entry.name):
             yield entry.name
         elif entry.kind == "folder" and is_read(entry.name):
-            inner = data_files(tree, join_path(folder, entry.name), settings, reverse=reverse)
+            inner = visible_files(tree, join_path(folder, entry.name), reverse=reverse)
             yield from (join_path(entry.name, name) for name in inner)
 
 
@@ -205,6 +220,8 @@ def _by(columns: Sequence[str]) -> str:
 
 def _mixed_remedy(settings: Settings, columns: set[str]) -> str:
     move = "Choose another path, or move those folders away"
+    if settings.spark_writer:
+        return f"{move}. If they are partitions, pass their columns to partitionBy()."
     if {column.lower() for column in columns} == {WINDOW_COLUMN}:
         return f"{move}, or keep layout={WINDOWS!r}."
     if len(columns) > 1 or "" in columns:

@@ -19,7 +19,7 @@ from uuid import uuid4
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.filesystems.tree import ExchangingTree
-from file_sink.layout import as_read, folders_of, join_path, overwrite_window, parent_of
+from file_sink.layout import STREAM_LOG, as_read, folders_of, join_path, overwrite_window, parent_of
 from file_sink.publishing.appending import CLAIM_TIMEOUT_S
 from file_sink.publishing.existing_files import is_data, is_read
 from windowlog import records
@@ -73,9 +73,11 @@ def contents_of(tree: Tree, folder: str, settings: Settings) -> Contents:
                 is_partition = has_data and "=" in entry.name and is_read(entry.name)
                 # A partition with a staging folder of its own is the target of another job.
                 is_partition &= f".{entry.name}.staging" not in names
+                # Spark's overwrite deletes the log of a stream with the files that it lists.
+                is_partition |= path == STREAM_LOG and settings.spark_writer is not None
                 (found.partitions if is_partition else found.other_folders).append(path)
                 waiting.append((path, is_partition))
-            elif has_data and _is_replaced(entry.name, settings):
+            elif has_data and (below == STREAM_LOG or _is_replaced(entry.name, settings)):
                 found.data.add(path)
             else:
                 found.other_files.append(path)
@@ -155,7 +157,11 @@ class Overwriting:
             self._delete(manifest, old, partitions)
         if self._is_past(manifest.number):
             self._delete_late_copies(manifest, old)
-        mark_success(self._tree, self._places.path)
+        self._mark_success(manifest)
+
+    def _mark_success(self, manifest: Manifest) -> None:
+        if manifest.staged.overwrite and manifest.staged.overwrite.leaves_success:
+            mark_success(self._tree, self._places.path)
 
     def unfinished(self, manifest: Manifest, *, if_begun: bool) -> Iterator[str]:
         """Yield the replaced folders that still lack new files or have old ones."""
@@ -258,7 +264,7 @@ class Exchanging(Overwriting):
                 self._replace_one(manifest, below, files, join_path(work, below))
             self._sync([*map(parent_of, targets), *claims])
             self._finish_linked(manifest)
-            mark_success(self._tree, self._places.path)
+            self._mark_success(manifest)
             self._tree.remove(self._publishing.source(manifest))
 
     def _sync(self, folders: Iterable[str]) -> None:
@@ -320,7 +326,7 @@ class Exchanging(Overwriting):
         if self._tree.kind(self._published(SUCCESS)) is None:  # The links may not be durable.
             self._sync(map(self._published, folders_of(f.name for f in manifest.staged.files)))
         old, partitions = self._outdated(manifest)
-        if old and not self._is_past(manifest.number):
+        if (old or STREAM_LOG in partitions) and not self._is_past(manifest.number):
             self._delete(manifest, old, partitions)
 
     def _link_others(self, target: str, mine: str) -> None:

@@ -102,7 +102,7 @@ class Owners:
             join_path(path, partition, name)
             for partition in partitions
             for name in contents_of(self._tree, join_path(path, partition), self._settings).data
-            if is_read(name.rpartition("/")[2])
+            if all(map(is_read, name.split("/")))
         )
 
     def judge(self, newest: Manifest | None, staged: Staged) -> None:

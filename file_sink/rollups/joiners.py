@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 
 from file_sink.filesystems.tree import ExchangingTree
-from file_sink.settings import FORMATS, LINES, other_lines
+from file_sink.settings import FORMATS, LINES, SPARK_ONLY, other_lines
 from file_sink.writing.writers import misread_in_orc
 from windowlog.errors import BadArgument
 from windowlog.rows import parquet
@@ -55,9 +55,11 @@ class Joiner(Protocol):
 
 def cannot_join(settings: Settings) -> str | None:
     """Return why files with these settings cannot be joined, or None if they can."""
-    if settings.format == "avro":
-        others = ", ".join(name for name in FORMATS if name != "avro")
-        return f"avro files cannot be joined without Spark (supported formats: {others})"
+    if settings.format in SPARK_ONLY:
+        others = ", ".join(name for name in FORMATS if name not in SPARK_ONLY)
+        return (
+            f"{settings.format} files cannot be joined without Spark (supported formats: {others})"
+        )
     unusual = other_lines(settings)
     if settings.format in LINES and unusual:
         return f"files written with the option {unusual[0]} cannot be joined line by line"

@@ -125,17 +125,6 @@ class OverwritingRun(BatchRun):
         self._refuse_outdated(staged)
         return super()._as_overwrite(window, staged)
 
-    def _refuse_outdated(self, staged: Staged) -> None:
-        """A frame does not show whether it came from the folder, as after `toPandas()`."""
-        ours = replaced_folders(staged.files, len(self._settings.mode.by))
-        if shared := self._reads.outdated.intersection(ours):
-            self._reads.outdated.clear()
-            raise self._not_replaced(
-                f"an earlier overwrite of {min(shared) or 'it'} was unfinished when this run began,"
-                " so a frame that was read from there would lack or repeat rows",
-                "That overwrite is finished now. Run the job again, including its reads.",
-            )
-
     def _refuse_late(self, job: Manifest, window_id: int, staged: Staged) -> None:
         later = range(window_id + 1, job.last_run + 1)
         for below in replaced_folders(staged.files, len(self._settings.mode.by)) if later else ():

@@ -13,7 +13,7 @@ logger = logging.getLogger(__name__)
 class OwnReads:
     """Belongs to the sink, because one call of `write_once` opens it several times.
 
-    `path` is spelled as the user gave it. `outdated` has the partitions, or "" for the whole
+    `path` is spelled as Spark reads it. `outdated` has the partitions, or "" for the whole
     folder, in which the call found an overwrite unfinished. Its frame was made before that.
     """
 

@@ -50,7 +50,16 @@ from file_sink.publishing.overwriting import (
 from file_sink.publishing.owners import Owners
 from file_sink.rollups import joiners
 from file_sink.rollups.rolling import Rolling
-from file_sink.settings import ANY, COUNTED, FAIL, WARN, row_counter, schema_findings, schema_fixes
+from file_sink.settings import (
+    ANY,
+    COUNTED,
+    FAIL,
+    OVERWRITE_MODE,
+    WARN,
+    row_counter,
+    schema_findings,
+    schema_fixes,
+)
 from file_sink.writing.staging import Staging
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
@@ -89,7 +98,6 @@ logger = logging.getLogger(__name__)
 
 _Answer = TypeVar("_Answer")
 
-_OVERWRITE_MODE = "spark.sql.sources.partitionOverwriteMode"
 _NO_ROLL_UP = (
     "To get fewer files without a roll-up, set target_file_bytes= or make windows larger (a"
     " longer trigger, or higher limits on the input)."
@@ -116,8 +124,8 @@ class SinkRun:
         self._reads = reads
         self.starts_over = context.starts_over
         self._check_path()
-        if context.spark is not None:  # Before a ledger records the mode.
-            self._refuse_dynamic(context.spark)
+        if context.spark is not None and not settings.spark_writer:
+            self._refuse_dynamic(context.spark)  # Before a ledger records the mode.
         self._manifests = Manifests(tree.records(places.staging), self._fenced)
         self._staging = Staging(tree, places, settings, context.sink, context.run_id)
         self._publishing = Publishing(tree, places, settings.layout, context, self._is_past)
@@ -137,6 +145,7 @@ class SinkRun:
             self._publish,
             self._staging,
             self._rolling,
+            self._refresh_cache,
         )
         self.owners = Owners(tree, places, settings, context)
         self._conforming = Conforming(settings, context.sink, places.path, is_copy=context.is_copy)
@@ -257,6 +266,7 @@ class SinkRun:
         for folder in (places.staged(), places.spark(), places.rolled(), redos):
             self._tree.remove(folder)
         self._delete_published(newest)
+        self._refresh_cache()
         self._columns = self._prepared = None
 
     def _delete_published(self, newest: Manifest | None) -> None:
@@ -411,9 +421,9 @@ class SinkRun:
     def _refuse_dynamic(self, spark: Any) -> None:
         """Do not delete partitions that Spark's own overwrite would keep in this session."""
         by = list(self._settings.partition_by) if self._settings.replaces_all else []
-        if by and session_setting(spark, _OVERWRITE_MODE).lower() == "dynamic":
+        if by and session_setting(spark, OVERWRITE_MODE).lower() == "dynamic":
             raise self._not_replaced(
-                f"overwrite() replaces all partitions, but {_OVERWRITE_MODE} is dynamic",
+                f"overwrite() replaces all partitions, but {OVERWRITE_MODE} is dynamic",
                 f"To replace only the frame's partitions, pass mode=overwrite(by={by}). To replace"
                 " all, change that setting to static.",
             )
@@ -442,11 +452,28 @@ class SinkRun:
                 self._places.path if self._settings.replaces_all else self._places.window(0),
                 window.id,
             )
-            self._overwrite = Overwrite(len(self._settings.mode.by), is_atomic)
+            depth = len(self._settings.mode.by)
+            self._overwrite = Overwrite(depth, is_atomic, self._leaves_success())
         if self._overwrite.is_atomic and self._settings.replaces_all:
             staged = staged if staged.folder else self._staging.as_replacement(staged, window.id)
-            mark_success(self._tree, self._places.staged(staged.folder))
+            # Without data files, only the marker shows whether the exchange has been made.
+            if self._overwrite.leaves_success or not staged.files:
+                mark_success(self._tree, self._places.staged(staged.folder))
         return replace(staged, overwrite=self._overwrite)
+
+    def _leaves_success(self) -> bool:
+        return self._settings.marks_success
+
+    def _refuse_outdated(self, staged: Staged) -> None:
+        """A frame does not show whether it came from the folder, as after `toPandas()`."""
+        ours = replaced_folders(staged.files, len(self._settings.mode.by))
+        if shared := self._reads.outdated.intersection(ours):
+            self._reads.outdated.clear()
+            raise self._not_replaced(
+                f"an earlier overwrite of {min(shared) or 'it'} was unfinished when this run began,"
+                " so a frame that was read from there would lack or repeat rows",
+                "That overwrite is finished now. Run the job again, including its reads.",
+            )
 
     def _empties_folder(self, window: Window) -> bool:
         """Decide on an overwrite without rows, by the rule of JdbcSink."""
@@ -566,9 +593,15 @@ class SinkRun:
         if self._has_overwritten:
             self._overwriting.sweep()
 
+    def _append(self, manifest: Manifest) -> None:
+        self._publishing.publish(manifest)
+
+    def _refresh_cache(self) -> None:
+        self._reads.refresh(self._context.spark)
+
     def _publish(self, manifest: Manifest) -> None:
         if manifest.staged.overwrite is None:
-            self._publishing.publish(manifest)
+            self._append(manifest)
         else:
             self._has_overwritten = True
             if manifest.run is not None and manifest.writer.run_id != self._context.run_id:
@@ -576,8 +609,8 @@ class SinkRun:
                 is_own = manifest.run.key == self._context.batch_run
                 self._reads.outdated.update(self._overwriting.unfinished(manifest, if_begun=is_own))
             self._overwriting.replace(manifest)
-        if self._settings.layout == layout.FILES and manifest.staged != Staged():
-            self._reads.refresh(self._context.spark)
+        if manifest.staged != Staged():
+            self._refresh_cache()
         if (run := manifest.run) is not None:
             storage = self._tree.records(replace(self._places, batch_run=run.key).staging)
             # If it is fenced, another driver has done the same.

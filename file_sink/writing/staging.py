@@ -181,7 +181,9 @@ class Staging:
         return Staged(name, tuple(files), rows) if files else Staged()
 
     def _tag(self, name: str) -> str:
-        return layout.overwrite_tag(name) if self._settings.overwrites else ""
+        if self._settings.overwrites:
+            return layout.overwrite_tag(name)
+        return layout.append_tag(name) if self._settings.spark_writer == "batch" else ""
 
     def _check_count(self, count: int, window_id: int) -> None:
         if count > FILES_MAX:

@@ -27,7 +27,7 @@ from file_sink.errors import FormatUnavailable
 from file_sink.filesystems.buckets import upload
 from file_sink.layout import file_name, join_path, partition_folder
 from file_sink.manifests import StagedFile
-from file_sink.settings import LINES
+from file_sink.settings import LINES, SPARK_ONLY
 from file_sink.writing import writers
 from file_sink.writing.writers import GROUP_BYTES, TIMESTAMP_TYPE, ValuesLost, is_misread
 from windowlog.access.buckets.in_tasks import open_store, reason_of, try_listing
@@ -271,8 +271,9 @@ class Upload:
         """Return how files are written, and how their names end."""
         name, spark = settings.format, frame.sparkSession
         inner = type(frame.schema)([f for f in frame.schema if f.name not in settings.partition_by])
-        if name == "avro" or (name == "orc" and re.search('ype":"(time|interval)', inner.json())):
-            what = "Avro" if name == "avro" else "times and intervals in ORC"
+        has_times = re.search('ype":"(time|interval)', inner.json())
+        if name in SPARK_ONLY or (name == "orc" and has_times):
+            what = {"avro": "Avro", "xml": "XML", "orc": "times and intervals in ORC"}[name]
             raise self._unavailable(f"tasks cannot write {what}", "Use format='parquet'.")
         # Like Spark, ignore the options of other formats. The format's own may ask for encryption.
         if own := [one for one in settings.options if re.match(rf"{name}\.(?!proleptic)", one)]:
@@ -294,7 +295,8 @@ class Upload:
             "org.apache.spark.sql.parquet.row.metadata": inner.json(),
         }
         # pyarrow would give that type to timestamps without a zone too.
-        int96 = (settings.option(TIMESTAMP_TYPE.lower()) or "INT96").upper() == "INT96"
+        chosen = settings.option(TIMESTAMP_TYPE.lower()) or session_setting(spark, TIMESTAMP_TYPE)
+        int96 = (chosen or "INT96").upper() == "INT96"
         int96 &= 'ype":"timestamp_ntz' not in inner.json()
         return _Format(name, codec, inner.names, int96=int96, footer=footer), ending
 
@@ -381,7 +383,7 @@ def _line(names: list[str], values: list[Column], settings: Settings) -> Column:
     in_quotes = F.to_csv(row, {"quoteall": "true", **options})
     return (
         F.when(writers.is_left_out(names[0], settings), F.raise_error(str(lost)))
-        .when(values[0].cast("string").rlike(writers.ONLY_BLANKS), in_quotes)
+        .when(writers.is_blank_line(names[0], settings), in_quotes)
         .otherwise(F.to_csv(row, options))
     )
 

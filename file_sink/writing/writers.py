@@ -20,6 +20,7 @@ from file_sink import layout
 from file_sink.errors import FolderUnsuitable, FormatUnavailable, FrameUnsuitable
 from file_sink.filesystems.local import LocalTree
 from file_sink.layout import file_name, join_path, parent_of
+from file_sink.settings import SPARK_ONLY
 from windowlog.caller import words
 from windowlog.errors import KitError, StorageFailed
 from windowlog.rows.conversion import is_bytes
@@ -302,7 +303,7 @@ def _writer(
     unknown = sorted(set(settings.options) - set(known))
     if unknown:
         raise _unavailable(settings, sink, f"only Spark supports the options {', '.join(unknown)}")
-    if settings.format == "avro":
+    if settings.format in SPARK_ONLY:
         raise _unavailable(settings, sink, "only Spark can write this format")
     if settings.format == "parquet":
         return lambda rows, stream: _parquet(rows, stream, codec)
@@ -319,7 +320,7 @@ def _unavailable(settings: Settings, sink: str, reason: str) -> FormatUnavailabl
         reason = f"the frame is a pyarrow.Table, and {reason}"
     error = FormatUnavailable(sink=sink, format=settings.format, reason=reason, remedy=remedy)
     fix = Fix("write Parquet", target={"format": "parquet"})
-    return error.fixed_by(fix) if settings.format == "avro" else error
+    return error.fixed_by(fix) if settings.format in SPARK_ONLY else error
 
 
 def _parquet(rows: pyarrow.Table, stream: BinaryIO, codec: str | None) -> None:
@@ -491,6 +492,7 @@ _FAITHFUL = {
         "ignoreTrailingWhiteSpace": "false",
     },
     "json": {**_MICROSECONDS, "ignoreNullFields": "false"},
+    "xml": _MICROSECONDS,
     "parquet": {TIMESTAMP_TYPE: "TIMESTAMP_MICROS"},
     "orc": {"orc.proleptic.gregorian": "true"},
 }
@@ -499,10 +501,11 @@ ONLY_BLANKS = r"\A[\x00-\x20]+\z"
 
 
 def default_options(frame: DataFrame, folder: str, settings: Settings) -> dict[str, str]:
-    """Return the options with which Spark's writer keeps all values."""
-    options = dict(_FAITHFUL.get(settings.format, {}))
-    if folder.startswith("file:"):
-        options.update(_LOCAL)
+    """Return the options with which Spark's writer keeps all values. `once` has Spark's own."""
+    options = dict(_LOCAL) if folder.startswith("file:") else {}
+    if settings.spark_writer:
+        return options
+    options.update(_FAITHFUL.get(settings.format, {}))
     if TIMESTAMP_TYPE in options:
         chosen = session_setting(frame.sparkSession, TIMESTAMP_TYPE)
         if chosen.upper() == "INT96":  # set on purpose, for readers such as older Hive
@@ -565,15 +568,13 @@ def _save(
     """Run the write, and return what Spark counted during it."""
     from pyspark.sql import Observation
     from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
-    from pyspark.sql.types import StringType
 
     observation = Observation()
     sums = [F.count(F.lit(1)).alias("rows")]
     only = only_column(settings, frame.columns)
     if only is not None:
         sums.append(F.count_if(is_left_out(only, settings)).alias("left_out"))
-        text = try_cast(F.col(quoted(only)), StringType())
-        sums.append(F.count_if(text.rlike(ONLY_BLANKS)).alias("blanks"))
+        sums.append(F.count_if(is_blank_line(only, settings)).alias("blanks"))
     if settings.format == "orc":
         sums.append(_changed_in_orc(frame, settings).alias("changed"))
     counted = frame.observe(observation, *sums)
@@ -618,9 +619,25 @@ def is_left_out(only: str, settings: Settings) -> Column:
     if empty is not None and not empty.strip():
         text = column.cast("string")
         left_out = left_out | (text == "")
-        if any(map(settings.is_enabled, ("ignoreleadingwhitespace", "ignoretrailingwhitespace"))):
+        if _trims_blanks(settings):
             left_out = left_out | text.rlike(ONLY_BLANKS)
     return left_out
+
+
+def is_blank_line(only: str, settings: Settings) -> Column:
+    """Return the condition under which readers skip a row of a single-column CSV without quotes."""
+    from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
+    from pyspark.sql.types import StringType
+
+    if settings.spark_writer and _trims_blanks(settings):
+        return F.lit(False)  # Spark writes what is left like an empty string.
+    is_blank: Column = try_cast(F.col(quoted(only)), StringType()).rlike(ONLY_BLANKS)
+    return is_blank
+
+
+def _trims_blanks(settings: Settings) -> bool:
+    options = map(settings.option, ("ignoreleadingwhitespace", "ignoretrailingwhitespace"))
+    return any((value or "true").lower() == "true" for value in options)
 
 
 def _lacks_format(error: Exception, settings: Settings) -> bool:

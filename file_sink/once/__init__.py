@@ -1,0 +1,1 @@
+"""What `once` writes in place of Spark's file formats."""
