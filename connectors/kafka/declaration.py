@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from windowlog.declarations import (
     Call,
@@ -13,14 +13,17 @@ from windowlog.declarations import (
     Frames,
     Location,
     NamesTopics,
-    TargetDeclaration,
     UsageError,
 )
 from windowlog.declarations.names import has_pattern, is_pattern, make_identifier, strip_schema
 from windowlog.declarations.options import split_commas
 from windowlog.declarations.places import split_words
+from windowlog.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument, tell
 from windowlog.rows.changes import RESERVED
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
 
 _URL = re.compile(r"kafka://(?P<brokers>[^/@]+)(?:/(?P<topics>[\w.*?-]+(?:,[\w.*?-]+)*))?/?")
 _FORMATS_WITH_FIELDS = ("json", "avro")
@@ -137,7 +140,7 @@ class KafkaSource(NamesTopics):
         return _may_match_any(pattern or _translate_globs(source.tables), logged_topics)
 
 
-class KafkaTarget(TargetDeclaration):
+class KafkaTarget(TakesSparkWrites):
     """Builds a KafkaSink. A topic has no fixed columns, and no copy deletes its records."""
 
     schemes = ("kafka",)
@@ -172,6 +175,12 @@ class KafkaTarget(TargetDeclaration):
             options["value"] = "avro" if "schema_registry" in target.options else "json"
             options["metadata"] = []
         return Call("connectors.KafkaSink", (target.place,), options | target.options)
+
+    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        """Return the topic that Spark's format "kafka" would write."""
+        from connectors.kafka.spark_writes import TopicWrite
+
+        return TopicWrite(request, frame)
 
 
 def _parse_url(text: str, options: dict[str, Any]) -> Location | None:

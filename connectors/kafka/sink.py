@@ -87,6 +87,7 @@ class Options:
     transaction_timeout_s: float | None
     ledger_prefix: str
     avro: Mapping[str, AvroOutput]
+    auto_create_topics: bool = False
 
     @property
     def formats(self) -> dict[str, str]:
@@ -107,7 +108,7 @@ class KafkaSink(Sink, TakesWideWindows):
 
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list.
-        topic: The topic, which must exist. Default: each row's column `topic`.
+        topic: The topic. Default: each row's column `topic`.
         value: "bytes" (default) sends the column `value`. "json" and "avro" encode all columns
             that are not metadata.
         key: "bytes" (default) sends the column `key` as it is. "json" and "avro" encode it.
@@ -127,6 +128,8 @@ class KafkaSink(Sink, TakesWideWindows):
         ledger_prefix: The ledger topic and the transactional id are named PREFIX.PIPELINE.SINK.
             Default: "windowed".
         mode: "append" (default) or `append()`. The sink has no other mode.
+        auto_create_topics: Whether brokers with `auto.create.topics.enable` may create a missing
+            topic. Default: False, so the topic must exist.
 
     Raises:
         BadArgument: An argument is invalid. The constructor does not contact the brokers.
@@ -156,6 +159,7 @@ class KafkaSink(Sink, TakesWideWindows):
         stall_timeout_s: float = STALL_TIMEOUT_S,
         ledger_prefix: str = "windowed",
         mode: str | WriteMode = "append",
+        auto_create_topics: bool = False,
     ) -> None:
         check_supported(mode, "KafkaSink", ("append",))
         settings = connection_settings(bootstrap_servers, client, stall_timeout_s)
@@ -175,6 +179,7 @@ class KafkaSink(Sink, TakesWideWindows):
             transaction_timeout_s,
             _check_name("ledger_prefix", ledger_prefix, NAME_CHARS_MAX),
             _check_avro(avro, topic, schema_registry, stall_timeout_s),
+            auto_create_topics,
         )
         self._run: _Run | None = None
 
@@ -370,6 +375,9 @@ class _Run:
 
     def _existing(self, names: Sequence[str]) -> dict[str, Topic]:
         found = self.connection.topics(names)
+        missing = [name for name in names if name not in found]
+        if missing and self._options.auto_create_topics and not self._context.observes:
+            found |= self.connection.auto_create(missing)
         for name in names:
             if name not in found:
                 remedy = "Create it, or correct its name. The sink creates only its ledger topic."

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,6 +14,8 @@ from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
 from windowlog.errors import KitError
 
 GRANT = "Correct the credentials in client=, or grant the ACLs that docs/kafka_sink.md lists."
+# Brokers give the same answer whether or not they are about to create a topic.
+_AUTO_CREATE_WAIT_MS = 10_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,6 +65,27 @@ class SinkConnection(Connection):
         wanted = sorted(set(names))
         found = self.call("a topic lookup", lambda: self.client.describe(wanted)) if wanted else {}
         return {name: _topic(about) for name, about in found.items()}
+
+    def auto_create(self, names: list[str]) -> dict[str, Topic]:
+        """Ask for missing topics as a producer does, and return those that the brokers create."""
+
+        def request() -> None:
+            from kafka.errors import KafkaTimeoutError
+            from kafka.protocol.metadata import MetadataRequest
+
+            topics = [MetadataRequest.MetadataRequestTopic(name=name) for name in names]
+            lookup = MetadataRequest(topics=topics, allow_auto_topic_creation=True)
+            manager = self.admin._manager
+
+            async def send_lookup() -> None:
+                await manager.send(lookup)
+
+            manager.run(send_lookup)
+            with suppress(KafkaTimeoutError):
+                self.admin.wait_for_topics(names, timeout_ms=_AUTO_CREATE_WAIT_MS)
+
+        self.call("a topic lookup", request)
+        return self.topics(names)
 
     def read_only(self, names: list[str]) -> list[str]:
         """Return those existing topics to which the brokers say that this user may not write."""
