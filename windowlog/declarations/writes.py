@@ -97,6 +97,13 @@ class WriteTarget(ABC):
         """Return the rows for the sink, given the frame or a micro-batch. Do not connect."""
         return frame
 
+    def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
+        """Return the last batch of a query that Spark's own sink has committed to the target.
+
+        Return None if the target has no such record. The frame may be a stream.
+        """
+        return None
+
 
 class TakesSparkWrites(TargetDeclaration):
     """A target that `once` can write in place of one of Spark's formats."""
