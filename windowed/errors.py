@@ -28,6 +28,7 @@ KitError
 │   ├── BatchesMissing      WD27  the sink lacks earlier batches
 │   ├── BatchDiffers        WD28  the same batch id with another digest
 │   ├── SinkChanged         WD29  another target or mode
+│   ├── TakeoverInDoubt     WD73  `once` cannot tell where to begin in a checkpoint
 │   └── TargetMissing       WD30  the table or folder is gone
 ├── WrongCheckpoint         WD31  `checkpoint=` is not the running query's
 ├── StreamingFrame          WD32  a frame from `readStream` where rows are needed
@@ -63,6 +64,7 @@ from windowed.jobs.refusals import (
     NotAdopted,
     OtherQuery,
     SinkChanged,
+    TakeoverInDoubt,
     TargetMissing,
 )
 from windowed.jobs.runs import JobNameTaken, JobSinkChanged, RedoUnsupported
@@ -177,6 +179,7 @@ __all__ = [
     "StateLost",
     "StreamingFrame",
     "TableEmptied",
+    "TakeoverInDoubt",
     "TargetChanged",
     "TargetExists",
     "TargetLost",

@@ -149,6 +149,32 @@ def stream(remote, home, url, **options):
     return None
 
 
+def once_batch(remote, home, url):
+    """Append a run to a table twice, and overwrite a folder twice."""
+    lines = _session(remote).read.text(f"{home}/in")
+    for _ in range(2):
+        windowed.once(lines, "copy", run=1, if_repeated="skip").mode("append").jdbc(url, "lines")
+        windowed.once(lines).mode("overwrite").json(f"{home}/out")
+
+
+def once_stream(remote, home, url, checkpoint):
+    """Copy the lines to a table."""
+    lines = _session(remote).readStream.text(f"{home}/in")
+    writer = windowed.once(lines).format("jdbc").options(url=url, dbtable="lines")
+    writer.trigger(availableNow=True)
+    wait_for(lambda: _start(writer, f"{home}/{checkpoint}")).awaitTermination()
+
+
+def json_stream(remote, home, url, is_once):
+    """Copy the lines to a folder, and return those that Spark then reads there."""
+    spark = _session(remote)
+    lines = spark.readStream.text(f"{home}/in")
+    writer = windowed.once(lines) if is_once else lines.writeStream
+    writer.format("json").option("path", f"{home}/out").trigger(availableNow=True)
+    wait_for(lambda: _start(writer, f"{home}/checkpoint")).awaitTermination()
+    return [row.value for row in spark.read.schema(lines.schema).json(f"{home}/out").collect()]
+
+
 def own_function(remote, home, url, kind):
     """Write each batch in two halves, in the way that `kind` names. Return the query's error."""
     checkpoint = f"{home}/checkpoint"

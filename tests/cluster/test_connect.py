@@ -123,6 +123,34 @@ def test_a_replayed_batch_is_skipped_and_rebuilds_sparks_state(run, tmp_path, as
     assert_written(lines)
 
 
+def test_once_writes_a_batch(run, tmp_path, postgresql_url):
+    lines = world.write_lines(tmp_path / "in" / "a.txt", 5)
+    run("once_batch")
+    assert world.values_in_table(postgresql_url, "lines") == Counter(lines)
+    assert world.values_in_json(tmp_path / "out") == Counter(lines)
+
+
+def test_once_takes_over_sparks_stream(run, tmp_path):
+    lines = world.write_lines(tmp_path / "in" / "a.txt", 5)
+    run("json_stream", is_once=False)
+    shutil.rmtree(tmp_path / "checkpoint" / "commits")
+    lines += world.write_lines(tmp_path / "in" / "b.txt", 5)
+    assert Counter(run("json_stream", is_once=True)) == Counter(lines)
+
+
+@pytest.mark.soak
+def test_once_follows_a_moved_checkpoint_and_refuses_a_new_one(run, tmp_path, postgresql_url):
+    lines = world.write_lines(tmp_path / "in" / "a.txt", 5)
+    run("once_stream", checkpoint="first")
+    shutil.rmtree(tmp_path / "first" / "commits")
+    (tmp_path / "first").rename(tmp_path / "second")
+    lines += world.write_lines(tmp_path / "in" / "b.txt", 5)
+    run("once_stream", checkpoint="second")
+    with pytest.raises(RuntimeError, match="WD25"):
+        run("once_stream", checkpoint="first")
+    assert world.values_in_table(postgresql_url, "lines") == Counter(lines)
+
+
 def test_a_stream_without_the_checkpoint_argument_writes_nothing(run, tmp_path, postgresql_url):
     world.write_lines(tmp_path / "in" / "a.txt", 5)
     assert "checkpointLocation as checkpoint=" in run("stream")

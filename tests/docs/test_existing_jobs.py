@@ -15,7 +15,7 @@ from windowed.testing.services.daemon import fetch_jars
 pytestmark = pytest.mark.spark
 
 BLOCKS = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / "existing_jobs.md").read_text())
-STREAM_BEFORE, STREAM_AFTER, BATCH_BEFORE, BATCH_AFTER, TRANSFORM, OWN_FUNCTION = BLOCKS
+ONCE, STREAM_BEFORE, STREAM_AFTER, BATCH_BEFORE, BATCH_AFTER, TRANSFORM, OWN_FUNCTION = BLOCKS
 
 
 def defined(block, name):
@@ -54,6 +54,8 @@ def test_a_stream_duplicates_a_replay_until_it_is_taken_over(spark, url, postgre
     query.forget_last_commit()
     run(STREAM_AFTER, 3)
     assert ask(postgresql_url, "SELECT n FROM orders ORDER BY n") == [(1,), (1,), (2,), (3,)]
+    run(ONCE, 4)
+    assert ask(postgresql_url, "SELECT n FROM orders WHERE n > 2 ORDER BY n") == [(3,), (4,)]
 
 
 @pytest.mark.parametrize(

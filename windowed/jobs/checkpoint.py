@@ -4,7 +4,7 @@ metadata      the query's id
 offsets/N     the plan of batch N: a version, a line with its time, and each source's offset
 commits/N     written after the function of `foreachBatch` has returned
 state/K/_metadata/metadata    the name of stateful operator K
-windowed/     the only files that the kit writes; see attempts.py
+windowed/     the only files that the kit writes; see attempts.py and writers/notes.py
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 from typing import Any
 from uuid import UUID
 
@@ -26,11 +26,15 @@ import pyarrow
 from windowed.run_errors import WrongCheckpoint
 from windowed.spark import classic
 from windowlog.access.urls import shown_place
+from windowlog.errors import BadArgument
 from windowlog.spark.versions import error_condition, is_classic
 
 IN_A_TEST = "To test a function with static frames, use windowed.testing.run_batches"
+# This stands for the id of a query that Spark has never started.
+NEW_QUERY = str(UUID(int=0))
 
 _METADATA = "metadata"
+_FORMAT_ERRORS = (ValueError, LookupError, TypeError, AttributeError, OverflowError)
 _LOCAL_SCHEME = "file:"
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Spark numbers the stateful operators from 0, and few queries have more than these.
@@ -45,7 +49,7 @@ class Batch:
     Attributes:
         checkpoint: The checkpoint's path, for messages.
         digest: The digest of the batch's offsets file. It stays the same in a replay, and changes
-            if Spark plans the batch anew.
+            if Spark plans the batch anew. It is "" before Spark has planned the batch.
         predecessors: The digests by id of the batches that this one may follow in a ledger. These
             are the previous batch, and earlier ones if only the state was repartitioned since.
         is_lasting: Whether the query's next start will find this checkpoint.
@@ -90,7 +94,7 @@ class Checkpoint:
                 raise self._wrong_checkpoint_error(batch_id, f"it has no file {name}")
         try:
             batch = self._parse_batch(batch_id, contents)
-        except (ValueError, LookupError, TypeError, AttributeError, OverflowError) as error:
+        except _FORMAT_ERRORS as error:
             reason = "its files are not in Spark's format"
             raise self._wrong_checkpoint_error(batch_id, reason) from error
         if self._query_ids and batch.query_id not in self._query_ids:
@@ -102,6 +106,31 @@ class Checkpoint:
                 reason = f"its file {name} shows that this batch has ended"
                 raise self._wrong_checkpoint_error(batch_id, reason)
         return batch
+
+    def read_next_batch(self) -> Batch:
+        """Describe the batch with which the stopped query will begin, unfinished or new."""
+        planned_ids = [int(name) for name in self.files.list_files("offsets") if name.isdecimal()]
+        last_id = max(planned_ids, default=-1)
+        commit_file = f"commits/{last_id}"
+        offsets_files = map(_offsets_file, range(max(last_id - 2, 0), last_id + 1))
+        contents = self.files.read([_METADATA, commit_file, *offsets_files])
+        try:
+            if planned_ids and commit_file not in contents:
+                return self._parse_batch(last_id, contents)
+            is_new = not planned_ids and _METADATA not in contents
+            return Batch(
+                checkpoint=self._shown_path,
+                query_id=NEW_QUERY if is_new else _parse_query_id(contents),
+                id=last_id + 1,
+                digest="",
+                planned_at=datetime.now(UTC),
+                predecessors={} if is_new else self._find_predecessors(last_id + 1, contents),
+            )
+        except _FORMAT_ERRORS as error:
+            allowed = "Its files metadata or offsets/N are missing or damaged. Restore them"
+            raise BadArgument(
+                argument="checkpointLocation", value=self._shown_path, allowed=allowed
+            ) from error
 
     def agrees_with(self, batch_id: int, digest: str) -> bool:
         """Tell whether a batch still has this digest, or is so old that Spark has deleted it."""
@@ -129,21 +158,15 @@ class Checkpoint:
 
     def _parse_batch(self, batch_id: int, contents: dict[str, bytes]) -> Batch:
         """Build the batch from the contents of the checkpoint's files, given by name."""
-        metadata = json.loads(contents[_METADATA])
-        query_id = str(UUID(metadata["id"]))
         offsets = contents[_offsets_file(batch_id)]
-        if batch_id == 0:
-            predecessors = {-1: _digest(query_id.encode())}
-        else:
-            predecessors = self._find_predecessors(batch_id, contents)
         planned_at, _ = _parse_offsets(offsets)
         return Batch(
             checkpoint=self._shown_path,
-            query_id=query_id,
+            query_id=_parse_query_id(contents),
             id=batch_id,
             digest=_digest(offsets),
             planned_at=planned_at,
-            predecessors=predecessors,
+            predecessors=self._find_predecessors(batch_id, contents),
         )
 
     def _find_predecessors(self, batch_id: int, contents: dict[str, bytes]) -> dict[int, str]:
@@ -151,6 +174,8 @@ class Checkpoint:
 
         Repartitioning the state uses up a batch id, with a file that repeats the time and offsets.
         """
+        if batch_id == 0:
+            return {-1: _digest(_parse_query_id(contents).encode())}
         previous_offsets = contents[_offsets_file(batch_id - 1)]
         predecessors = {batch_id - 1: _digest(previous_offsets)}
         for earlier_id in range(batch_id - 2, -1, -1):
@@ -180,6 +205,10 @@ def _offsets_file(batch_id: int) -> str:
 
 def _digest(data: bytes) -> str:
     return hashlib.sha256(data).hexdigest()
+
+
+def _parse_query_id(contents: dict[str, bytes]) -> str:
+    return str(UUID(json.loads(contents[_METADATA])["id"]))
 
 
 def _parse_offsets(content: bytes) -> tuple[datetime, list[bytes]]:
@@ -231,13 +260,28 @@ class _LocalFolder:
         contents = {}
         for name in names:
             with suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError):
-                contents[name] = Path(self.root, name).read_bytes()
+                contents[name] = self._find_file(name).read_bytes()
         return contents
+
+    def _find_file(self, name: str) -> Path:
+        """Return the file of this name, or the part file that `_SparkFolder` has written for it."""
+        path = Path(self.root, name)
+        if path.is_dir():
+            return next(path.glob("part-*"), path)
+        return path
+
+    def list_files(self, folder: str) -> list[str]:
+        """Return the names in a subfolder, which may be missing."""
+        with suppress(FileNotFoundError):
+            return [file.name for file in Path(self.root, folder).iterdir()]
+        return []
 
     def write(self, name: str, text: str) -> None:
         """Create or overwrite a file and sync it. For a new file, also sync its folders."""
-        path = Path(self.root, name)
-        changed_folders = () if path.exists() else Path(name).parents
+        path = self._find_file(name)
+        changed_folders = () if path.exists() else path.relative_to(self.root).parents
+        # Hadoop would compare the new text with its checksum of the old one.
+        path.with_name(f".{path.name}.crc").unlink(missing_ok=True)
         path.parent.mkdir(parents=True, exist_ok=True)
         with path.open("wb") as file:
             file.write(text.encode())
@@ -271,6 +315,11 @@ class _SparkFolder:
                 if path_without_part.endswith(f"/{name}"):
                     contents[name] = content
         return contents
+
+    def list_files(self, folder: str) -> list[str]:
+        """Return the names in a subfolder, which may be missing."""
+        paths = map(PurePosixPath, _read_with_spark(self._spark, self.root, [folder]))
+        return [path.name for path in paths if path.parent.name == folder]
 
     def write(self, name: str, text: str) -> None:
         """Store one line of text under this name, replacing what was there."""

@@ -79,7 +79,7 @@ def align_ledgers(
     Raises:
         BatchRefused: A ledger does not fit the checkpoint. No ledger was changed.
     """
-    standings = [_read_standing(job, batch, name) for name in job.sinks]
+    standings = [read_standing(job, batch, name) for name in job.sinks]
     refused = [standing for standing in standings if standing.refusal()]
     if not refused or _overrides_refusals(adopt, refused):
         adopted_sinks = {standing.sink for standing in refused}
@@ -96,11 +96,11 @@ def align_ledgers(
         keeps_batch = standing.holds_batch and not gets_rows_after_all
         is_adopted_after_batch = name in adopted_sinks and adopt == f"after {batch.id}"
         if keeps_batch or is_adopted_after_batch:
-            alignment.window_ids[name] = _move_ledger(job, standing, batch.id)
+            alignment.window_ids[name] = move_ledger(job, standing, batch.id)
             if standing.holds_as_empty:
                 alignment.sinks_holding_empty.add(name)
         else:
-            alignment.window_ids[name] = _move_ledger(job, standing, batch.id - 1) + 1
+            alignment.window_ids[name] = move_ledger(job, standing, batch.id - 1) + 1
             alignment.sinks_behind.add(name)
         if name in adopted_sinks:
             logger.warning("%s: applied adopt=%r where sink %s", job.name, adopt, standing)
@@ -147,14 +147,14 @@ def hold_as_empty(job: Job, batch: Batch, name: str) -> int:
     An empty frame cannot be written instead: its columns are unknown, and it could overwrite a
     table. Raises Fenced unless the ledger is just before the batch.
     """
-    standing = _read_standing(job, batch, name)
+    standing = read_standing(job, batch, name)
     if standing.refusal() or not standing.is_just_before_batch:
         raise Fenced(pipeline=job.name, evidence=f"sink {standing}")
     job.stager.forget(name)
-    return _move_ledger(job, standing, batch.id, as_empty=True)
+    return move_ledger(job, standing, batch.id, as_empty=True)
 
 
-def _read_standing(job: Job, batch: Batch, name: str) -> Standing:
+def read_standing(job: Job, batch: Batch, name: str) -> Standing:
     """Read a sink's ledger entry and, if it has one, whether its target exists."""
     sink = job.sinks[name]
     held = sink.held()
@@ -179,7 +179,7 @@ def ledger_mark(held: Held | None) -> list[str]:
     return []
 
 
-def _move_ledger(job: Job, standing: Standing, batch_id: int, *, as_empty: bool = False) -> int:
+def move_ledger(job: Job, standing: Standing, batch_id: int, *, as_empty: bool = False) -> int:
     """Move a ledger to the running or previous batch unless it is there. Return its window id."""
     batch = standing.batch
     held = standing.held
@@ -193,7 +193,7 @@ def _move_ledger(job: Job, standing: Standing, batch_id: int, *, as_empty: bool 
     # Batch n is window n+1, but a sink's window ids never go back when a query starts over. They
     # name published files, and `replace_window` deletes the rows of an id that is used again.
     window_id = max(batch_id + 1, held.window_id if held else 0)
-    if is_refused:
+    if is_refused or standing.is_once:
         window_id = max(window_id, first_free_window(sink) - 1)
 
     position: Any = batch_position(batch_id, written=fits_checkpoint and standing.has_written)

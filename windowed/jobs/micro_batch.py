@@ -112,6 +112,7 @@ class BatchWrite:
     Attributes:
         frame: The frame that Spark passed to the function of `foreachBatch`.
         may_begin: Tells whether a sink without a ledger entry may begin here without `adopt`.
+        take_over: Called with the sinks open, before their ledgers are compared with the batch.
         finished_sinks: The sinks for which `write` has returned.
     """
 
@@ -121,6 +122,7 @@ class BatchWrite:
     frame: Frame
     adopt: str | None
     may_begin: Callable[[Sink], bool]
+    take_over: Callable[[], None]
     listener: Listener
     timing: Timing
     finished_sinks: set[str] = field(default_factory=set)
@@ -395,6 +397,7 @@ class BatchWrite:
                 self._alignment = Alignment(window_ids=next_ids, sinks_behind=set(job.sinks))
             elif is_first_call or not job.is_open or must_move_back:
                 job.open(self.batch.query_id, self.frame)
+                self.take_over()
                 self._has_read_ledgers = True
                 self._alignment = align_ledgers(
                     job,

@@ -12,10 +12,10 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from windowed.jobs.checkpoint import NEW_QUERY, Batch
 from windowlog.errors import KitError
 
 if TYPE_CHECKING:
-    from windowed.jobs.checkpoint import Batch
     from windowlog.values import Json
     from windowlog.wiring import Held, SinkIdentity
 
@@ -38,6 +38,7 @@ class Standing:
         sink: The sink's name.
         identity: The target and mode that the sink is configured with now.
         held: The sink's ledger entry, or None if it has none.
+        is_once: Whether the user has called `once`, and not `exactly_once`.
     """
 
     batch: Batch
@@ -45,6 +46,7 @@ class Standing:
     identity: SinkIdentity
     held: Held | None
     target_exists: bool
+    is_once: bool = False
 
     def _position_field(self, key: str) -> Json:
         """Return a field of the stream's position in the ledger entry, or None if it is absent."""
@@ -119,7 +121,8 @@ class Standing:
 def confirmation_code(refused: Sequence[Standing]) -> str:
     """Return the value of `adopt=` that overrides exactly these refusals, and no later ones."""
     batch = refused[0].batch
-    facts = [batch.query_id, batch.digest]
+    # `once` also refuses before Spark has given the query an id, or has planned the batch.
+    facts = [] if refused[0].is_once else [batch.query_id, batch.digest]
     for standing in refused:
         run_id = standing.held.run_id if standing.held else ""
         facts += [str(standing), run_id, standing.identity.target, standing.identity.mode]
@@ -136,14 +139,12 @@ def refusal_error(name: str, refused: Sequence[Standing]) -> BatchRefused:
     batch = leading.batch
     error_class = leading.refusal()
     assert error_class is not None
-    digests = f"digest {batch.digest[:SHOWN_DIGITS]}"
-    if batch.id > 0:
-        digests += f" (batch {batch.id - 1}: {batch.previous_digest[:SHOWN_DIGITS]})"
-    running_batch = f"batch {batch.id} of query {batch.query_id}"
-    positions = [f"The checkpoint {batch.checkpoint} is at {running_batch}, {digests}."]
+    positions = [f"The checkpoint {batch.checkpoint} is {_describe_position(batch)}."]
     positions += [f"Sink {standing}." for standing in refused]
     if batch.is_lasting:
-        remedies = list(error_class.remedies(leading, f'adopt="{confirmation_code(refused)}"'))
+        function = "once" if leading.is_once else "exactly_once"
+        adopt = f'adopt="{confirmation_code(refused)}" to {function}'
+        remedies = list(error_class.remedies(leading, adopt))
     else:
         remedies = [_SET_CHECKPOINT]
     return error_class(
@@ -154,6 +155,17 @@ def refusal_error(name: str, refused: Sequence[Standing]) -> BatchRefused:
         positions=" ".join(positions),
         configured=f"{leading.identity.target} ({leading.identity.mode})",
     )
+
+
+def _describe_position(batch: Batch) -> str:
+    if batch.query_id == NEW_QUERY:
+        return "new"
+    position = f"at batch {batch.id} of query {batch.query_id}"
+    if batch.digest:
+        position += f", digest {batch.digest[:SHOWN_DIGITS]}"
+    if batch.id > 0:
+        position += f" (batch {batch.id - 1}: {batch.previous_digest[:SHOWN_DIGITS]})"
+    return position
 
 
 class BatchRefused(KitError):
@@ -213,11 +225,18 @@ class OtherQuery(BatchRefused):
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Go back to the old query, separate the two, or replace the old one."""
         yield "To continue the old query, restore its checkpoint and set checkpointLocation to it"
-        yield (
-            "If these are two jobs, give each its own name, and each FileSink its own folder. Names"
-            " count for a whole Kafka cluster, unless each KafkaSink has its own ledger_prefix="
-        )
-        yield f"If this query replaces the old one, pass {adopt} to exactly_once. {_DUPLICATES}"
+        if standing.is_once:
+            yield (
+                "If these are two jobs, give this one its own name, as in once(stream, NAME). A"
+                " folder of files takes only one stream"
+            )
+        else:
+            yield (
+                "If these are two jobs, give each its own name, and each FileSink its own folder."
+                " Names count for a whole Kafka cluster, unless each KafkaSink has its own"
+                " ledger_prefix="
+            )
+        yield f"If this query replaces the old one, pass {adopt}. {_DUPLICATES}"
 
 
 class CheckpointBehind(BatchRefused):
@@ -236,7 +255,7 @@ class CheckpointBehind(BatchRefused):
         """Bring both to the same batch, or accept duplicates."""
         yield f"Restore the checkpoint as it was after batch {standing.batch_id}"
         yield f"Or restore the sink and its ledger as they were before batch {standing.batch.id}"
-        yield f"To continue from this checkpoint, pass {adopt} to exactly_once. {_DUPLICATES}"
+        yield f"To continue from this checkpoint, pass {adopt}. {_DUPLICATES}"
 
 
 class BatchesMissing(BatchRefused):
@@ -261,10 +280,13 @@ class BatchesMissing(BatchRefused):
         gap = f"batch {first}" if first == last else f"batches {first} to {last}"
         yield f"Restore the sink and its ledger as they were after batch {last}"
         yield f"Or restore the checkpoint as it was before batch {first}"
-        yield (
-            f"To continue without the rows of {gap}, pass {adopt} to exactly_once. If you have your"
-            " own function, wrap it in around(), so that the sinks learn of every batch"
-        )
+        if standing.is_once:
+            yield f"If other code wrote {gap}, or to continue without those rows, pass {adopt}"
+        else:
+            yield (
+                f"To continue without the rows of {gap}, pass {adopt}. If you have your own"
+                " function, wrap it in around(), so that the sinks learn of every batch"
+            )
 
 
 class BatchDiffers(BatchRefused):
@@ -284,7 +306,7 @@ class BatchDiffers(BatchRefused):
         """Find the right checkpoint, or accept the difference."""
         yield f"Restore the checkpoint from which the sink got batch {standing.batch_id}"
         yield (
-            f"To continue from this checkpoint, pass {adopt} to exactly_once. {_DUPLICATES}, and"
+            f"To continue from this checkpoint, pass {adopt}. {_DUPLICATES}, and"
             f" rows before batch {standing.batch.id} that it lacks stay missing"
         )
 
@@ -304,7 +326,7 @@ class SinkChanged(BatchRefused):
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Undo the change or accept it."""
         yield "Change the target and mode back"
-        yield f"To continue with the new ones, pass {adopt} to exactly_once. No rows are moved"
+        yield f"To continue with the new ones, pass {adopt}. No rows are moved"
 
 
 class TargetMissing(BatchRefused):
@@ -322,7 +344,14 @@ class TargetMissing(BatchRefused):
     def remedies(standing: Standing, adopt: str) -> Iterator[str]:
         """Restore the target or fill a new one."""
         yield f"Restore {standing.identity.target} as it was after batch {standing.batch_id}"
-        yield f"To continue without the earlier rows, pass {adopt} to exactly_once"
+        yield f"To continue without the earlier rows, pass {adopt}"
+
+
+class TakeoverInDoubt(BatchRefused):
+    """once cannot begin to write {target} at batch {batch_id} of the checkpoint {checkpoint}.
+    {reason}. Nothing was written."""
+
+    code = "WD73"
 
 
 # A value for `adopt=` names the query's id, which the next start would not have.

@@ -493,9 +493,13 @@ class StreamWriter:
             frame=frame,
             adopt=self._adopt,
             may_begin=may_begin,
+            take_over=partial(self._take_over, batch, frame),
             listener=listener,
             timing=timing,
         )
+
+    def _take_over(self, batch: Batch, frame: Frame) -> None:
+        """Do nothing. The writer of `once` knows the query's past, and moves its ledger here."""
 
     def _refuse_second_write(self, query: Query, batch: Batch, frame: Frame) -> None:
         """Raise BadArgument if this start of the query has already written the batch.

@@ -126,7 +126,7 @@ class HadoopFolder:
         """Return the contents of those files that exist."""
         found = {}
         for name in names:
-            path = self._path(f"{self.root}/{name}")
+            path = self._find_file(name)
             if self._files.isFile(path):
                 stream = self._files.open(path)
                 try:
@@ -135,9 +135,25 @@ class HadoopFolder:
                     stream.close()
         return found
 
+    def _find_file(self, name: str) -> Any:
+        """Return the file of this name, or the part file that Spark Connect has written for it."""
+        path = self._path(f"{self.root}/{name}")
+        # Spark's own files are read in each batch, and are never folders.
+        if not name.startswith("windowed/") or not self._files.isDirectory(path):
+            return path
+        parts = [file for file in self.list_files(name) if file.startswith("part-")]
+        return self._path(path, parts[0]) if parts else path
+
+    def list_files(self, folder: str) -> list[str]:
+        """Return the names in a subfolder, which may be missing."""
+        path = self._path(f"{self.root}/{folder}")
+        if not self._files.exists(path):
+            return []
+        return [status.getPath().getName() for status in self._files.listStatus(path)]
+
     def write(self, name: str, text: str) -> None:
         """Create or replace a file."""
-        stream = self._files.create(self._path(f"{self.root}/{name}"), True)
+        stream = self._files.create(self._find_file(name), True)
         try:
             stream.write(text.encode())
             if stream.hasCapability("hsync"):

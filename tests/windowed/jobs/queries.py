@@ -52,7 +52,7 @@ class Query:
 
     def run(self, function, *numbers):
         self._numbers += numbers
-        if not self.checkpoint.exists():
+        if not (self.checkpoint / "offsets").exists():
             for name in ("offsets", "commits"):
                 (self.checkpoint / name).mkdir(parents=True)
             (self.checkpoint / "metadata").write_text(json.dumps({"id": str(uuid4())}))
