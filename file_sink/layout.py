@@ -43,12 +43,17 @@ def folders_of(paths: Iterable[str]) -> list[str]:
 #
 # PATH/window_id=00000042/day=1/part-00000042-00003-000.parquet    layout `windows`
 # PATH/day=1/part-00000042-00003-000.parquet                       layout `files`
-# PATH.staging/staged/000000000042.RUN.TOKEN/day=1/part-…          the same files, staged
-# PATH.staging/spark/000000000042.RUN.TOKEN/…                      where Spark writes
-# PATH.staging/rolled/000000000042.RUN.TOKEN/twin/…                a roll-up's copy of PATH
-# PATH.staging/replaced/000000000007.RUN.TOKEN/…                   what manifest 7 has overwritten
-# PATH.staging/runs/KEY/…                                          the same for a batch job's run
-# PATH.staging/redo/staged/000000000003.RUN.TOKEN/…                redo 3's new files, then the old
+# STAGING/staged/000000000042.RUN.TOKEN/day=1/part-…               the same files, staged
+# STAGING/spark/000000000042.RUN.TOKEN/…                           where Spark writes
+# STAGING/rolled/000000000042.RUN.TOKEN/twin/…                     a roll-up's copy of PATH
+# STAGING/replaced/000000000007.RUN.TOKEN/…                        what manifest 7 has overwritten
+# STAGING/runs/KEY/…                                               the same for a batch job's run
+# STAGING/redo/staged/000000000003.RUN.TOKEN/…                     redo 3's new files, then the old
+#
+# STAGING is PATH.staging/_windowed, or PATH.staging if version 0.4.0 or earlier has created it.
+
+# Readers skip this name. With a dot, `ls` would show an empty folder and `cp *` omit the ledger.
+CONTENTS = "_windowed"
 
 WINDOWS = "windows"
 FILES = "files"
@@ -68,21 +73,29 @@ _SPARK_FILE = re.compile(r"part-(\d{5,})-[0-9a-f-]{36}[-.]c(\d{3,})((?:\.[\w-]+)
 class Places:
     """The folders of one sink. `path` is absolute and has no slash at its end.
 
-    With `is_hidden`, the name of the staging folder begins with a dot.
+    With `is_hidden`, the name of the staging folder begins with a dot. With `is_flat`, it has no
+    subfolder `CONTENTS`.
     """
 
     path: str
     batch_run: str | None = None
     is_redo: bool = False
     is_hidden: bool = False
+    is_flat: bool = False
+
+    @property
+    def staging_root(self) -> str:
+        """The staging folder, which is next to the published one so that readers never see it."""
+        above, slash, name = self.path.rpartition("/")
+        dot = "." if self.is_hidden else ""
+        return f"{above}{slash}{dot}{name}.staging"
 
     @property
     def staging(self) -> str:
-        """The staging folder, which is next to the published one so that readers never see it."""
-        run = f"/runs/{self.batch_run}" if self.batch_run else ""
-        above, slash, name = self.path.rpartition("/")
-        dot = "." if self.is_hidden else ""
-        return f"{above}{slash}{dot}{name}.staging{'/redo' if self.is_redo else run}"
+        """The part of the staging folder that has the ledger and the unfinished files."""
+        contents = "" if self.is_flat else CONTENTS
+        run = f"runs/{self.batch_run}" if self.batch_run else ""
+        return join_path(self.staging_root, contents, "redo" if self.is_redo else run)
 
     def staged(self, name: str = "") -> str:
         """Return the folder of one staged attempt, or the parent of all of them."""
@@ -110,7 +123,7 @@ class Places:
 
     def overlaps(self, other: Places) -> bool:
         """Return whether the published or staging folders of two sinks overlap."""
-        ours, theirs = (self.path, self.staging), (other.path, other.staging)
+        ours, theirs = (self.path, self.staging_root), (other.path, other.staging_root)
         return any(is_inside(a, b) or is_inside(b, a) for a in ours for b in theirs)
 
 

@@ -232,7 +232,7 @@ def local_path(path: str | PathLike[str]) -> str:
 
 def _has_files_or_ledger(path: str) -> bool:
     """The staging folder, which has the ledger, stays when someone collects the output."""
-    ledgers = [Places(path.rstrip("/"), is_hidden=hidden).staging for hidden in (False, True)]
+    ledgers = [Places(path.rstrip("/"), is_hidden=hidden).staging_root for hidden in (False, True)]
     return any(map(os.path.lexists, [path, *ledgers]))
 
 

@@ -22,6 +22,7 @@ from file_sink.filesystems.tree import ExchangingTree
 from file_sink.layout import Places
 from file_sink.publishing.existing_files import newest_window
 from file_sink.publishing.owners import spares_other_files
+from file_sink.publishing.staging_folder import find_ledger
 from file_sink.rollups.joiners import check_rollup
 from file_sink.runs.batches import BatchRun, OverwritingRun
 from file_sink.runs.own_reads import OwnReads
@@ -282,7 +283,7 @@ class FileSink(
         """Return the published and the staging folder, as absolute paths or URLs."""
         places = self._places()
         url = self._tree.url if isinstance(self._tree, HdfsTree) else str
-        return url(places.path), url(places.staging)
+        return url(places.path), url(places.staging_root)
 
     def open(self, context: SinkContext) -> None:
         """Begin a run without creating anything. Raises FolderUnsuitable if the path is a file."""
@@ -292,9 +293,11 @@ class FileSink(
             raise BadArgument(argument="rollup", value=self._settings.rollup, allowed=allowed)
         places = self._places(context.batch_run)
         is_single = self._settings.single_file
-        if places.is_hidden and not is_single and self._tree.kind(Places(places.path).staging):
+        visible_root = Places(places.path).staging_root
+        if places.is_hidden and not is_single and self._tree.kind(visible_root):
             self._may_hide = False  # An earlier version has created it.
             places = self._places(context.batch_run)
+        places = find_ledger(self._tree, places, context.sink)
         run = self._choose_run(context)
         settings = replace(self._settings, spares_other_files=spares_other_files(places, context))
         self._run = run(self._tree, places, settings, self.identity(), context, self._reads)
@@ -315,7 +318,7 @@ class FileSink(
         """Return the full paths of the published and the staging folder."""
         places = self._places()
         kind = "file" if self._settings.single_file else "folder"
-        return SinkPlace(f"{kind} {places.path}", f"the folder {places.staging}")
+        return SinkPlace(f"{kind} {places.path}", f"the folder {places.staging_root}")
 
     def free_from(self) -> int:
         """Return the window after the newest published one. An overwrite can repeat any."""
@@ -342,7 +345,7 @@ class FileSink(
         """Name the bucket or the mounted folder. Spark reaches HDFS by its own settings."""
         if self._settings.single_file:
             return ()
-        staging = self._places().staging
+        staging = self._places().staging_root
         if isinstance(self._tree, BucketTree):
             return [needs_for_uploads(self._tree, staging)]
         return [ExecutorNeeds(writes=[staging])] if isinstance(self._tree, LocalTree) else ()

@@ -38,7 +38,7 @@ _COUNTED_FILES_MAX = 10_000
 
 def refuse_file(tree: Tree, places: Places, sink: str) -> None:
     """Raise FolderUnsuitable if the published or staging path is a file."""
-    for path in (places.path, places.staging):
+    for path in (places.path, places.staging_root):
         if tree.kind(path) == "file":
             raise FolderUnsuitable(
                 sink=sink,

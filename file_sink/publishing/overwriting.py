@@ -224,7 +224,7 @@ class Overwriting:
 # ----------------------------------------------------------------------------
 # In one step
 #
-# PATH.staging/replaced/MANIFEST.RUN.TOKEN/day=1/CLAIM/    the new files of day=1, then its old ones
+# STAGING/replaced/MANIFEST.RUN.TOKEN/day=1/CLAIM/    the new files of day=1, then its old ones
 #
 # A second exchange would undo the first. So a driver claims a folder by giving it a random name,
 # which makes the exchange of any paused driver fail, and only then looks at what is in it.

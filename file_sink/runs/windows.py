@@ -234,7 +234,7 @@ class SinkRun:
         try:
             newest = self._newest()
         except ManifestDamaged:
-            lines.append(f"delete the damaged ledger in {self._places.staging}")
+            lines.append(f"delete the damaged ledger in {self._places.staging_root}")
         lines += self._deletions(newest)
         return lines, self._clear if lines or newest else None
 
@@ -320,8 +320,8 @@ class SinkRun:
             raise FolderUnsuitable(
                 sink=self._context.sink,
                 path=self._places.path,
-                reason=f"{self._places.staging} is on another file system or mount, so files"
-                " cannot be renamed from there",
+                reason=f"{self._places.staging_root} is on another file system or mount, so"
+                " files cannot be renamed from there",
                 remedy="Use a folder below the mount point, not the mount point itself. In a"
                 " container, mount the parent folder.",
             )
@@ -652,7 +652,7 @@ class SinkRun:
             return question()
         except RecordTorn as torn:
             raise ManifestDamaged(
-                sink=self._context.sink, where=self._places.staging, reason=torn
+                sink=self._context.sink, where=self._places.staging_root, reason=torn
             ) from torn
 
     def _is_past(self, number: int) -> bool:

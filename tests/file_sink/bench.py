@@ -65,7 +65,7 @@ class Bench:
 
     def staging(self) -> list[str]:
         """The files that they do not see."""
-        return paths(self.path.with_name(f"{self.path.name}.staging"))
+        return paths(self.path.with_name(f"{self.path.name}.staging") / "_windowed")
 
 
 def words(*rows: tuple[str, int]) -> pyarrow.Table:

@@ -113,7 +113,7 @@ class HdfsWorld(World):
         """After all has been drained: every row, once; nothing staged; one manifest, one mark."""
         assert self.seen() == Counter(row for window in self.windows for row in window)
         assert [p for p in paths(self.base / "copy") if p.rpartition("/")[2][0] == "."] == []
-        left = [path for path in files_of(f"{self.url}/out.staging") if "/." not in path]
+        left = [path for path in files_of(f"{self.url}/out.staging/_windowed") if "/." not in path]
         assert [path.split("/")[0] for path in left] == ["manifests", "marks"], left
 
 

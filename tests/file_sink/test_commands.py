@@ -197,7 +197,7 @@ def test_rows_that_are_lost_are_written_again(place: Place) -> None:
         sink.prepare(frame.schema)
         sink.stage(window.window, frame)
         sink.hold(window.window)
-    shutil.rmtree(place.root / "out.staging" / "staged")
+    shutil.rmtree(place.root / "out.staging/_windowed" / "staged")
     with pytest.raises(RowsLost, match="move the staging folder away"):
         place.run()
     shutil.move(place.root / "out.staging", place.root / "away")

@@ -108,7 +108,7 @@ def test_a_link_is_followed(tmp_path: Path) -> None:
     (tmp_path / "link").symlink_to(tmp_path / "far")
     published, staged, *_ = FileSink(tmp_path / "link", layout="files").files()
     assert published == f"{tmp_path}/far/part-00000001-00000-000.parquet"
-    assert staged.startswith(f"{tmp_path}/far.staging/staged/")
+    assert staged.startswith(f"{tmp_path}/far.staging/_windowed/staged/")
 
 
 def test_what_decides_for_readers_is_the_identity() -> None:

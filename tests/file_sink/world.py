@@ -154,7 +154,7 @@ class World:
     @property
     def staging(self) -> Path:
         """What they do not."""
-        return self.base / "out.staging"
+        return self.base / "out.staging/_windowed"
 
     def driver(self, moment: Moment | None = None) -> Pipeline:
         """A driver; `moment` is asked before each step of its sink and its log."""

@@ -71,7 +71,7 @@ def _install_roll_up(trap: Trap) -> None:
             trap.passed("twin taken")
 
     def exchanged(_: LocalTree, folder: str, other: str) -> None:
-        if ".staging/rolled/" in folder:
+        if ".staging/_windowed/rolled/" in folder:
             trap.passed("rolled up")
 
     after(LocalTree, "sync", joined)
@@ -110,5 +110,5 @@ class Renames:
 
 def attempt_of(path: str) -> str | None:
     """The folder of one attempt that a path is of; None for others."""
-    before, staged, below = path.partition(".staging/staged/")
+    before, staged, below = path.partition(".staging/_windowed/staged/")
     return f"{before}{staged}{below.split('/')[0]}" if below else None

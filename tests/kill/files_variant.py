@@ -85,11 +85,14 @@ class FilesVariant(Place):
     def ask(self, root: Path) -> tuple[int, int, list[list[Any]]]:
         """(H, up to where everything must be visible, rows with their windows). The window before
         H was told before H was planned; H itself once the sink's mark has reached it."""
-        moves = dict(_manifests(root / "out.staging" / "manifests"))
+        moves = dict(_manifests(root / "out.staging/_windowed" / "manifests"))
         if not moves:
             return 0, 0, []
         held = moves[max(moves)]["memories"]["counts"]["window"]
-        marks = [int(path.stem) for path in (root / "out.staging" / "marks").glob("[0-9]*.json")]
+        marks = [
+            int(path.stem)
+            for path in (root / "out.staging/_windowed" / "marks").glob("[0-9]*.json")
+        ]
         shown = held if max(marks, default=0) == max(moves) else max(held - 1, 0)
         return held, shown, list(self._rows(root / "out"))
 

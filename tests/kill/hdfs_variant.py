@@ -44,7 +44,11 @@ class HdfsVariant(FilesVariant):
     def fetch(self, root: Path) -> None:
         """Copies of plans and manifests, and then of what is published: what comes to be seen
         meanwhile was held before."""
-        for folder in ("state/windows", "out.staging/manifests", "out.staging/marks"):
+        for folder in (
+            "state/windows",
+            "out.staging/_windowed/manifests",
+            "out.staging/_windowed/marks",
+        ):
             # Without records that were never finished. Elsewhere such a file is a violation.
             download(f"{self.web}/{folder}", root / folder, hidden=False)
         download(f"{self.web}/out", root / "out")

@@ -132,7 +132,7 @@ def keep(archive: Path, name: str, plan: bytes) -> None:
 
 def in_staging(storage: LocalStorage) -> bool:
     """Are these the records of a sink of files, and not the log's?"""
-    return Path(storage.describe()).parent.suffix == ".staging"
+    return Path(storage.describe()).parent.name == "_windowed"
 
 
 def after(kind: type, method: str, told: Callable[..., None]) -> None:

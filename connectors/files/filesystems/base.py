@@ -13,6 +13,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple, Protocol
 
 import pyarrow
+from pyarrow import compute
 
 from connectors.files.filesystems import file_table
 from connectors.files.filesystems.file_readers import Read
@@ -155,6 +156,13 @@ PROGRESS_EVERY_S = 2.0
 # A column holds the years 1678 to 2262. A file with another time is checked at each listing.
 _TIME_NS_MAX = 2**63 - 1
 
+# Up to version 0.4.0, a FileSink did not hide the files in its staging folder. The folder's name
+# alone proves nothing, since `web.staging` may have the logs of a test system.
+_STAGING_FILE = re.compile(
+    r"\.staging/(?:runs/[^/]+/|redo/)?(?:(?:manifests|marks)/\d{12}\.json$"
+    r"|(?:staged|spark|rolled|replaced)/\d{12,18}\.[\w-]+\.[0-9a-f]{32}[^/]*/)"
+)
+
 # The files that make a folder a lake table. Each group is named after its format.
 LAKE_FILES = re.compile(
     r"(?:^|/)(?:(?P<Delta>_delta_log/(?:\d{20}\.|_last_checkpoint)[^/]*)"
@@ -221,6 +229,8 @@ class Listing:
 
     def add(self, path: str, found: Status, *, selected: bool, linked: bool = False) -> None:
         """Add a file. It is `selected` if the pattern matches its path."""
+        if _STAGING_FILE.search(path):
+            return
         mtime_ns = max(-_TIME_NS_MAX, min(found.mtime_ns, _TIME_NS_MAX))
         seen = Seen(path, found.size, mtime_ns)
         if selected:
@@ -233,6 +243,11 @@ class Listing:
 
     def add_table(self, table: pyarrow.Table) -> None:
         """Add selected files under their real paths."""
+        is_staged = compute.match_substring_regex(table["path"], _STAGING_FILE.pattern)
+        if compute.any(is_staged).as_py():
+            table = table.filter(compute.invert(is_staged))
+        if not table:
+            return
         self._tables.append(table.append_column("linked", pyarrow.repeat(False, len(table))))
         self.advance(len(table))
 

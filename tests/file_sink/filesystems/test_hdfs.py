@@ -208,7 +208,10 @@ def test_spark_writes_to_hdfs_and_reads_whole_windows(
     assert rows == Counter(
         [(n, names[n % 2], 1) for n in range(6)] + [(n, names[n], 2) for n in range(2)]
     )
-    assert [p.split("/")[0] for p in files_of(f"{on_hdfs}/out.staging")] == ["manifests", "marks"]
+    assert [p.split("/")[0] for p in files_of(f"{on_hdfs}/out.staging/_windowed")] == [
+        "manifests",
+        "marks",
+    ]
 
 
 @pytest.mark.spark

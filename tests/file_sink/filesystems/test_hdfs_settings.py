@@ -24,7 +24,7 @@ def test_one_folder_has_one_name(path: str, storage: str | None) -> None:
     """However it is written; and it is Spark's."""
     published, staged, *_ = FileSink(path, storage=storage).files()
     assert published.startswith("hdfs://nn:8020/a/b/window_id=00000001/part-")
-    assert staged.startswith("hdfs://nn:8020/a/b.staging/staged/")
+    assert staged.startswith("hdfs://nn:8020/a/b.staging/_windowed/staged/")
     assert HdfsTree("webhdfs://nn").spark_path("hdfs://nn:8020/a/b") == "hdfs://nn:8020/a/b"
     assert HdfsTree("webhdfs://nn").place(path) == path.lower().replace("//a/b/", "/a/b")
 

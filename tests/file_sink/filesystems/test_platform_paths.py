@@ -125,7 +125,7 @@ def test_a_sink_without_renames_is_refused_before_its_commit(monkeypatch):
         unsupported(patch, local_tree, "rename_exclusively", errno.ENOSYS)
         with pytest.raises(StorageUnsuitable, match=r"atomic renames.*DeltaSink"):
             copy(sinks={"out": FileSink("mount/out", format="json")})
-    assert os.listdir("mount/out.staging/staged") == []
+    assert os.listdir("mount/out.staging/_windowed/staged") == []
 
 
 @pytest.mark.parametrize(

@@ -80,7 +80,7 @@ def test_staged_rows_that_are_gone_or_changed_are_an_error(
     """By hand, or by a backup of one folder: found by the next driver, and nothing is published."""
     bench = Bench(tmp_path / "out", layout=layout, format="json")
     bench.hold(words(("a", 1)))
-    [file] = (tmp_path / "out.staging" / "staged").glob("*/*.json")
+    [file] = (tmp_path / "out.staging/_windowed" / "staged").glob("*/*.json")
     if change == "gone":
         file.unlink()
     elif change == "changed":
@@ -103,7 +103,7 @@ def test_a_window_written_again_is_published_in_the_place_of_a_lost_one(tmp_path
     bench.publish(words(("a", 1)))
     before = bench.sink.held()
     window = bench.hold(words(("lost", 2)))
-    shutil.rmtree(tmp_path / "out.staging" / "staged")
+    shutil.rmtree(tmp_path / "out.staging/_windowed" / "staged")
     bench.die()
     with pytest.raises(RowsLost):
         bench.sink.committed(2)
@@ -159,7 +159,7 @@ def test_a_damaged_manifest_is_an_error_that_says_what_to_do(tmp_path: Path, dam
     """It is left as it is: to begin anew would publish windows twice."""
     bench = Bench(tmp_path / "out")
     bench.publish(words(("a", 1)))
-    manifest = tmp_path / "out.staging" / "manifests" / "000000000001.json"
+    manifest = tmp_path / "out.staging/_windowed" / "manifests" / "000000000001.json"
     data = manifest.read_bytes()
     if damage == "gone":
         manifest.unlink()
@@ -194,7 +194,9 @@ def pipeline(base: Path, windows: list[Any], **sinks: FileSink) -> Pipeline:
     )
 
 
-@pytest.mark.parametrize("second", ["out", "out/inner", "out.staging", "out.staging/staged"])
+@pytest.mark.parametrize(
+    "second", ["out", "out/inner", "out.staging", "out.staging/_windowed/staged"]
+)
 def test_two_sinks_on_one_folder_are_refused(tmp_path: Path, second: str) -> None:
     """Also one inside the other: before anything is written, whichever comes first."""
     for names in (("a", "b"), ("b", "a")):

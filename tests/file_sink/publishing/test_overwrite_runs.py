@@ -132,7 +132,9 @@ def test_a_job_keeps_its_runs_when_its_mode_changes(out):
 def test_a_file_that_arrives_during_the_exchange_and_permissions_are_kept(out):
     out.write(1, ("a", 1), mode=WHOLE)
     os.chmod(out.path, 0o750)
-    pause = Pause(f"exchange {out.path}.staging/replaced", lambda: out.put("_new/note", b"late"))
+    pause = Pause(
+        f"exchange {out.path}.staging/_windowed/replaced", lambda: out.put("_new/note", b"late")
+    )
     out.write(2, ("a", 2), mode=WHOLE, moment=pause)
     assert out.files()["_new/note"] == b"late"
     assert stat.S_IMODE(os.stat(out.path).st_mode) == 0o750

@@ -163,7 +163,7 @@ def test_what_is_published_already_is_recognised(tmp_path: Path, layout: str) ->
     """The driver died after the last rename, before the mark."""
     bench = Bench(tmp_path / "out", layout=layout)
     bench.hold(words(("a", 1)))
-    [staged] = (tmp_path / "out.staging" / "staged").iterdir()
+    [staged] = (tmp_path / "out.staging/_windowed" / "staged").iterdir()
     if layout == "windows":
         staged.rename(bench.path / "window_id=00000001")
     else:

@@ -45,7 +45,7 @@ class Waits(Exception):
 
 def grow_old(bench: Bench, by_s: float = LISTING_S + 1) -> None:
     """The last switch was so long ago."""
-    for place in (bench.path.with_name("out.staging") / "rolled").iterdir():
+    for place in (bench.path.with_name("out.staging") / "_windowed" / "rolled").iterdir():
         os.utime(place, (time.time() - by_s,) * 2)
 
 
@@ -151,7 +151,7 @@ def test_the_folder_before_is_kept_for_who_still_lists_it(
     assert len(old_trees(bench)) == is_kept
     if is_kept:
         # Under another name, and still whole.
-        [before] = (tmp_path / "out.staging" / "rolled").rglob("window_id=00000004/part*")
+        [before] = (tmp_path / "out.staging/_windowed" / "rolled").rglob("window_id=00000004/part*")
         assert pyarrow.parquet.read_table(before).num_rows == 1
 
 
@@ -206,7 +206,7 @@ def test_the_command_says_so_before_it_waits(
 
     def sleep(seconds: float) -> None:
         said.append(capsys.readouterr().out)
-        for tree in (tmp_path / "out.staging" / "rolled").iterdir():
+        for tree in (tmp_path / "out.staging/_windowed" / "rolled").iterdir():
             os.utime(tree, (time.time() - LISTING_S - 1,) * 2)
 
     instead_of_sleep(monkeypatch, sleep)

@@ -30,7 +30,7 @@ def other(bench: Bench) -> Bench:
 
 def old_trees(bench: Bench) -> list[str]:
     """What roll-ups have left beside the published folder."""
-    rolled = bench.path.with_name("out.staging") / "rolled"
+    rolled = bench.path.with_name("out.staging") / "_windowed" / "rolled"
     return sorted(path.name for path in rolled.iterdir()) if rolled.is_dir() else []
 
 

@@ -87,7 +87,7 @@ def test_starting_over_deletes_only_the_files_of_the_sink(tmp_path, damage):
         (out / name).parent.mkdir(exist_ok=True)
         (out / name).write_text("mine")
     if damage == "manifest":
-        max((tmp_path / "out.staging/manifests").glob("*.json")).write_text("{")
+        max((tmp_path / "out.staging/_windowed/manifests").glob("*.json")).write_text("{")
     elif damage == "staging":
         (tmp_path / "out.staging").rename(tmp_path / "gone")
     lines = start_over(source := Tables({"n": ["three"]}), FileSink(out), tmp_path)

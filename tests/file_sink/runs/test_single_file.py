@@ -99,7 +99,7 @@ def test_appends_keep_every_value_while_columns_come_and_go(tmp_path, tiny_budge
     copy(source, one_file(path), tmp_path)
     assert [{k: v for k, v in row.items() if v is not None} for row in read(path)] == expected
     assert {each.name for each in tmp_path.iterdir()} == {name, f".{name}.staging", "log"}
-    assert not list(tmp_path.glob(".*.staging/staged/*"))
+    assert not list(tmp_path.glob(".*.staging/_windowed/staged/*"))
     assert f'{name} has new columns: "\n' in capsys.readouterr().err
 
 

@@ -248,8 +248,8 @@ def test_executors_that_outlive_their_driver_change_nothing(
     """What a dead driver's JVM still writes is where nothing is taken from. ‡"""
     bench = Bench(tmp_path / "out")
     window = bench.stage(numbers(spark, 3))
-    [staged] = (tmp_path / "out.staging" / "staged").iterdir()
-    late = tmp_path / "out.staging" / "spark" / staged.name
+    [staged] = (tmp_path / "out.staging/_windowed" / "staged").iterdir()
+    late = tmp_path / "out.staging/_windowed" / "spark" / staged.name
     shutil.copytree(staged, late)
     bench.sink.hold(window)
     bench.sink.committed(window.id)

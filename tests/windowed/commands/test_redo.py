@@ -151,7 +151,7 @@ def test_only_the_named_windows_change_and_the_pipeline_goes_on(shop):
     shop.run(1)
     shop.command("redo 2..4 --apply", times(3))
     shop.has(2, 3, 3, 3)
-    assert len(list(shop.folder.glob("out.staging/redo/**/*.parquet"))) == 3
+    assert len(list(shop.folder.glob("out.staging/_windowed/redo/**/*.parquet"))) == 3
     assert "No problems" in shop.command("verify")
 
 
