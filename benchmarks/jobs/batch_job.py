@@ -1,4 +1,4 @@
-"""A batch job's rows into PostgreSQL: `write_once` against `df.write.jdbc`."""
+"""A batch job's rows into PostgreSQL: `once` against `df.write.jdbc`."""
 
 from __future__ import annotations
 
@@ -9,11 +9,10 @@ from uuid import uuid4
 from benchmarks.harness.command import alone
 from benchmarks.harness.result import Result
 from benchmarks.sql.postgresql_append import TUNED
-from benchmarks.sql.server_race import Race, Sizes
+from benchmarks.sql.server_race import Race, Sizes, jdbc_login
 from benchmarks.sql.servers import DURABLE, TABLE, orders, postgresql
-from jdbc_sink import JdbcSink
 from samples.session import local_session
-from windowed import Listener, WindowMetrics, write_once
+from windowed import Listener, WindowMetrics, once
 
 FULL = Sizes(rows=1_000_000, rounds=2)
 QUICK = Sizes(rows=100_000, rounds=1)
@@ -28,9 +27,12 @@ class _Steps(Listener):
 
 class _JobRace(Race):
     def ours(self, load: str, rows: int) -> Mapping[str, float]:
-        """Write a new job's first run, which also connects and creates the ledger."""
-        sinks, steps = {"out": JdbcSink(self.url, table=TABLE, load=load)}, _Steps()
-        write_once(orders(self.spark, rows), uuid4().hex, run=1, sinks=sinks, listeners=[steps])
+        """Append a new run, with the same call and options as the tuned rival."""
+        steps = _Steps()
+        frame = orders(self.spark, rows)
+        address, login = jdbc_login(self.spark, self.url)
+        writer = once(frame, uuid4().hex, run=1, listeners=[steps], sink_arguments={"load": load})
+        writer.jdbc(address, TABLE, "append", {**TUNED, **login})
         return steps.seconds
 
 
@@ -46,10 +48,10 @@ def compare(url: str, sizes: Sizes, folder: Path) -> Result:
     race.run({"default JDBC": race.spark_jdbc(), "tuned JDBC": race.spark_jdbc(**TUNED)})
     return Result(
         "batch_job",
-        f"How fast does write_once append {sizes.rows:,} rows of 8 columns to PostgreSQL?",
+        f"How fast does once append {sizes.rows:,} rows of 8 columns to PostgreSQL?",
         [
-            *race.figures("write_once", "default JDBC", 2.0),
-            *race.figures("write_once", "tuned JDBC", None),
+            *race.figures("once", "default JDBC", 2.0),
+            *race.figures("once", "tuned JDBC", 1.0),
         ],
         race.grids(),
         [f"JDBC is df.write.jdbc from two partitions. Tuned, it has {TUNED}.", DURABLE],

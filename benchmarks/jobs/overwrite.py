@@ -1,4 +1,4 @@
-"""Replace a local folder of Parquet files: `write_once` against Spark's own overwrite."""
+"""Replace a local folder of Parquet files: `once` against Spark's own overwrite."""
 
 from __future__ import annotations
 
@@ -10,22 +10,20 @@ from benchmarks.files.file_sink import FULL, QUICK, Sizes, check, words
 from benchmarks.harness.command import alone
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median
-from file_sink import FileSink, overwrite
 from samples.session import local_session
-from windowed import write_once
+from windowed import once
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:
     """Run both in alternating order. The first round fills the folders and is discarded."""
     frame = words(local_session("overwrite"), sizes.rows)
-    seconds: dict[str, list[float]] = {"write_once": [], "df.write": []}
+    seconds: dict[str, list[float]] = {"once": [], "df.write": []}
     for run in range(sizes.rounds + 1):
         for name in sorted(seconds, reverse=run % 2 == 0):
             os.sync()  # Neither side pays for what the other has left in the page cache.
             start_s = time.perf_counter()
-            if name == "write_once":
-                sink = FileSink(folder / name, mode=overwrite())
-                write_once(frame, "words", run=run, sinks={"out": sink})
+            if name == "once":
+                once(frame).mode("overwrite").parquet(folder / name)
             else:
                 frame.write.mode("overwrite").parquet(str(folder / name))
             if run:
