@@ -187,6 +187,27 @@ class Connections:
             raise DatabaseFailed(database=self.name, reason=_driver_message(error)) from error
         self.release_if_due()
 
+    @contextmanager
+    def second_transaction(self) -> Iterator[Connection]:
+        """Run the block on another connection to the server, and commit. Errors stay as they are.
+
+        It waits only briefly for a lock, because a server cannot see a deadlock with the first.
+        """
+        second = Connections(
+            self._engine,
+            self._database,
+            self._schemas,
+            release_s=self._release_s,
+            lock_wait_s=self._outage_wait_s,
+            keep=False,
+        )
+        try:
+            connection, transaction = second.begin()
+            yield connection
+            transaction.commit()
+        finally:
+            second.drop()
+
     def watching(self, rows: int = 0) -> AbstractContextManager[None]:
         """Tell the user if statements take long, since the database waits for locks in silence."""
         if not self._database.transactions.waits_for_locks:

@@ -1,9 +1,9 @@
-"""Declares the tables of a SQL database as a target of `windowed copy`."""
+"""Declares the tables of a SQL database as a target of `windowed copy` and of `once`."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from windowlog.declarations import Call, CopyRequest, Frames, LocalPath, Location, WritesManyTables
 from windowlog.declarations.names import strip_schema
@@ -14,13 +14,17 @@ from windowlog.declarations.table_targets import (
     build_write_options,
     name_rejects_table,
 )
+from windowlog.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
 
 _MODE_ARGUMENTS = ("allow_empty", "by", "key", "order_by")
 _MIRROR_MODES = ("apply_changes", "history", "append")
 
 
-class DatabaseTarget(WritesManyTables):
+class DatabaseTarget(WritesManyTables, TakesSparkWrites):
     """Builds a JdbcSink. It also gets the URLs of SQLAlchemy's other dialects."""
 
     schemes = DATABASE_SCHEMES
@@ -68,6 +72,12 @@ class DatabaseTarget(WritesManyTables):
             **drop_empty(properties=sink_call.options.get("properties")),
         }
         return replace(sink_call, options=options)
+
+    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        """Return the table that Spark's format jdbc would write."""
+        from jdbc_sink.once import translation
+
+        return translation.translate_write(request, frame)
 
 
 def _move_mode_to_tables(options: dict[str, Any], tables: list[str]) -> dict[str, Any]:

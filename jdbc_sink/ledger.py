@@ -98,9 +98,10 @@ class LedgerRow:
     def tables(self) -> Iterator[tuple[str, TableName]]:
         """Yield each table with its name in the identity. No schema means that of the ledger."""
         for label in modes_by_table(self.held.identity):
-            schema, _, bare = label.rpartition(".")
+            exact = self.notes.names.get(label, label)
+            schema, _, bare = exact.rpartition(".")
             for name in self.notes.tables.values() or [bare]:
-                yield label, TableName(name, schema or self.notes.schemas.get(label))
+                yield label, TableName(name, schema or self.notes.schemas.get(exact))
 
 
 def _read_sink_rows(connection: Connection, table: sql.Table) -> list[LedgerRow]:
@@ -153,6 +154,7 @@ class Ledger:
         self._find = find
         self._time_zone = time_zone
         self._schemas: Mapping[str, str] = {}
+        self._names: Mapping[str, str] = {}
         # The stored target by the one that `read` has shown in its place.
         self._targets: dict[str, str] = {}
         self.notes = Notes()
@@ -193,14 +195,19 @@ class Ledger:
         self._lock = sql.update(table).where(mine).values(skips=table.c.skips)
         self._no_run = table.c.sink.not_like(f"%{RUN}%")
 
-    def exists(self, connection: Connection) -> bool:
-        """Return whether the ledger table exists."""
+    def locate(self, connection: Connection) -> None:
+        """Find out where the ledger and the sink's tables are, unless that is known."""
         if self._find is not None:
             site = self._find(connection)
             self._find, self._schemas = None, site.schemas
-            self.notes = Notes(site.schemas)
+            self._names = site.names
+            self.notes = Notes(site.schemas, names=site.names)
             if site.ledger != self.name:
                 self._build(site.ledger)
+
+    def exists(self, connection: Connection) -> bool:
+        """Return whether the ledger table exists."""
+        self.locate(connection)
         if self._database.catalog.is_view(connection, self.name):
             raise self._unsuitable("it is a view")
         if not self._database.catalog.is_table(connection, self.name):
@@ -267,7 +274,7 @@ class Ledger:
             raise self._unsuitable(finding) from error
 
     def _use(self, notes: Notes) -> None:
-        self.notes = notes
+        self.notes = replace(notes, names=self._names)
         self._database.sessions.old_session = notes.old_session
 
     def _first_notes(self) -> Notes:
@@ -280,7 +287,7 @@ class Ledger:
     def _changes(self, target: str) -> str:
         """Say where and in which zone the sink has written, if it now means others."""
         notes, changes = self.notes, ""
-        names = target.partition(" ")[2].split(", ")
+        names = notes.tables_of(target)
         before, now = ({n: each.get(n) for n in names} for each in (notes.schemas, self._schemas))
         if before != now:
             places = ", ".join(filter(None, dict.fromkeys(before.values())))
@@ -424,7 +431,7 @@ class Ledger:
 
     def _inherited(self, connection: Connection, held: Held) -> Notes:
         """Keep the notes of a sink that has written the same target under another name."""
-        own = Notes(self._schemas, claims=[])
+        own = Notes(self._schemas, claims=[], names=self._names)
         for sink in self.others_at(connection, held.identity.target, held.log_id):
             found = self._one(connection, self._select, {**self._key, "of_sink": sink})
             notes = (found and found[1]) or self._first_notes()
@@ -462,7 +469,8 @@ class Ledger:
             notes = Notes(self._schemas, own_types=notes.own_types and not rows_are_gone)
         notes = replace(notes, tables=tables or {})
         if not self._is_run:
-            notes = replace(notes, claims=self.notes.claims if claims is None else claims)
+            claims = self.notes.claims if claims is None else claims
+            notes = replace(notes, claims=claims, names=self._names)
         moved = self._update(connection, self._move, stored, _row(after, notes))
         if moved and not self._is_run:
             self._use(notes)

@@ -25,6 +25,7 @@ class Notes:
         renamed: For each table that the next window migrates, a mark of its columns' new names.
         written: In the row of a committed run, the fingerprint of each `replace_window` table.
         claims: The tables that the sink has filled; see ledger_claims.py. None before 0.5.0.
+        names: The exact name of each table that was found under another; see table_names.py.
     """
 
     schemas: Mapping[str, str] = field(default_factory=dict)
@@ -36,6 +37,11 @@ class Notes:
     written: Mapping[str, Any] | None = None
     renamed: Mapping[str, Any] = field(default_factory=dict)
     claims: list[Any] | None = None
+    names: Mapping[str, str] = field(default_factory=dict)
+
+    def tables_of(self, target: str) -> list[str]:
+        """Return the exact names of the tables in the target of an identity."""
+        return [self.names.get(name, name) for name in target.partition(" ")[2].split(", ")]
 
 
 _NAMES = [each.name for each in fields(Notes)]

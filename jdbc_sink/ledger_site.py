@@ -25,10 +25,11 @@ _COLUMNS = ("pipeline", "sink", "target", "positions")
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A ledger table, and the schema of each of the sink's tables that is not beside it."""
+    """A ledger table, with the `Notes` that say where the sink's tables are."""
 
     ledger: TableName
     schemas: Mapping[str, str] = field(default_factory=dict)
+    names: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,7 +134,7 @@ class Search:
             return True  # The sink has changed, which the caller refuses.
         ours = {(fold(place), _bare(table)) for table, place in places.items()}
         verdicts: list[bool | None] = []
-        for table in target.partition(" ")[2].split(", "):
+        for table in (notes or Notes()).tables_of(target):
             named = table.rpartition(".")[0]
             place = notes.schemas.get(table, schema) if notes else named or schema
             if (fold(place), _bare(table)) in ours:

@@ -110,6 +110,7 @@ class Owners:
 
     def survey_in(self, connection: Connection, frames: Iterable[str]) -> dict[str, Target]:
         """Describe tables as this transaction sees them."""
+        self._ledger.locate(connection)
         places = self._places(connection, frames)
         own, others = read_claims(connection, self._database, self._ledger, places.values())
         known = self._known or locate_by_url(self._connections.engine)

@@ -44,6 +44,7 @@ from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
 from jdbc_sink.routing import judge_new_table, refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import ONLY, large_bytes
+from jdbc_sink.table_names import find_spark_names
 from jdbc_sink.tables import Ready, Tables, by_frame
 from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.transaction import Committer
@@ -195,8 +196,9 @@ class JdbcSink(
             returns a dict with a frame for each. All are written in one transaction. Only "append"
             and "overwrite" can be given by name here.
         evolve: What to do with columns that the table lacks: "fail" or "add_columns". "widen" adds
-            them too, and gives narrower columns the frame's types. Default: "fail", but "widen" in
-            a pipeline without a transform, for a table that such a pipeline has created.
+            them too, and gives narrower columns the frame's types. With it, `overwrite()` gives a
+            table that a sink has created the frame's columns. Default: "fail", but "widen" in a
+            pipeline without a transform, for a table that such a pipeline has created.
         load: How rows leave Spark. "driver" sends them through this process. "executors" uses a
             staging table of PostgreSQL or MySQL, or else to `spool`. "auto" (default) chooses by
             the window's size. See docs/sql_loads.md.
@@ -237,6 +239,7 @@ class JdbcSink(
 
     keeps_runs = True
     takes_arrow = True
+    _has_exact_names = False
     _committer: Committer | None = None
     _staged: Staged | None = None
     _early: EarlyAppend | None = None
@@ -402,7 +405,7 @@ class JdbcSink(
         self._unstage()
         self._sweeps = bool(context.batch_run)
         wait_s = self._arguments["lock_wait_s"]
-        queues = context.batch_run is not None and wait_s == LOCK_WAIT_S
+        queues = self._takes_turns(context) and wait_s == LOCK_WAIT_S
         self._connections.lock_wait_s = BATCH_LOCK_WAIT_S if queues else wait_s
         self._tables.reset(context)
         self._database.sessions.old_session = False
@@ -429,6 +432,10 @@ class JdbcSink(
             owners=owners,
         )
 
+    def _takes_turns(self, context: SinkContext) -> bool:
+        """Tell whether other runs may write at the same time, so that commits wait in a queue."""
+        return context.batch_run is not None
+
     def _open_loads(self, context: SinkContext, ledger: TableName) -> None:
         run = f"{REDO}-{context.redo}" if context.redo else context.batch_run
         row = context.pipeline, row_name(context.sink, run)
@@ -438,13 +445,19 @@ class JdbcSink(
         )
 
     def _site(self, context: SinkContext, connection: Connection) -> Site:
-        """Find the ledger. A batch job opens the sink several times in one run."""
+        """Find the tables and the ledger. A batch job opens the sink several times in one run."""
         key = context.pipeline, context.sink, context.run_id
         if key not in self._sites:
+            exact_names = {}
+            # A copy's names come from its source, and so do those of a template.
+            if not (self._has_exact_names or self.routes or context.protection):
+                given = self._tables.given_names
+                exact_names = find_spark_names(connection, self._database, self._ledger, given)
+                self._tables.use_names(exact_names)
             tables = [name for name, _ in self._tables.modes]
             names = context.pipeline, context.sink, self.identity().target
             search = Search(connection, self._database, self._ledger_name, tables, *names)
-            self._sites = {key: search.site()}
+            self._sites = {key: replace(search.site(), names=exact_names)}
         return self._sites[key]
 
     def held(self) -> Held | None:
@@ -486,11 +499,12 @@ class JdbcSink(
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the types of a table's columns, and whether it follows those of the rows."""
         run = self._opened()
-        target = self._tables.target_of(table)
         if self._connections.missing:
-            return target.described(None)
+            return self._tables.target_of(table).described(None)
 
         def describe(connection: Connection) -> TargetColumns:
+            run.ledger.locate(connection)
+            target = self._tables.target_of(table)
             is_free = starting_over.find_renewable(run, connection, [table or ONLY])
             columns = target.described(None if is_free else connection)
             return replace(columns, filled=()) if run.context.starts_over else columns
@@ -562,9 +576,8 @@ class JdbcSink(
             if self._letters is not None:
                 self._letters.prepare(connection, context.sink)
             held = self._ledger.read(connection)
-            if not (
-                self._ledger.notes.own_types or all(self._tables.existing(connection).values())
-            ):
+            is_settled = self._ledger.notes.own_types or self._tables.new_table.column_types
+            if not (is_settled or all(self._tables.existing(connection).values())):
                 self._ledger.note(connection, own_types=True)
             fence = self._database, self._ledger, self.identity(), self._tables.shared
             with self._tables.migrations.fenced(connection, *fence, committer.fenced):
@@ -904,8 +917,8 @@ class JdbcSink(
 
     def _turn(self) -> AbstractContextManager[object]:
         """Make the batch runs of this process write to database files one at a time."""
-        is_batch = self._opened().context.batch_run is not None
-        return _file_turn if is_batch and self._database.in_file else nullcontext()
+        takes_turns = self._takes_turns(self._opened().context)
+        return _file_turn if takes_turns and self._database.in_file else nullcontext()
 
     def _unstage(self) -> None:
         if self._early is not None:

@@ -26,10 +26,11 @@ from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
 from jdbc_sink.writing.migrating import MigratingTable, renew_digests
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
+from jdbc_sink.writing.renewing import brings_own_columns, may_renew, plan_renewal, renew_table
 from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import StatementSizes
-from jdbc_sink.writing.table import WIDEN, TargetTable
+from jdbc_sink.writing.table import WIDEN, NewTable, TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowlog.access.sql.databases.names import TableName, execute, fold
 from windowlog.access.urls import redacted
@@ -131,12 +132,14 @@ class Tables:
         emptied: The tables that the guard lets this window empty, without `allow_empty`.
         ignored: How many rows of the window that was last written the tables have left out.
         migrations: Those of the announced window.
+        new_table: How tables are created from the next `reset` on.
         shared: Who else writes the tables. The sink sets it when it is opened.
         sizes: The limits on the rows of a statement.
         template: Names a table after each frame, or is None. `modes` then has it as the only table.
     """
 
     ignored = 0
+    new_table = NewTable()
     shared: SharedTables
 
     def __init__(
@@ -149,6 +152,7 @@ class Tables:
         policy: ValuePolicy,
         template: Template | None = None,
     ) -> None:
+        self._given = modes
         self._modes = modes
         self.template = template
         self._database = database
@@ -158,6 +162,21 @@ class Tables:
         self._targets: dict[str, TargetTable] = {}
         self.sizes = StatementSizes()
         self.reset(None)
+
+    @property
+    def given_names(self) -> list[TableName]:
+        """The tables as the sink's arguments name them."""
+        return [name for name, _ in self._given.values()]
+
+    def use_names(self, exact_names: Mapping[str, str]) -> None:
+        """Write to these tables in place of the given ones. The identity stays the same."""
+        self._modes = {
+            key: (TableName.parse(exact_names.get(str(name), str(name))), mode)
+            for key, (name, mode) in self._given.items()
+        }
+        for key, (name, _) in self._modes.items():
+            if self._targets[key].name != name:
+                self._add(key)
 
     def use_policy(self, zone: str, *, own_types: bool) -> None:
         """Complete the `ValuePolicy` with what the ledger says. Call it before `prepare`."""
@@ -184,7 +203,7 @@ class Tables:
     def _new_target(self, key: str) -> TargetTable:
         settings = self._sink, self._database, self._evolve, self._policy, self._is_copy
         name, mode = self.mode_of(key)
-        return TargetTable(name, mode, *settings, sizes=self.sizes)
+        return TargetTable(name, mode, *settings, sizes=self.sizes, new_table=self.new_table)
 
     def _add(self, key: str) -> None:
         self._targets[key] = target = self._new_target(key)
@@ -304,6 +323,7 @@ class Tables:
         """The same for an overwrite of one whole table, if it has no rounding to warn of."""
         return any(
             each.target.mode.replaces_all
+            and not each.target.reload.alters
             and not any(conversion.careful for conversion in each.conversions.values())
             for each in self._early_writers()
         )
@@ -316,9 +336,9 @@ class Tables:
     def identity(self) -> SinkIdentity:
         """Return the tables and their modes. These strings are stored, so never reword them."""
         if not self.names:
-            name, mode = self._modes[ONLY]
+            name, mode = self._given[ONLY]
             return SinkIdentity(f"table {name}", mode.describe())
-        several = sorted((str(name), mode.describe()) for name, mode in self._modes.values())
+        several = sorted((str(name), mode.describe()) for name, mode in self._given.values())
         target = f"tables {', '.join(name for name, _ in several)}"
         return SinkIdentity(target, "; ".join(f"{name}: {mode}" for name, mode in several))
 
@@ -424,8 +444,9 @@ class Tables:
             fresh.order,
         )
         for writer in fresh.writers.values():
-            if not writer.target.defers:
-                writer.target.report_changes()
+            target = writer.target
+            if not (target.defers or (target.reload.alters and not target.is_copy)):
+                target.report_changes()
 
     def parents_first(self, connection: Connection) -> dict[str, TargetTable]:
         """Return the tables, each after those that its foreign keys refer to, apart from cycles."""
@@ -561,8 +582,7 @@ class Tables:
     ) -> Writer:
         target = target.resolved(connection, columns)
         if sent := target.alterable_schema(connection, columns):
-            is_reloaded = target.has_source_key and target.evolve == WIDEN
-            (Replacing if is_reloaded else Altering)(connection, target, preview).follow(sent)
+            target = self._follow(connection, target, sent, preview)
         kinds, conversions = target.prepare(connection, columns)
         never_null = target.never_null(connection)
         checks = target.value_checks(kinds)
@@ -580,8 +600,35 @@ class Tables:
             appends and not casts and database.loader.can_append(connection, target.name, kinds)
         )
         parses = appends and casts and database.loader.can_parse(connection, target.name, sent)
+        if target.reload.columns and database.loader.task_loader() is not None:
+            direct = kinds == {column.name: column.type for column in target.stored.values()}
         size = self._rows_per_statement
         return Writer(target, kinds, size, never_null, conversions, checks, checked, direct, parses)
+
+    def _follow(
+        self,
+        connection: Connection,
+        target: TargetTable,
+        sent: pyarrow.Schema,
+        preview: Preview | None,
+    ) -> TargetTable:
+        """Change an existing table for a frame, or plan that. Return the target to prepare."""
+        # A swap of one table would not be atomic with the rows of the others.
+        is_atomic = self._database.transactions.transactional_ddl or not self._has_several
+        if brings_own_columns(target) and is_atomic and may_renew(connection, target):
+            return plan_renewal(connection, target, sent)
+        is_reloaded = target.has_source_key and target.evolve == WIDEN
+        follower = Replacing if is_reloaded or brings_own_columns(target) else Altering
+        follower(connection, target, preview).follow(sent)
+        return target
+
+    @property
+    def _has_several(self) -> bool:
+        return len(self._modes) > 1 or self.template is not None
+
+    def renews(self, target: TargetTable, rows: Rows, window: Window) -> bool:
+        """Return whether the window creates this table again."""
+        return bool(target.reload.columns) and self._empties(target, rows, window)
 
     def target_of(self, table: str | None) -> TargetTable:
         """Return the table of a frame, or for None the only table."""
@@ -724,8 +771,10 @@ class Tables:
         derived = dict(self._derived_of(staged))
         for key in sorted(derived):
             derived[key].lock(connection, writers[key].target, self.shared)
-        for writer in writers.values():
+        for key, writer in writers.items():
             with self._writing(writer):
+                if self.renews(writer.target, staged[key], window):
+                    renew_table(connection, writer.target)
                 Altering(connection, writer.target).apply_deferred()
         emptied = {
             key: writer.target.name

@@ -53,7 +53,7 @@ def warn_if_zone_differs(
         if each.zoned and (is_instant(each.type) or not is_text(schema.field(name).type))
     ]
     filled = _with_values(connections, writer, zoned)
-    theirs = _jvm_zone(spark) if filled else None
+    theirs = find_jvm_zone(spark) if filled else None
     if theirs is None or _are_alike(ours, theirs):
         return
     text = (
@@ -75,7 +75,7 @@ def warn_if_spark_shifted(connections: Connections, writer: Writer, spark: Any) 
     if not isinstance(database, MySql):
         return
     columns = [name for name, each in writer.conversions.items() if is_instant(each.type)]
-    zone = _jvm_zone(spark) if columns and spark is not None else None
+    zone = find_jvm_zone(spark) if columns and spark is not None else None
     if zone is None and target.policy.zone == "UTC":
         return
     zone = zone or target.policy.zone
@@ -122,7 +122,7 @@ def _with_values(connections: Connections, writer: Writer, names: Sequence[str])
     return list(names)
 
 
-def _jvm_zone(spark: Any) -> str | None:
+def find_jvm_zone(spark: Any) -> str | None:
     """Ask an executor, once for each session. Return None where a platform forbids that."""
     if spark not in _jvm_zones:
         with suppress(Exception):

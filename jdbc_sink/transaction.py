@@ -30,6 +30,7 @@ from jdbc_sink.owners import Owners, count_rows
 from jdbc_sink.rows import large_bytes
 from jdbc_sink.tables import IN_TABLE, Tables
 from jdbc_sink.writing.rejects import Staged, sift_window
+from jdbc_sink.writing.renewing import SpareTable, brings_own_columns
 from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowlog.access.urls import redacted
@@ -224,7 +225,8 @@ class Committer:
         """Make the changes of a full load that its transaction could not include."""
         for frame, rows in staged.rows.items():
             target = self.tables.writer_of(frame).target
-            if self.database.transactions.transactional_ddl or not target.reload.has_begun:
+            is_done = self.database.transactions.transactional_ddl or target.reload.columns
+            if is_done or not target.reload.has_begun:
                 continue
             try:
                 self.connections.run(partial(self._tighten, target, rows.num_rows))
@@ -310,8 +312,9 @@ class Committer:
         self.tables.refuse_rivals(connection, self.ledger, self.context.run_id)
         self.owners.judge_empty_frames(connection, staged, window)
         self._check_order(connection, window)
+        spare = self._fill_spare_table(connection, window, staged.rows)
         with self.tables.shared.confirming(connection, window):
-            if not has_rows:
+            if not (has_rows or spare):
                 self.owners.recount_new_tables(connection)
                 self._write_rows(connection, window, staged.rows)
             if self.sweeper is not None:
@@ -324,6 +327,25 @@ class Committer:
         if self._moves_last:
             self._finish(connection, window, staged)
         self.owners.claim_window(connection, window, staged)
+        if spare is not None:
+            spare.swap_in()
+
+    def _fill_spare_table(
+        self, connection: Connection, window: Window, frames: Mapping[str, Rows]
+    ) -> SpareTable | None:
+        """Write the rows elsewhere, if this transaction cannot create their table again."""
+        if not self.database.ddl.swaps_tables:
+            return None
+        for frame, rows in frames.items():
+            writer = self.tables.writer_of(frame)
+            if brings_own_columns(writer.target):
+                spare = SpareTable(self.connections, writer)
+                spare.drop_leftovers(connection)
+                if self.tables.renews(writer.target, rows, window):
+                    spare.fill(rows, window)
+                    self.tables.ignored = 0
+                    return spare
+        return None
 
     def _write_rows(self, connection: Connection, window: Window, rows: Mapping[str, Rows]) -> None:
         with ExitStack() as stack:
@@ -416,7 +438,8 @@ class Committer:
     def _trial(self, window: Window, rows: Mapping[str, Rows], deferred: bool) -> str | None:
         connection, transaction = self.connections.begin()
         try:
-            self._write_rows(connection, window, rows)
+            if not self._fill_spare_table(connection, window, rows):
+                self._write_rows(connection, window, rows)
             if deferred:
                 self.database.transactions.check_deferred(connection)
         except sql.exc.DBAPIError as error:

@@ -6,6 +6,7 @@ views find a table by its name, so only the table's own DDL must be repeated.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
@@ -18,10 +19,24 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
 _KEPT = "windowed_kept_rows"
+_QUOTED = re.compile(r""""[^"]*"|'[^']*'""")
+_CLAUSE = re.compile(r"(?i)\b(AS|CHECK|COLLATE|DEFAULT|KEY|NOT|REFERENCES|UNIQUE)\b")
 
 
 class RebuildingDdl(Ddl):
     """The DDL of a database in a file. It cannot rebuild a table that has foreign keys to it."""
+
+    def can_renew(self, connection: Connection, table: TableName) -> bool:
+        """Look for foreign keys to the table."""
+        return not self._catalog.referrers(connection, table)
+
+    def is_bare(self, connection: Connection, table: TableName) -> bool:
+        """Search the table's own DDL."""
+        statements = self._catalog.table_statements(connection, table)
+        statements = [text for text in statements if not text.startswith("COMMENT ON TABLE")]
+        if len(statements) != 1 or _CLAUSE.search(_QUOTED.sub("", statements[0])):
+            return False
+        return not self._catalog.has_views(connection, table)
 
     def retyping_statements(
         self, connection: Connection, table: TableName, column: Column, kind: str

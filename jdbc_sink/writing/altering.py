@@ -75,7 +75,8 @@ class Altering:
         stored = target.columns(self.connection)
         for field in schema:
             column = stored.get(fold(field.name))
-            if column is not None and not column.generated and field.name != target.mode.flag:
+            is_fixed = field.name == target.mode.flag or field.name in target.new_table.column_types
+            if column is not None and not column.generated and not is_fixed:
                 yield field, column
 
     def _pending_type(self, field: pyarrow.Field, column: Column) -> str | None:

@@ -55,11 +55,39 @@ _NUMBERED = (
 )
 
 
-@dataclass(slots=True)
-class Reload:
-    """How a full load changes its table. replacing.py plans and does that.
+@dataclass(frozen=True, slots=True)
+class SizedText:
+    """The type CHAR or VARCHAR, which Arrow lacks."""
+
+    length: int
+    is_padded: bool
+
+
+@dataclass(frozen=True, slots=True)
+class NewTable:
+    """What a call of Spark's writer says about a table that the sink creates.
 
     Attributes:
+        column_types: The types of some columns, in place of the frame's.
+        options: SQL for the end of CREATE TABLE.
+        comment: The table's comment, in place of its `Origin`.
+        has_server_defaults: The server chooses the character set and the collation.
+        replaces_any_table: An overwrite may drop a table that the user has created or extended.
+    """
+
+    column_types: Mapping[str, pyarrow.DataType | SizedText] = dataclass_field(default_factory=dict)
+    options: str = ""
+    comment: str = ""
+    has_server_defaults: bool = False
+    replaces_any_table: bool = False
+
+
+@dataclass(slots=True)
+class Reload:
+    """How a full load changes its table. replacing.py or renewing.py plans and does that.
+
+    Attributes:
+        columns: All columns by lower-case name, if the table is created again.
         types: The columns with their new types, by lower-case name.
         nullable: The lower-case names of the columns that lose their NOT NULL.
         key: The new primary key, which may be empty. With None, the key stays.
@@ -69,6 +97,7 @@ class Reload:
         has_begun: A window has deleted the rows for these changes, so the next must plan again.
     """
 
+    columns: dict[str, Column] = dataclass_field(default_factory=dict)
     types: dict[str, Column] = dataclass_field(default_factory=dict)
     nullable: set[str] = dataclass_field(default_factory=set)
     key: Sequence[str] | None = None
@@ -80,7 +109,7 @@ class Reload:
     @property
     def alters(self) -> bool:
         """Whether anything is to change."""
-        return bool(self.types or self.nullable) or self.key is not None
+        return bool(self.columns or self.types or self.nullable) or self.key is not None
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +134,7 @@ class TargetTable:
         spared: The frame's columns whose inferred types no value has needed so far.
         changes: What `prepare` has changed or deferred, and the user has not been told yet.
         sizes: What the sink has learned from statements that timed out.
+        new_table: How the table is created.
     """
 
     name: TableName
@@ -128,6 +158,7 @@ class TargetTable:
     spared: list[pyarrow.Field] = dataclass_field(default_factory=list)
     changes: list[str] = dataclass_field(default_factory=list)
     sizes: StatementSizes = dataclass_field(default_factory=StatementSizes)
+    new_table: NewTable = dataclass_field(default_factory=NewTable)
     # The columns as one `prepare` has read them since its last DDL.
     _read: dict[str, Column] = dataclass_field(default_factory=dict)
 
@@ -268,6 +299,8 @@ class TargetTable:
         """Return the columns by lower-case name, as they will be when the rows are written."""
         if self._is_only_planned(connection):
             return dict(self.planned or {})
+        if self.reload.columns:
+            return dict(self.reload.columns)
         if not self._read:
             self._read.update(self.database.catalog.columns(connection, self.name))
         retyped = self.reload.types if self.database.transactions.transactional_ddl else {}
@@ -293,6 +326,8 @@ class TargetTable:
 
     def keys_among(self, connection: Connection, columns: Iterable[str]) -> list[list[str]]:
         """Return the table's unique keys that consist of these columns, in their spelling."""
+        if self.reload.columns:
+            return []
         given = {fold(column): column for column in columns}
         unique = self.database.catalog.unique_keys(connection, self.name)
         if self.reload.key is not None:
@@ -399,6 +434,9 @@ class TargetTable:
         conversions = for_database(schema, database, self.policy, self.mode)
         conversions |= self._flag_conversions(schema)
         kinds, findings = database.types.column_types(converted_schema(schema, conversions))
+        if self.new_table.column_types and not self.exists(connection):
+            # The values must be converted for these types, as for those of any existing table.
+            self._create_or_check(connection, kinds, findings, [])
         if self.mode.makes_table and self.takes_rows(connection):
             given = pyarrow.schema(field for field in schema if field.name != self.mode.flag)
             stored = self.columns(connection)
@@ -477,6 +515,9 @@ class TargetTable:
         findings = [*findings, *self.mode.findings(kinds, database), *self._option_findings()]
         added = dict.fromkeys(self.mode.added(), database.types.window_id_type)
         kinds = self._without_flag(kinds) | added
+        if self.reload.columns:
+            self.refuse(findings)
+            return
         if self.takes_rows(connection):
             self._check_and_evolve(connection, kinds, findings, remarks)
             return
@@ -487,7 +528,11 @@ class TargetTable:
         self.refuse(findings, fixes=self.mode.corrections(kinds))
         if self.planned is None:
             database.ddl.create_schema(connection, self.name)
-        self._create(connection, kinds)
+        kinds = {
+            name: self.chosen_type(name) or self.stored_type(name, kind)
+            for name, kind in kinds.items()
+        }
+        self.create(connection, kinds)
 
     def _check_and_evolve(
         self,
@@ -556,19 +601,34 @@ class TargetTable:
         elif not self.database.catalog.is_view(connection, self.name):
             yield "it does not exist: create it first"
 
-    def _create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
+    def chosen_type(self, column: str) -> str:
+        """Return the type that the user has chosen for a new table's column, or ""."""
+        chosen = self.new_table.column_types.get(column)
+        if chosen is None:
+            return ""
+        if isinstance(chosen, SizedText):
+            return self.database.types.sized_text(chosen.length, is_padded=chosen.is_padded)
+        schema = pyarrow.schema({column: chosen})
+        sent = converted_schema(schema, for_database(schema, self.database, self.policy, self.mode))
+        kinds, findings = self.database.types.column_types(sent)
+        self.refuse(findings)
+        return self.database.types.own_type(kinds[column], None)
+
+    def create(self, connection: Connection, kinds: Mapping[str, str]) -> None:
+        """Create the table with columns of these types, and with the key that it needs."""
         self._log("creating table %s.", self.name)
         key = self.mode.key or self.source_key
-        kinds = {name: self.stored_type(name, kind) for name, kind in kinds.items()}
         unbounded = {name: kinds[name] for name in key}
         bounded, prefixes = self.database.types.copied_key(unbounded, self.declared)
-        kinds |= bounded
+        kinds = {**kinds, **bounded}
         definitions = [self._definition(connection, *column) for column in kinds.items()]
         if key:
             definitions.append(key_sql(connection, key, is_primary=True, prefixes=prefixes))
         table, statements = self.name.quoted(connection), []
         definition = f"({', '.join(definitions)}){self._options(connection)}"
-        for statement in self.database.ddl.create_statements(table, definition, self.origin):
+        # A table with the user's options counts as the user's. They may have a comment too.
+        comment = self.new_table.comment or ("" if self.new_table.options else self.origin.value)
+        for statement in self.database.ddl.create_statements(table, definition, comment):
             self.run_ddl(connection, statement)
         for column in self.mode.added():
             statements += self.database.ddl.window_column_statements(
@@ -580,7 +640,9 @@ class TargetTable:
             execute(connection, statement)
 
     def _options(self, connection: Connection) -> str:
-        """Return `Database.table_options` as the end of a CREATE TABLE statement."""
+        """Return the end of a CREATE TABLE statement."""
+        if self.new_table.options or self.new_table.has_server_defaults:
+            return f"{self.database.ddl.required_options_sql} {self.new_table.options}"
         table = sql.Table(self.name.name, sql.MetaData(), **self.database.ddl.table_options)
         compiler: Any = sql.schema.CreateTable(table).compile(connection)
         return str(compiler.post_create_table(table))
@@ -633,7 +695,8 @@ class TargetTable:
         """Return the lower-case names of the columns that must not get NULL, with the reason."""
         if not self.mode.makes_table:
             return {}
-        key, exists = self.mode.key, not self._is_only_planned(connection)
+        key = self.mode.key
+        exists = not (self._is_only_planned(connection) or self.reload.columns)
         if key and exists and self.database.catalog.key_takes_null(connection, self.name, key):
             key = tuple(name for name in key if not self.stored[fold(name)].optional)
         refused = dict.fromkeys(key, "a key may not be NULL")

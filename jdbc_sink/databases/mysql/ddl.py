@@ -11,7 +11,7 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.parts.ddl import Ddl, Spelling
-from windowlog.access.sql.databases.catalog import Column, Origin
+from windowlog.access.sql.databases.catalog import Column
 from windowlog.access.sql.databases.mysql.catalog import unique_indexes
 from windowlog.access.sql.databases.mysql.types import EXACT_COLLATION, TEXT, family
 from windowlog.access.sql.databases.names import TableName, execute, fold, quote
@@ -33,11 +33,22 @@ _PRINTED_DIGITS = "VARCHAR(98)"
 _PRINTED_COLLATION = "ascii_bin"
 _INTERIM = "VARCHAR(99)"
 _ON_UPDATE = re.compile(r'(?m)^  (`.+?`|".+?") (?:datetime|timestamp)\b.* ON UPDATE ')
+_SCHEMA_GRANT = re.compile(r'GRANT (?P<rights>.+?) ON (?:\*|[`"](?P<schema>.+?)[`"])\.\* TO ')
+_BARE_COLUMN = re.compile(
+    r"  `[^`]+` \w+(\([^)]*\))?( unsigned| (CHARACTER SET|COLLATE) \w+| DEFAULT NULL"
+    r"| CHECK \(json_valid\(`[^`]+`\)\))*,?"
+)
+_TRIGGERS = (
+    "SELECT 1 FROM information_schema.triggers"
+    " WHERE event_object_schema = %s AND event_object_table = %s"
+)
 
 
 class MySqlDdl(Ddl):
     """Makes each change in one statement, since every statement commits."""
 
+    required_options_sql = " ENGINE=InnoDB"
+    swaps_tables = True
     renames_in_views = False
     interim_type = f"{_INTERIM} COLLATE {_PRINTED_COLLATION}"
     table_options: ClassVar[Mapping[str, Any]] = {
@@ -46,9 +57,38 @@ class MySqlDdl(Ddl):
         for name, value in _TABLE_OPTIONS.items()
     }
 
-    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+    def create_statements(self, table: str, definition: str, comment: str) -> list[str]:
         """Give the table its comment in the same statement, since each one commits."""
-        return [f"CREATE TABLE {table} {definition} COMMENT '{origin.value}'"]
+        text = comment.replace("\\", "\\\\").replace("'", "''")
+        return [f"CREATE TABLE {table} {definition}" + (f" COMMENT '{text}'" if text else "")]
+
+    def can_renew(self, connection: Connection, table: TableName) -> bool:
+        """Look for foreign keys to the table, and for the rights that a spare table needs."""
+        schema = self._catalog.schema_of(connection, table)
+        rights = set()
+        for grant in execute(connection, "SHOW GRANTS").scalars().all():
+            if match := _SCHEMA_GRANT.match(grant):
+                names = schema, match["schema"] or "%"
+                if connection.exec_driver_sql("SELECT %s LIKE %s", names).scalar():
+                    rights.update(match["rights"].split(", "))
+        has_rights = "ALL PRIVILEGES" in rights or rights >= {"ALTER", "CREATE", "DROP", "INSERT"}
+        return has_rights and not self._catalog.referrers(connection, table)
+
+    def is_bare(self, connection: Connection, table: TableName) -> bool:
+        """Search the table's own DDL. Grants go by name, and outlast a table."""
+        _, *columns, options = self._catalog.definition(connection, table).splitlines()
+        if not (all(map(_BARE_COLUMN.fullmatch, columns)) and options.endswith("'")):
+            return False
+        place = self._catalog.schema_of(connection, table), table.name
+        has_trigger = connection.exec_driver_sql(_TRIGGERS, place).first()
+        return not (has_trigger or self._catalog.has_views(connection, table))
+
+    def swapping_sql(self, connection: Connection, renames: Mapping[TableName, TableName]) -> str:
+        """Use one RENAME TABLE, which is atomic."""
+        steps = (
+            f"{old.quoted(connection)} TO {new.quoted(connection)}" for old, new in renames.items()
+        )
+        return f"RENAME TABLE {', '.join(steps)}"
 
     def window_column_statements(self, table: str, column: str) -> list[str]:
         """Add an index, without which the DELETE would read and lock all rows."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 import pyarrow
 import pyarrow.types as arrow
 
-from windowlog.access.sql.databases.catalog import Catalog, Column, Origin
+from windowlog.access.sql.databases.catalog import Catalog, Column
 from windowlog.access.sql.databases.names import TableName, execute, fold, quote
 from windowlog.access.sql.databases.types import Types
 from windowlog.errors import tell
@@ -41,15 +41,19 @@ class Ddl:
 
     Attributes:
         table_options: SQLAlchemy's dialect options for new tables, such as `mysql_engine`.
+        required_options_sql: What a table needs if it otherwise gets the server's defaults.
         add_column: The clause of ALTER TABLE that adds a column.
         can_widen: `widening_statements` works.
+        swaps_tables: `swapping_sql` works. If DDL commits, `can_renew` needs that.
         interim_type: Holds a full load's old and new numbers or times, if DDL commits.
         renames_in_views: A view goes on reading a column that is renamed.
     """
 
     table_options: ClassVar[Mapping[str, Any]] = {}
+    required_options_sql = ""
     add_column = "ADD COLUMN"
     can_widen = True
+    swaps_tables = False
     interim_type = ""
     renames_in_views = True
 
@@ -63,12 +67,25 @@ class Ddl:
             execute(connection, f"CREATE SCHEMA IF NOT EXISTS {quote(connection, table.schema)}")
             tell(f"Creating schema {table.schema}.", logger)
 
-    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+    def create_statements(self, table: str, definition: str, comment: str) -> list[str]:
         """Return the statements that create the quoted table."""
         create = f"CREATE TABLE {table} {definition}"
-        if origin is Origin.OTHER:
+        if not comment:
             return [create]
-        return [create, f"COMMENT ON TABLE {table} IS '{origin.value}'"]
+        text = comment.replace("'", "''")
+        return [create, f"COMMENT ON TABLE {table} IS '{text}'"]
+
+    def can_renew(self, connection: Connection, table: TableName) -> bool:
+        """Tell whether a new table can take this one's place in one step."""
+        return False
+
+    def is_bare(self, connection: Connection, table: TableName) -> bool:
+        """Tell whether a table has only plain columns, and no index, default, grant or view."""
+        return False
+
+    def swapping_sql(self, connection: Connection, renames: Mapping[TableName, TableName]) -> str:
+        """Rename these tables in one step."""
+        raise NotImplementedError
 
     def emptying_statements(self, connection: Connection, tables: Sequence[TableName]) -> list[str]:
         """Empty those of these tables, parents first, that DELETE cannot in one transaction."""

@@ -12,7 +12,11 @@ from jdbc_sink.databases.parts.ddl import Ddl
 from jdbc_sink.databases.postgresql import views
 from windowlog.access.sql.databases.catalog import Column
 from windowlog.access.sql.databases.names import TableName, execute, quote
-from windowlog.access.sql.databases.postgresql.catalog import indexes_of_key
+from windowlog.access.sql.databases.postgresql.catalog import (
+    ask_about_table,
+    indexes_of_key,
+    table_query,
+)
 from windowlog.access.sql.databases.postgresql.types import PLACEHOLDER, cast_sql
 
 if TYPE_CHECKING:
@@ -25,6 +29,24 @@ SELECT coalesce(
     FROM pg_constraint WHERE conindid = to_regclass(:index) AND contype IN ('p', 'u')),
     'DROP INDEX ' || :index)
 """)
+# Indexes, defaults, constraints, triggers, policies and views all depend on their table.
+_IS_BARE = table_query("""
+relacl IS NULL AND reloptions IS NULL AND reltablespace = 0 AND NOT relrowsecurity
+AND pg_get_userbyid(relowner) = current_user AND has_schema_privilege(relnamespace, 'CREATE')
+AND NOT EXISTS (
+    SELECT FROM pg_depend
+    WHERE refclassid = 'pg_class'::regclass AND refobjid = c.oid AND deptype <> 'i')
+AND NOT EXISTS (
+    SELECT FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0
+    AND (attnotnull OR attacl IS NOT NULL OR col_description(c.oid, attnum) IS NOT NULL))
+""")
+# A subscriber would keep the old rows, since it does not hear of DROP TABLE.
+_IS_LINKED = table_query("""
+relkind <> 'r' OR EXISTS (SELECT FROM pg_inherits WHERE c.oid IN (inhrelid, inhparent))
+OR EXISTS (
+    SELECT FROM pg_publication_tables JOIN pg_namespace n ON nspname = schemaname
+    WHERE (n.oid, tablename) = (relnamespace, relname))
+""")
 
 
 class PostgreSqlDdl(Ddl):
@@ -32,6 +54,16 @@ class PostgreSqlDdl(Ddl):
 
     around_views = staticmethod(views.around_views)
     views_with_text_casts = staticmethod(views.views_with_text_casts)
+
+    def can_renew(self, connection: Connection, table: TableName) -> bool:
+        """Look for views, foreign keys, partitions and publications."""
+        if self._catalog.has_views(connection, table) or self._catalog.referrers(connection, table):
+            return False
+        return not ask_about_table(connection, _IS_LINKED, table).scalar()
+
+    def is_bare(self, connection: Connection, table: TableName) -> bool:
+        """Also require that this user would create the same table."""
+        return bool(ask_about_table(connection, _IS_BARE, table).scalar())
 
     def window_column_statements(self, table: str, column: str) -> list[str]:
         """Add an index."""

@@ -89,10 +89,10 @@ class SqliteDdl(RebuildingDdl):
         emptying = f"DELETE FROM {table.quoted(connection)}"
         return [emptying, *self.widening_statements(connection, table, column, kind)]
 
-    def create_statements(self, table: str, definition: str, origin: Origin) -> list[str]:
+    def create_statements(self, table: str, definition: str, comment: str) -> list[str]:
         """Put the comment into the statement, whose text SQLite stores."""
-        comment = "" if origin is Origin.OTHER else f"/* {origin.value} */ "
-        return [f"CREATE TABLE {table} {comment}{definition}"]
+        remark = f"/* {comment.replace('*/', '* /')} */ " if comment else ""
+        return [f"CREATE TABLE {table} {remark}{definition}"]
 
     def converted_sql(self, value: str, old: str, kind: str) -> str:
         """Complete times and print decimals. The column's affinity converts all else."""

@@ -133,6 +133,14 @@ class Catalog:
         )
         return TableName(fold(table.name), fold(schema))
 
+    def full_name(self, connection: Connection, table: TableName) -> TableName:
+        """Like `place_of`, but keep the letter case where it tells two tables apart."""
+        return self.place_of(connection, table)
+
+    def creation_mark(self, connection: Connection, table: TableName) -> str:
+        """Return a text that changes when the table is created again, or "" if there is none."""
+        return ""
+
     def schemas_with(self, connection: Connection, name: str) -> list[str]:
         """Return the schemas that have a table or view of this name which the user may read."""
         return []

@@ -20,6 +20,12 @@ class TableName:
     name: str
     schema: str | None
 
+    @classmethod
+    def parse(cls, text: str) -> TableName:
+        """Undo `str`."""
+        schema, _, name = text.rpartition(".")
+        return cls(name, schema or None)
+
     def __str__(self) -> str:
         return self.name if self.schema is None else f"{self.schema}.{self.name}"
 

@@ -93,6 +93,10 @@ class Types:
         """
         return kind
 
+    def sized_text(self, length: int, *, is_padded: bool) -> str:
+        """Return the catalog's name for CHAR or VARCHAR of this length."""
+        return f"CHAR({length})" if is_padded else f"VARCHAR({length})"
+
     def added_type(self, kind: str, others: Collection[str]) -> str:
         """Return what an `own_type` becomes in a table whose columns have these types."""
         return kind

@@ -271,3 +271,7 @@ class DuckDbTypes(Types):
     def has_order(self, kind: str) -> bool:
         """Exclude maps, which have no order in Spark either."""
         return "MAP(" not in kind
+
+    def sized_text(self, length: int, *, is_padded: bool) -> str:
+        """DuckDB has one type for all texts."""
+        return "VARCHAR"

@@ -58,6 +58,17 @@ class MySqlCatalog(Catalog):
         """Return the given database, or that of the URL."""
         return table.schema or str(connection.dialect.default_schema_name)
 
+    def full_name(self, connection: Connection, table: TableName) -> TableName:
+        """Ask whether the server ignores the case of tables' names."""
+        if execute(connection, "SELECT @@lower_case_table_names").scalar():
+            return self.place_of(connection, table)
+        return TableName(table.name, self.schema_of(connection, table))
+
+    def creation_mark(self, connection: Connection, table: TableName) -> str:
+        """Add the definition to the time of creation, which has only whole seconds."""
+        rows = read_information_schema(connection, table, "UNIX_TIMESTAMP(create_time)")
+        return f"{rows[0][0]} {self.definition(connection, table)}" if rows else ""
+
     def schemas_with(self, connection: Connection, name: str) -> list[str]:
         """Look in all databases. The catalog hides the tables on which the user has no rights."""
         query = "SELECT table_schema FROM information_schema.tables WHERE table_name = %s"

@@ -138,6 +138,7 @@ def table_query(value: str) -> sql.TextClause:
 
 
 _KIND = table_query("relkind::text")
+_FILE = table_query("concat(c.oid, ' ', relfilenode)")
 _COMMENT = table_query("obj_description(c.oid, 'pg_class')")
 # The table's own parts, such as its policies, also depend on it automatically.
 _IS_USED = table_query("""EXISTS (
@@ -165,6 +166,14 @@ class PostgreSqlCatalog(Catalog):
     def schema_of(self, connection: Connection, table: TableName) -> str:
         """Follow the search path. If that has no usable schema, return ""."""
         return table.schema or ask_about_table(connection, _SCHEMA_OF, table).scalar() or ""
+
+    def full_name(self, connection: Connection, table: TableName) -> TableName:
+        """Add the schema."""
+        return TableName(table.name, self.schema_of(connection, table))
+
+    def creation_mark(self, connection: Connection, table: TableName) -> str:
+        """Identify the table and its file, which TRUNCATE replaces too."""
+        return str(ask_about_table(connection, _FILE, table).scalar())
 
     def schemas_with(self, connection: Connection, name: str) -> list[str]:
         """Look in all schemas, also outside the search path."""

@@ -304,6 +304,10 @@ class PostgreSqlTypes(Types):
     fits = staticmethod(fits)
     sum_type = staticmethod(sum_type)
 
+    def sized_text(self, length: int, *, is_padded: bool) -> str:
+        """Spell out the name."""
+        return f"CHARACTER({length})" if is_padded else f"CHARACTER VARYING({length})"
+
     def is_untyped(self, kind: str) -> bool:
         """Also know the placeholder of earlier versions."""
         return kind.startswith((PLACEHOLDER, _PLACEHOLDER_BEFORE_0_5))

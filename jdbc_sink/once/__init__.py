@@ -1,0 +1,1 @@
+"""What `windowed.once` needs to stand for `df.write.jdbc`."""
