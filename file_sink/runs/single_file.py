@@ -399,6 +399,7 @@ class SingleFileRun(SinkRun):
             if is_old and not self._is_past(move.number):
                 raise self._publishing.missing(move, path) from None
         self._tree.sync(parent_of(path) or "/")
+        self._refresh_cache()
         self._manifests.published(move.number)
 
     # ------------------------------------------------------------------------
