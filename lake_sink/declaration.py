@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from windowlog.declarations import Call, Location, TargetDeclaration
+from windowlog.declarations import Call, Location
 from windowlog.declarations.options import select_access_options
 from windowlog.declarations.places import split_words
+from windowlog.declarations.writes import TakesSparkWrites
 
 
-class LakeTarget(TargetDeclaration):
+class LakeTarget(TakesSparkWrites):
     """A target that is written as `delta:PATH` or `iceberg:CATALOG`."""
 
     takes_several_copies = True

@@ -23,7 +23,7 @@ from lake_sink.rows.evolving import (
     with_type,
 )
 from lake_sink.rows.fitting import Fitting, wider_in_table
-from lake_sink.table import Table
+from lake_sink.table import Change, Table
 from windowlog.ownership.guesses import Preview, is_needless, may_retype
 from windowlog.rows.conversion import (
     Changed,
@@ -40,7 +40,7 @@ from windowlog.rows.conversion import (
 from windowlog.rows.history import TIMES
 from windowlog.rows.migrations import holds_type
 from windowlog.rows.pieces import slices
-from windowlog.rows.widening import widen_values
+from windowlog.rows.widening import common_type, widen_values
 from windowlog.wiring import TargetColumns
 
 
@@ -90,7 +90,7 @@ class Following:
     def is_full_load(self) -> bool:
         """Whether each window replaces all rows, and brings its own types in that commit."""
         table = self._table
-        is_replaced = self.is_copys and table.mode.name == "overwrite" and not table.mode.by
+        is_replaced = self.is_copys and table.mode.replaces_all
         return is_replaced and (table.columns is None or table.can_retype(table.columns))
 
     @property
@@ -138,6 +138,41 @@ class Following:
             if differs and self._is_unbound() and table.can_retype(columns):
                 return columns
         return None
+
+    def redefined(self, frame: pyarrow.Schema, *, redefines: bool | None) -> Change | None:
+        """Return the columns and partitions that an overwrite brings along, if they are others.
+
+        `redefines` is that of `WriterSettings`. Without it, the table keeps the columns that the
+        frame lacks, and its partitions unless the sink was given any.
+        """
+        table = self._table
+        if table.columns is None or redefines is False or not table.mode.replaces_all:
+            return None
+        if self.is_copys or any(frame_findings(frame, None)):
+            return None
+        partitions = None
+        if (redefines or table.given_partitions) and not table.has_given_partitions():
+            partitions = table.given_partitions
+        if redefines:
+            before = table.columns
+            columns = table.mode.new_columns(frame, table.smallest_integer_bits)
+        else:
+            before = self.evolution(frame).columns
+            columns = pyarrow.schema(self._field_after_overwrite(field, frame) for field in before)
+        differs = columns.names != before.names or changed_fields(before, columns)
+        if not differs and partitions is None:
+            return None
+        return Change(columns=columns, partitions=partitions)
+
+    def _field_after_overwrite(self, stored: pyarrow.Field, frame: pyarrow.Schema) -> pyarrow.Field:
+        """With "widen", a column gets the frame's type if its own does not hold those values."""
+        ours = find_field(frame, stored.name)
+        if self.evolve != "widen" or ours is None:
+            return stored
+        known = known_type(stored)
+        if holds_type(known, ours.type) or common_type(known, ours.type) == known:
+            return stored
+        return with_type(stored, ours.type, self._table.smallest_integer_bits)
 
     def fitting(self, frame: pyarrow.Schema, *, migrates: bool) -> Fitting:
         """Return what is done to frames with these columns before anything else."""

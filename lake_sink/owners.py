@@ -46,7 +46,7 @@ class Owners:
         self.where = where
         self.answer = answer
         self._location = location
-        self._mode = mode
+        self.mode = mode
         self._ruling: Ruling | None = None
         # The version on top of which a mirror removes data that others may have written.
         self._swept_version: object = None
@@ -65,7 +65,7 @@ class Owners:
             name=self._name,
             label=self.where,
             location=self._location,
-            mode=self._mode,
+            mode=self.mode,
             protection=context.protection,
             other_rows=self.answer,
             claim=table.claim,
@@ -96,7 +96,7 @@ class Owners:
             return target.note_sweep(target.claim_added_rows())
         if change.row_count == 0 and change.rows is None and not change.replaces_all:
             return table.claim
-        if self._mode.name != "overwrite":
+        if self.mode.name != "overwrite":
             return table.claim if is_current(table.claim) else self.survey(table).claim_added_rows()
         replacement = self._find_replacement(table, change)
         self._ruling = replacement.judge()
@@ -105,7 +105,7 @@ class Owners:
 
     def _find_replacement(self, table: Table, change: Change) -> Replacement:
         target = self.survey(table)
-        if not self._mode.by:
+        if not self.mode.by:
             return Replacement(target)
         if (counted := change.groups) is not None:
             sizes = counted.arriving if target.counts_groups else None

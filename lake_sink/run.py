@@ -11,7 +11,7 @@ import logging
 import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -43,11 +43,14 @@ from lake_sink.rows.columns import (
 )
 from lake_sink.rows.evolving import changed_fields, known_type
 from lake_sink.rows.fitting import Fitting
+from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from lake_sink.upkeep import Upkeep, UpkeepOptions
+from lake_sink.writer_settings import WriterSettings
 from windowlog.caller import words
-from windowlog.contracts import ProposedChange, SinkContext
+from windowlog.contracts import Presence, ProposedChange, SinkContext
+from windowlog.declarations.writes import NotHonoured
 from windowlog.errors import (
     ColumnBecomesText,
     CommitUnknown,
@@ -105,6 +108,7 @@ class Options:
     upkeep: UpkeepOptions
     patience_s: float
     other_rows: str | None = None
+    writer: WriterSettings = field(default_factory=WriterSettings)
 
 
 class Run:
@@ -143,8 +147,8 @@ class Run:
         self._is_loaded = False
         self._schema: pyarrow.Schema | None = None
         self._layout: object = None
-        # The columns that the table gets together with the rows of the next overwrite.
-        self._next_columns: pyarrow.Schema | None = None
+        # The columns and partitions that the table gets with the rows of the next overwrite.
+        self._next = Change()
         self._following = Following(table, options.evolve)
         self._fitting = Fitting()
         # Those of the last `Evolution`, for the error about a value that does not fit.
@@ -223,12 +227,27 @@ class Run:
         self.loaded()
         return self.patiently(attempt)
 
+    def has_rows(self) -> bool:
+        """Implement `TracesRows.has_rows`."""
+        return self._read_last_seen(self.table.has_rows)
+
+    def trace_rows(self, commit_number: int) -> Presence:
+        """Tell whether another writer may have removed rows after this commit."""
+
+        def search_history() -> Presence:
+            for commit in self.table.history():
+                if commit.number == commit_number:
+                    return Presence.PRESENT
+                if commit.removes_rows:
+                    break
+            return Presence.UNKNOWN
+
+        return self._read_last_seen(search_history)
+
     def rows(self, wanted: Sequence[str]) -> Iterator[pyarrow.Table]:
         """Yield the newest rows, with those of these columns that the table has."""
 
         def pieces() -> Iterator[pyarrow.Table]:
-            if not self.table.may_exist():
-                return
             self.load()
             columns = self.table.columns or pyarrow.schema([])
             if found := {name: field for name in wanted if (field := find_field(columns, name))}:
@@ -284,8 +303,10 @@ class Run:
             self.patiently(lambda: self._renew(stored))
             self.load()
         stored = self._allowed(stored)
-        self._next_columns = self._follow(schema, self._following.spare_numbers(stored))
-        self._refuse_unfit(schema, self._next_columns or table.columns)
+        spared = self._following.spare_numbers(stored)
+        self._next = self._redefined(spared) or Change(columns=self._follow(schema, spared))
+        repartitions = self._next.partitions is not None
+        self._refuse_unfit(schema, self._next.columns or table.columns, repartitions=repartitions)
         self._schema, self._layout = given, table.layout
         self._followed = table.mode.stored(schema), stored
         tell_of_decimals_as_text(self._where, given, known)
@@ -337,6 +358,17 @@ class Run:
         self.table.load()
         if (columns := self._following.renewed(frame)) and (held := self.table.held):
             self.table.commit(held, Change(replaces_all=True, columns=columns))
+
+    def _redefined(self, frame: pyarrow.Schema) -> Change | None:
+        redefines = self._options.writer.redefines
+        change = self.patiently(lambda: self._following.redefined(frame, redefines=redefines))
+        if change is None or self.table.can_redefine(change):
+            return change
+        if redefines:
+            reason = "its rules or partitions use columns that the overwrite would replace"
+            remedy = "Write it through a session with the format's jars, or drop the table first."
+            raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
+        return None
 
     def _plan(self, frame: pyarrow.Schema) -> Evolution:
         evolution = self.patiently(lambda: self._following.evolution(frame))
@@ -400,7 +432,13 @@ class Run:
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""
         self.load()
-        self._fitting = self._following.fitting(given, migrates=self._due is not None)
+        writer = self._options.writer
+        if writer.overwrites != "all" and self._mode.replaces_all:
+            self.table.mode = self.patiently(self._limit_overwrite)
+            self.owners.mode = self.table.mode.as_write_mode()
+        self._fitting = Fitting()
+        if not writer.redefines:
+            self._fitting = self._following.fitting(given, migrates=self._due is not None)
         given = self._fitting.schema(given)
         with self._refusing_changes():
             self._derived = derived_for(self._mode, given, self._where)
@@ -409,15 +447,31 @@ class Run:
         self.table.mode = self._derived.upsert
         return self._derived.schema
 
+    def _limit_overwrite(self) -> Mode:
+        """Return the mode for an overwrite of Spark's writer that may leave some of the rows."""
+        table = self.table
+        writer = self._options.writer
+        if writer.overwrites == "condition":
+            return replace(self._mode, scope=("the condition in replaceWhere",))
+        partitions = table.given_partitions if table.columns is None else table.partitions()
+        if writer.redefines and (partitions or table.given_partitions):
+            raise NotHonoured(
+                setting="the option overwriteSchema",
+                reason="a dynamic overwrite keeps the other partitions with their columns",
+                remedy='Remove it, or set option("partitionOverwriteMode", "static").',
+            )
+        return table.limit_overwrite(self._mode, partitions)
+
     def try_rows(self, window: Window, rows: pyarrow.Table) -> None:
         """Raise what `prepare` and `stage` would, and change nothing."""
         table, schema = self.table, self._load_for(rows.schema)
         stored = table.mode.stored(schema)
         columns = self.patiently(lambda: self._following.renewed(stored))
         stored = self._allowed(stored)
+        redefined = self._redefined(stored) or Change()
         if columns is None and table.columns is not None:
-            columns = self._plan(stored).columns
-        self._refuse_unfit(schema, columns)
+            columns = redefined.columns or self._plan(stored).columns
+        self._refuse_unfit(schema, columns, repartitions=redefined.partitions is not None)
         if columns is None:
             columns = table.mode.new_columns(stored, table.smallest_integer_bits)
         with self._naming(window):
@@ -443,19 +497,32 @@ class Run:
                     raise
         return None
 
-    def _refuse_unfit(self, schema: pyarrow.Schema, columns: pyarrow.Schema | None) -> None:
+    def _refuse_unfit(
+        self, schema: pyarrow.Schema, columns: pyarrow.Schema | None, *, repartitions: bool = False
+    ) -> None:
         table, stored = self.table, self.table.mode.stored(schema)
         findings = [
             *frame_findings(stored, columns),
             *table.mode.findings(schema, columns),
             *table.findings(stored),
         ]
+        if table.columns is None or repartitions:
+            findings += table.partition_findings(stored)
+        elif table.given_partitions and not table.has_given_partitions():
+            found = list(map(str, table.partitions()))
+            wanted = list(map(str, table.given_partitions))
+            findings.append(f"it is partitioned by {found}, not by {wanted}")
         if findings:
             reason = "; ".join([*findings, *type_remarks(stored, columns)])
             lacks = columns is not None and any(not find_field(columns, n) for n in stored.names)
-            raise TableUnsuitable(
-                table=self._where, reason=reason, remedy=_FIT_COLUMNS.format(words=words())
-            ).fixed_by(*([_ADD] if lacks and self._following.evolve == "fail" else []))
+            raise self._explain_misfit(reason, lacks_columns=lacks)
+
+    def _explain_misfit(self, reason: str, *, lacks_columns: bool = False) -> KitError:
+        if remedy := self._options.writer.columns_remedy:
+            return TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
+        remedy = _FIT_COLUMNS.format(words=words())
+        error = TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
+        return error.fixed_by(_ADD) if lacks_columns and self._following.evolve == "fail" else error
 
     # ------------------------------------------------------------------------
     # Staging
@@ -487,7 +554,8 @@ class Run:
             self._staged = self._as_overwrite(window, change)
 
     def _change(self, window: Window, frame: Frame) -> Change:
-        table, columns = self.table, self.table.columns
+        table = self.table
+        columns = self._next.columns or table.columns
         assert columns is not None
         assert self._schema is not None
         if self._derived is not None and (spared := self._following.spared):
@@ -500,13 +568,13 @@ class Run:
         if self._derived is not None:
             return self._derived.staged(collected(frame), table.context.sink, self.owners)
         if table.writes_frames and not isinstance(frame, pyarrow.Table):
-            return table.staged(frame, self._fitting.schema(self._schema))
+            return table.staged(frame, self._fitting.schema(self._schema), columns)
         if table.mode.merges and self._cluster and self._is_for_tasks(window, frame):
             return self._on_cluster().merge_frame(window, frame)
-        waits = table.mode.merges or self._next_columns
+        waits = table.mode.merges or self._next.columns
         if (write := None if waits else self.patiently(table.file_writer)) is None:
             self._executors.keep_up &= is_small(window)
-            return table.change_of_rows(collected(frame), self._next_columns or columns)
+            return table.change_of_rows(collected(frame), columns)
         return self._written(window, frame, write)
 
     def _written(self, window: Window, frame: Frame, write: FileWriter) -> Change:
@@ -560,7 +628,12 @@ class Run:
                     table=self._where, reason=f"the {what} has no rows", remedy=remedy
                 )
                 raise error.fixed_by(Fix(effect, target={"allow_empty": True}))
-        return replace(change, replaces_all=not mode.by, columns=self._next_columns)
+        return replace(
+            change,
+            replaces_all=mode.replaces_all,
+            columns=self._next.columns,
+            partitions=self._next.partitions,
+        )
 
     @contextmanager
     def _naming(self, window: Window) -> Iterator[None]:
@@ -572,9 +645,7 @@ class Run:
             assert isinstance(cause, Exception)
             reason = "; ".join([str(cause), *self._obstacles])
             if isinstance(cause, BadTypeError):
-                raise TableUnsuitable(
-                    table=self._where, reason=reason, remedy=_FIT_COLUMNS.format(words=words())
-                ) from None
+                raise self._explain_misfit(reason) from None
             if isinstance(cause, BadRowsError):
                 raise RowsUnsuitable(
                     table=self._where, window_id=window.id, reason=reason
@@ -626,7 +697,8 @@ class Run:
         self.owners.window_held()
         if change.columns is not None:
             self._is_loaded = False
-            self._tell_of_columns(before, change.columns)
+            if not self._options.writer.redefines:
+                self._tell_of_columns(before, change.columns)
         self.row_count = self.table.written_count if change.row_count is None else change.row_count
         self.abandon()
         self._previewed = None

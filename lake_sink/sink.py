@@ -24,6 +24,7 @@ from lake_sink.run import Options, Run
 from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
 from lake_sink.upkeep import ROUND_WINDOWS, UpkeepOptions
+from lake_sink.writer_settings import WriterSettings
 from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
 from windowlog.contracts import (
@@ -32,6 +33,7 @@ from windowlog.contracts import (
     KnowsColumns,
     MirrorsChanges,
     NeedsRest,
+    Presence,
     PreviewsRows,
     ProposedChange,
     RedoesRuns,
@@ -39,6 +41,7 @@ from windowlog.contracts import (
     SinkContext,
     StartsOver,
     TakesWideWindows,
+    TracesRows,
     UsesExecutors,
 )
 from windowlog.contracts.asking import written_folders
@@ -88,6 +91,7 @@ class LakeSink(
     PreviewsRows,
     NeedsRest,
     TakesWideWindows,
+    TracesRows,
     UsesExecutors,
 ):
     """A sink for one table. Subclasses say where it is, and open it in their format.
@@ -144,8 +148,8 @@ class LakeSink(
         return SinkIdentity(self._name, self._mode.describe())
 
     def mode_of_table(self, table: str | None) -> WriteMode:
-        """Return the mode that the sink was given."""
-        return self._mode.as_write_mode()
+        """Return the mode that the sink was given, which `prepare` may limit to some rows."""
+        return self._mode.as_write_mode() if self._run is None else self._run.owners.mode
 
     def place(self) -> SinkPlace:
         """Return the table's full name."""
@@ -200,6 +204,20 @@ class LakeSink(
         rows = run.patiently(table.row_count) if table.entry is None else None
         names, windows = tuple(name for name, _ in others), tuple(held for _, held in others)
         return TargetState(table.columns is not None, names, windows, rows)
+
+    def has_rows(self) -> bool:
+        """Read the table's first row."""
+        run = self._opened()
+        return run.either_way(run.has_rows)
+
+    def make_receipt(self) -> str:
+        """Return the number of the newest commit before the window's own."""
+        return str(self._opened().loaded().commit_number())
+
+    def check_receipt(self, window_id: int, receipt: str) -> Presence:
+        """Search the history for an overwrite or a delete by another writer."""
+        run = self._opened()
+        return run.either_way(lambda: run.trace_rows(int(receipt)))
 
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the table's types, and whether they may change."""
@@ -312,9 +330,12 @@ class LakeSink(
             self._run.abandon()
 
     def committed(self, window_id: int) -> None:
-        """Compact and clean up if that is due. `hold` has made the rows visible."""
+        """Compact and clean up if that is due, and renew Spark's cached frames of the table."""
         if self._run is not None and self._run.failure is None:
-            self._run.upkeep.work_if_due(self._run.table)
+            table = self._run.table
+            self._run.upkeep.work_if_due(table)
+            if (spark := session_for(table.context)) is not None:
+                table.refresh_caches(spark)
 
     def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
         """Yield the table's newest rows if the mode is `apply_changes`."""
@@ -353,6 +374,12 @@ class LakeSink(
         return self._run
 
 
+def with_writer_settings(sink: LakeSink, settings: WriterSettings) -> LakeSink:
+    """Give a new sink what a call of Spark's writer asks for, and return it."""
+    sink._options = replace(sink._options, writer=settings)
+    return sink
+
+
 def session_for(context: SinkContext) -> Any:
     """Return the run's Spark session, or else the active one, or None."""
     if context.spark is not None or "pyspark.sql" not in sys.modules:
@@ -388,8 +415,8 @@ def refuse_for_named_table(**given: object) -> None:
     for argument, value in given.items():
         if value:
             allowed = (
-                "A table of Spark's catalogs must exist, and has its own settings, which CREATE"
-                f" TABLE or ALTER TABLE can give it. Remove {argument}="
+                "A table of Spark's catalogs gets its settings from the session, CREATE TABLE or"
+                f" ALTER TABLE. Remove {argument}="
             )
             shown = type(value) if isinstance(value, Mapping) else value
             raise BadArgument(argument=argument, value=shown, allowed=allowed)

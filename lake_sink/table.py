@@ -5,14 +5,14 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
-from typing import Any, ClassVar
+from dataclasses import dataclass, replace
+from typing import Any, ClassVar, NamedTuple
 
 import pyarrow
 
 from lake_sink.cleaner import Cleaner
 from lake_sink.ledger import Entry, ledger_key
-from lake_sink.rows.columns import conform
+from lake_sink.rows.columns import conform, find_field
 from lake_sink.rows.modes import Mode
 from lake_sink.tasks import FileAccess, FileWriter, TaskFile, write_files
 from windowlog.contracts import ExecutorNeeds, SinkContext
@@ -22,6 +22,28 @@ from windowlog.rows.pieces import gathered, slices
 from windowlog.rows.spill import Spill
 from windowlog.rows.widening import widen_values
 from windowlog.wiring import Held
+
+
+class Partition(NamedTuple):
+    """A partition field: Iceberg's name of a transform, such as "bucket[16]", and its column."""
+
+    transform: str
+    column: str
+
+    def __str__(self) -> str:
+        return self.column if self.transform == "identity" else f"{self.transform}({self.column})"
+
+
+def identity_partitions(columns: Iterable[str]) -> list[Partition]:
+    """Return the partition fields that have the values of these columns."""
+    return [Partition("identity", column) for column in columns]
+
+
+class Commit(NamedTuple):
+    """A commit, and whether a writer other than this sink has overwritten or deleted rows in it."""
+
+    number: int
+    removes_rows: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +72,7 @@ class Change:
             inserted in any mode.
         derive: Returns the change to commit in place of this one, given the table's newest rows.
         columns: The table's columns from this commit on. See `can_retype` and `widening`.
+        partitions: Its partition fields from this commit on, if they change. It needs `columns`.
         keeps_values: Whether `rows` are the stored ones, in the wider types of `columns`.
         removed: Those of `Table.task_files` that a merge in tasks has replaced with `files`.
         groups: The counts of such a merge, if it overwrites groups.
@@ -65,6 +88,7 @@ class Change:
     removed: Sequence[Any] = ()
     groups: ReplacedGroups | None = None
     keeps_values: bool = False
+    partitions: Sequence[Partition] | None = None
 
 
 class Table(ABC):
@@ -78,6 +102,7 @@ class Table(ABC):
         writes_frames: Whether Spark writes the table. Its commits are then conditional only on this
             sink's ledger, and not on the whole version.
         written_count: How many rows Spark has written in the last commit, if it says so.
+        given_partitions: The partition fields that the sink was given.
         version: Changes with every commit by anyone.
         entry: This sink's ledger entry, as far as its rows are in this version.
         rolled_back: Whether a later entry was committed, and then taken back with its rows.
@@ -92,7 +117,8 @@ class Table(ABC):
     smallest_integer_bits: ClassVar[int] = 8
     writes_frames: ClassVar[bool] = False
 
-    def __init__(self, context: SinkContext, mode: Mode) -> None:
+    def __init__(self, context: SinkContext, mode: Mode, partitions: Sequence[Partition]) -> None:
+        self.given_partitions = partitions
         self.context = context
         self.mode = mode
         self.key = ledger_key(context.pipeline, context.sink)
@@ -128,10 +154,6 @@ class Table(ABC):
         """Tell whether the rows of this change must be compared with the stored ones."""
         return self.mode.merges and not change.replaces_all
 
-    def may_exist(self) -> bool:
-        """Return False if `load` would fail because the table is missing."""
-        return True
-
     @abstractmethod
     def load(self) -> None:
         """Move to the newest version. Creates nothing."""
@@ -143,6 +165,17 @@ class Table(ABC):
     @abstractmethod
     def entries(self) -> Iterator[Entry]:
         """Yield the ledger entries of all sinks."""
+
+    @abstractmethod
+    def commit_number(self) -> int:
+        """Return the number that `history` has for this version."""
+
+    @abstractmethod
+    def history(self) -> Iterator[Commit]:
+        """Yield the commits that lead to this version, from the newest to the oldest kept one."""
+
+    def refresh_caches(self, spark: Any) -> None:  # noqa: B027 (Spark's own writes do that)
+        """Renew the session's cached frames of the table. It may lack the format's jars."""
 
     @abstractmethod
     def row_count(self) -> int | None:
@@ -191,9 +224,30 @@ class Table(ABC):
         """Tell whether a commit that replaces all rows can give the table these columns."""
         return False
 
+    def can_redefine(self, change: Change) -> bool:
+        """Like `can_retype`, for a commit that may also bring other partition fields."""
+        return self.can_retype(change.columns)
+
+    @abstractmethod
+    def partitions(self) -> list[Partition]:
+        """Return the partition fields. The table must have columns."""
+
     def has_given_partitions(self) -> bool:
-        """Tell whether the table is partitioned as the sink would create it."""
-        return True
+        """Tell whether the table is partitioned as the sink would create it, ignoring case."""
+        if self.columns is None:
+            return True
+        wanted = [str(field).lower() for field in self.given_partitions]
+        return [str(field).lower() for field in self.partitions()] == wanted
+
+    def partition_findings(self, columns: pyarrow.Schema) -> Iterator[str]:
+        """Yield the reasons why a table with these columns cannot get the given partitions."""
+        for partition in self.given_partitions:
+            if find_field(columns, partition.column) is None:
+                yield f"the frame lacks the partition column {partition.column!r}"
+
+    def limit_overwrite(self, mode: Mode, partitions: Sequence[Partition]) -> Mode:
+        """Return the mode that replaces only the partitions for which a window has rows."""
+        return replace(mode, by=tuple(map(str, partitions)))
 
     def can_drop(self) -> bool:
         """Tell whether `drop` works in one step, and no version of the table has had rows."""
@@ -260,8 +314,8 @@ class Table(ABC):
         """Yield the rows in pieces that have the table's columns."""
         return (conform(some, self.columns) for some in slices(rows))
 
-    def staged(self, frame: Any, schema: pyarrow.Schema) -> Change:
-        """Return the change for a DataFrame with these columns. Needs `writes_frames`."""
+    def staged(self, frame: Any, schema: pyarrow.Schema, columns: pyarrow.Schema) -> Change:
+        """Return the change that gives a DataFrame the table's `columns`. Needs `writes_frames`."""
         raise NotImplementedError
 
     def check_files(self, files: Sequence[Any]) -> None:  # noqa: B027 (optional)

@@ -1,11 +1,18 @@
-"""Declares `delta:PATH` as a target of `windowed copy`."""
+"""Declares `delta:PATH` as a target of `windowed copy` and of `once`."""
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from lake_sink.declaration import LakeTarget, select_shared_options
+from lake_sink.delta.writes import translate_delta_write
 from windowlog.declarations import Call, CopyRequest, Frames, LocalPath, Location
 from windowlog.declarations.places import name_rejects_folder, parse_local_path
 from windowlog.declarations.table_targets import WRITE_FLAGS, build_write_options
+from windowlog.declarations.writes import WriteRequest, WriteTarget
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
 
 
 class DeltaTarget(LakeTarget):
@@ -29,3 +36,7 @@ class DeltaTarget(LakeTarget):
         if folder is None:
             return None
         return Call(sink_call.function, (folder,), select_shared_options(sink_call))
+
+    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        """Return the table that Spark's writer would write."""
+        return translate_delta_write(request, frame)

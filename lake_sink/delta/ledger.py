@@ -121,7 +121,7 @@ def after_restores(table: DeltaTable, entry: Entry) -> Entry | Literal["unknown"
     for commit in table.history():
         if commit["version"] > newest:
             continue
-        if _IN_HISTORY in commit and (found := Entry.decode(commit[_IN_HISTORY])).key == entry.key:
+        if (found := entry_in(commit)) and found.key == entry.key:
             return found
         if _is_restore(commit):
             target = str(commit.get("operationParameters", {}).get("version"))
@@ -129,6 +129,11 @@ def after_restores(table: DeltaTable, entry: Entry) -> Entry | Literal["unknown"
                 return "unknown"  # it names a time, in a zone that the history does not give
             newest = int(target)
     return entry if newest >= entry.version else None
+
+
+def entry_in(commit: dict[str, Any]) -> Entry | None:
+    """Return the entry in a row of the history, if the kit has written it with deltalake."""
+    return Entry.decode(commit[_IN_HISTORY]) if _IN_HISTORY in commit else None
 
 
 def _is_restore(commit: dict[str, Any]) -> bool:

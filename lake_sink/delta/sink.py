@@ -8,6 +8,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from lake_sink.delta.paths import spell_for_spark
 from lake_sink.errors import NeedsSpark
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
@@ -20,7 +21,7 @@ from lake_sink.sink import (
     required_session,
     text_properties,
 )
-from lake_sink.table import Table
+from lake_sink.table import Table, identity_partitions
 from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
 from windowlog.access.local_paths import (
@@ -48,7 +49,7 @@ class DeltaSink(LakeSink, WritesFiles):
 
     Args:
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
-        table: In place of `path`, an existing table's name in the Spark session's catalogs.
+        table: In place of `path`, the table's name in the Spark session's catalogs.
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, "accumulate"
             adds to its sums, and "overwrite" replaces all rows. The functions of these names mean
             the same, take the next six arguments themselves, and also have `delete`.
@@ -120,9 +121,7 @@ class DeltaSink(LakeSink, WritesFiles):
             raise BadArgument(argument="table", value=table, allowed="Pass either path or table=")
         self._parts = () if table is None else name_parts(table, "main.shop.orders")
         if table is not None:
-            refuse_for_named_table(
-                partition_by=partition_by, properties=properties, storage_options=storage_options
-            )
+            refuse_for_named_table(properties=properties, storage_options=storage_options)
         self._url = table or _location(path, storage_options)
         name = f"Delta table {(self._parts or [self._url])[-1].rpartition('/')[2]}"
         checked = Mode.from_arguments(
@@ -163,10 +162,12 @@ class DeltaSink(LakeSink, WritesFiles):
         if self._parts:
             spark = required_session(context, self._where)
             from lake_sink.delta.spark import DeltaInSpark
-            from lake_sink.spark.table import qualified
+            from lake_sink.spark.table import SparkPlace, qualified
 
             name = qualified(spark, self._parts)
-            return DeltaInSpark(context, self._mode, spark, name, self._where)
+            partitions = identity_partitions(self._partition_by)
+            named = SparkPlace(spark, name, self._where, partitions, self._options.writer)
+            return DeltaInSpark(context, self._mode, named)
         require(self._where, "deltalake", extra="delta")
         from lake_sink.delta.table import Delta, DeltaPlace
 
@@ -183,14 +184,13 @@ class DeltaSink(LakeSink, WritesFiles):
 
     def _in_spark(self, context: SinkContext, spark: Any, cause: NeedsSpark) -> Table | None:
         from lake_sink.delta.spark import DeltaInSpark
+        from lake_sink.spark.table import SparkPlace
 
-        url = self._url if is_object_url(self._url) else f"file:{self._url}"
-        # Hadoop calls S3 s3a, and managed platforms call it s3.
-        for place in dict.fromkeys([url, re.sub("^s3:", "s3a:", url)]):
+        for place in spell_for_spark(self._url):
             name = f"delta.{quoted(place)}"
             with suppress(Exception):  # the session lacks the jars, or this file system
                 spark.sql(f"DESCRIBE HISTORY {name} LIMIT 1").collect()
-                return DeltaInSpark(context, self._mode, spark, name, self._where)
+                return DeltaInSpark(context, self._mode, SparkPlace(spark, name, self._where))
         return None
 
 

@@ -8,20 +8,26 @@ commit. Spark does not say that it has skipped a write, so the commit is looked 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
+from typing import Any
 
 import pyarrow
 from pyarrow import types
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 
+from lake_sink.delta.paths import find_database_folder
 from lake_sink.delta.spark_ledger import HistoryLedger, Stamp
+from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import FIRST_NUMBER, Entry
 from lake_sink.rows.modes import Mode
-from lake_sink.spark.table import SparkTable
-from lake_sink.table import Change
+from lake_sink.sink import name_parts
+from lake_sink.spark.table import SparkPlace, SparkTable
+from lake_sink.table import Change, Commit, Partition, identity_partitions
 from windowlog.contracts import SinkContext
 from windowlog.rows.widening import digits_of
+from windowlog.spark.casts import quoted
 from windowlog.wiring import Held
 
 logger = logging.getLogger(__name__)
@@ -36,13 +42,84 @@ class DeltaInSpark(SparkTable):
 
     stores_merge_source = True
 
-    def __init__(
-        self, context: SinkContext, mode: Mode, spark: SparkSession, name: str, where: str
-    ) -> None:
-        super().__init__(context, mode, spark, name, where)
-        self._ledger = HistoryLedger(spark, name, where, self.key)
+    def __init__(self, context: SinkContext, mode: Mode, place: SparkPlace) -> None:
+        super().__init__(context, mode, place)
+        self._ledger = HistoryLedger(place.spark, place.name, place.where, self.key)
+        parts = name_parts(place.name, place.name)
+        is_path = len(parts) == 2 and parts[0].lower() == "delta" and "/" in parts[1]
+        self._path = parts[1] if is_path else None
 
-    def load(self) -> None:
+    # ------------------------------------------------------------------------
+    # Finding and creating the table
+
+    def _find_table(self) -> bool:
+        """Also find a table that only its folder has, and enter it in the catalog again.
+
+        Spark's default catalog forgets all tables with the session. A kill between a new table's
+        first commit and its registration has the same effect.
+        """
+        if self._exists(self._name):
+            return True
+        folder = self._find_unregistered_folder()
+        if folder is None:
+            self._ledger = HistoryLedger(self._spark, self._name, self._where, self.key)
+            return False
+        by_path = f"delta.{quoted(folder)}"
+        ledger = HistoryLedger(self._spark, by_path, self._where, self.key)
+        if self.context.observes:
+            self._name = by_path
+            self._ledger = ledger
+        elif self._writer.location:
+            self._spark.catalog.createTable(self._name, folder, "delta")
+        else:
+            self._refuse_foreign_folder(ledger, folder)
+            self._save_without_effect(self._spark.table(by_path).limit(0).write)
+        return True
+
+    def _find_unregistered_folder(self) -> str | None:
+        folder = self._writer.location
+        catalog, *_, table = name_parts(self._name, self._name)
+        if folder is None and catalog == "spark_catalog":
+            folder = f"{find_database_folder(self._spark, self._name)}/{table.lower()}"
+        return folder if folder and self._exists(f"delta.{quoted(folder)}") else None
+
+    def _refuse_foreign_folder(self, ledger: HistoryLedger, folder: str) -> None:
+        """Spark's writer also takes over such a table only in an overwrite."""
+        if self.mode.name == "overwrite":
+            return
+        ledger.load()
+        if ledger.stored is None:
+            reason = f"the catalog lacks it, but its folder {folder} has a Delta table"
+            remedy = (
+                f"To write that table, run CREATE TABLE {self._name} USING delta LOCATION"
+                f" {folder!r}. Otherwise move the folder away."
+            )
+            raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
+
+    def _create(self, no_rows: DataFrame, entry: Entry) -> None:
+        stamp = Stamp(self.key, FIRST_NUMBER + 1, entry)
+        writer = self._build_writer(no_rows, self.given_partitions, stamp)
+        # Unlike CREATE TABLE, `save` accepts a folder that has a stream's checkpoint.
+        if folder := self._path or self._writer.location:
+            writer.mode("errorifexists").save(folder)
+        else:
+            self._save_without_effect(writer)
+
+    def _save_without_effect(self, writer: Any) -> None:
+        """Create or register the table by an overwrite of no rows. CREATE drops `userMetadata`."""
+        writer.options(replaceWhere="false", partitionOverwriteMode="static", mergeSchema="false")
+        writer.saveAsTable(self._name, format="delta", mode="overwrite")
+
+    def _build_writer(self, rows: DataFrame, partitions: Sequence[Partition], stamp: Stamp) -> Any:
+        writer = rows.write.format("delta").partitionBy([field.column for field in partitions])
+        options = {**self._writer.options, **_as_options(stamp)}
+        options.pop("replaceWhere", None)
+        return writer.options(**options, partitionOverwriteMode="static")
+
+    # ------------------------------------------------------------------------
+    # Reading
+
+    def _load_existing(self) -> None:
         """Read the history back to this sink's newest commit."""
         ledger = self._ledger
         ledger.load()
@@ -59,9 +136,30 @@ class DeltaInSpark(SparkTable):
 
     def row_count(self) -> int | None:
         """Count the rows, which Delta does from its statistics."""
-        return int(self._spark.table(self._name).count())
+        return None if self.columns is None else int(self._spark.table(self._name).count())
+
+    def commit_number(self) -> int:
+        """Return the version."""
+        return self._ledger.newest.version
+
+    def history(self) -> Iterator[Commit]:
+        """Read DESCRIBE HISTORY in growing pages."""
+        return self._ledger.describe_commits()
+
+    def partitions(self) -> list[Partition]:
+        """Return the partition columns."""
+        detail = self._spark.sql(f"DESCRIBE DETAIL {self._name}").first()
+        return identity_partitions(detail.partitionColumns)
+
+    def refresh_caches(self, spark: Any) -> None:
+        """Delta renews only the frames that name the table as the write did."""
+        with suppress(Exception):  # managed platforms refuse this call
+            if self.columns is not None:
+                spark.catalog.refreshByPath(self._path or self._ledger.read_location())
 
     def _read_properties(self) -> dict[str, str]:
+        if self.columns is None:
+            return dict(self._writer.options)
         return dict(self._spark.sql(f"SHOW TBLPROPERTIES {self._name}").collect())
 
     def can_alter(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:
@@ -83,6 +181,23 @@ class DeltaInSpark(SparkTable):
                 yield f"Delta's MERGE cannot match rows by {field.name!r}, which is {kind}"
         if _RETENTION in self._read_properties():
             yield f"its property {_RETENTION} would let the ledger expire, so unset that"
+        if self._writer.location and self.columns is not None:
+            self._check_location(self._writer.location)
+
+    def _check_location(self, wanted: str) -> None:
+        """Compare the tables' ids, because a folder has many spellings."""
+        by_path = f"delta.{quoted(wanted)}"
+        found = self._spark.sql(f"DESCRIBE DETAIL {self._name}").first()
+        if (
+            not self._exists(by_path)
+            or self._spark.sql(f"DESCRIBE DETAIL {by_path}").first().id != found.id
+        ):
+            reason = f"it is in {found.location}, but the option path says {wanted}"
+            remedy = "Remove that option, or give the new table another name."
+            raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
+
+    # ------------------------------------------------------------------------
+    # Committing
 
     def _commit(self, held: Held, rows: DataFrame | None, change: Change) -> None:
         ledger = self._ledger
@@ -99,6 +214,8 @@ class DeltaInSpark(SparkTable):
                 "schema.autoMerge.enabled": "false",
             }
             self._merge(self._name, rows, {_SETTING + n: value for n, value in settings.items()})
+        elif change.columns is not None:
+            self._redefine(stamp, rows, change)
         else:
             self._write(stamp, rows, change)
         self.load()
@@ -117,10 +234,16 @@ class DeltaInSpark(SparkTable):
         if self.entry != before:
             raise self._lost_race()
 
+    def _redefine(self, stamp: Stamp, rows: DataFrame | None, change: Change) -> None:
+        writer = self._build_writer(*self._with_new_definition(rows, change), stamp)
+        writer.mode("overwrite").option("overwriteSchema", "true")
+        if self._path:
+            writer.save(self._path)
+        else:
+            writer.saveAsTable(self._name)
+
     def _write(self, stamp: Stamp, rows: DataFrame | None, change: Change) -> None:
-        options = {"txnAppId": self.key, "txnVersion": str(stamp.number)}
-        options["userMetadata"] = stamp.encode()
-        insert = partial(self._insert, self._name, change=change, options=options)
+        insert = partial(self._insert, self._name, change=change, options=_as_options(stamp))
         if rows is None:
             self._ledger.write_nulls(self._spark.range(0), insert)
         else:
@@ -138,6 +261,10 @@ class DeltaInSpark(SparkTable):
             reason = self.explain(error).values["reason"]
             logger.info("The ledger of %s is kept only in its history: %s", self._where, reason)
         super().close()
+
+
+def _as_options(stamp: Stamp) -> dict[str, str]:
+    return {"txnAppId": stamp.key, "txnVersion": str(stamp.number), "userMetadata": stamp.encode()}
 
 
 def _is_widening(old: pyarrow.DataType, wider: pyarrow.DataType) -> bool:

@@ -18,9 +18,11 @@ from typing import Any, NamedTuple
 
 from pyspark.sql import functions
 
+from lake_sink.delta.history import describe_commit
 from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import ATTEMPTS, FIRST_NUMBER, FOLDER, Entry, file_stem, pointer_key
 from lake_sink.spark.rows import text_literal
+from lake_sink.table import Commit
 
 _FIRST_PAGE, _PAGE_GROWTH = 4, 16
 _MICROS = "unix_micros(timestamp) AS micros"
@@ -113,6 +115,13 @@ class HistoryLedger:
         if known.version < 0 and self._copied is None:
             self._copied = self.number  # only a sink that has committed writes a copy
 
+    def describe_commits(self) -> Iterator[Commit]:
+        """Implement `Table.history`."""
+        for commit in self._history():
+            text = commit.userMetadata or ""
+            entry = Stamp.decode(text).entry if text.startswith(_START) else None
+            yield describe_commit(commit.asDict(), entry, self._key)
+
     def _history(self) -> Iterator[Any]:
         """Yield the commits from the newest back. Those behind a gap are not part of the table."""
         size, below = _FIRST_PAGE, None
@@ -195,10 +204,13 @@ class HistoryLedger:
             self._copied = self.number
 
     def _folder(self) -> str:
-        """DESCRIBE DETAIL would read the whole log. A column of the same name comes earlier."""
+        return f"{self.read_location()}/{FOLDER}"
+
+    def read_location(self) -> str:
+        """Return the table's folder."""
+        # DESCRIBE DETAIL would read the whole log. A column of the same name comes earlier.
         rows = self._spark.sql(f"DESCRIBE TABLE EXTENDED {self._name}").collect()
-        location = {row[0]: row[1] for row in rows}["Location"]
-        return f"{location}/{FOLDER}"
+        return str({row[0]: row[1] for row in rows}["Location"])
 
     def _has_reached(self, application: str, number: int) -> bool:
         """Compare a transaction's number, by a write that either fails or is skipped."""

@@ -35,7 +35,9 @@ from lake_sink.delta import stored as delta_stored
 from lake_sink.delta.cleaner import DeltaCleaner
 from lake_sink.delta.features import columns_in, expressions, missing_features
 from lake_sink.delta.files import DeltaFiles, TaskBucket, can_partition, check_partition_values
-from lake_sink.delta.ledger import DeltaLedger, after_restores, is_taken_over
+from lake_sink.delta.history import describe_commit
+from lake_sink.delta.ledger import DeltaLedger, after_restores, entry_in, is_taken_over
+from lake_sink.delta.paths import spell_for_spark
 from lake_sink.delta.schemas import next_schema, without_notes
 from lake_sink.delta.stored import (
     FileReader,
@@ -60,7 +62,7 @@ from lake_sink.rows.evolving import changed_fields, typed_paths
 from lake_sink.rows.merge import merged
 from lake_sink.rows.modes import Mode
 from lake_sink.rows.text_lengths import fit_lengths, has_lengths, is_padded
-from lake_sink.table import Change, Table
+from lake_sink.table import Change, Commit, Partition, Table, identity_partitions
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets.in_tasks import reason_of, try_listing
 from windowlog.access.buckets.object_store import ObjectPlace
@@ -132,7 +134,7 @@ class Delta(Table):
         partition_by: Sequence[str],
         properties: Mapping[str, str],
     ) -> None:
-        super().__init__(context, mode)
+        super().__init__(context, mode, identity_partitions(partition_by))
         self._place = place
         self._partition_by = partition_by
         self._properties = properties
@@ -270,6 +272,22 @@ class Delta(Table):
             table = self._open(table.version(), self._options())
         return self._ledger.entries(table)
 
+    def commit_number(self) -> int:
+        """Return the version."""
+        assert self._table is not None
+        return self._table.version()
+
+    def history(self) -> Iterator[Commit]:
+        """Read the log."""
+        for info in self._table.history() if self._table else ():
+            yield describe_commit(info, entry_in(info), self.key)
+
+    def refresh_caches(self, spark: Any) -> None:
+        """Renew the frames that read the table's folder, also under a name."""
+        for url in spell_for_spark(self._place.url):
+            with suppress(Exception):  # a session without this file system has nothing cached
+                spark.catalog.refreshByPath(url)
+
     def row_count(self) -> int | None:
         """Add up the statistics of the files."""
         if self._table is None:
@@ -404,10 +422,16 @@ class Delta(Table):
             )
             self._move_to(table, version)
 
-    def has_given_partitions(self) -> bool:
-        """Compare the partition columns, ignoring case."""
-        found = self._table.metadata().partition_columns if self._table else self._partition_by
-        return [name.lower() for name in found] == [name.lower() for name in self._partition_by]
+    def can_redefine(self, change: Change) -> bool:
+        """With other partitions, it is enough that no rule refers to a column."""
+        if change.partitions is None:
+            return super().can_redefine(change)
+        return self._takes_plain_files()
+
+    def partitions(self) -> list[Partition]:
+        """Return the partition columns."""
+        assert self._table is not None
+        return identity_partitions(self._table.metadata().partition_columns)
 
     def can_drop(self) -> bool:
         """Read the whole log. A bucket cannot remove it in one step."""
@@ -433,21 +457,23 @@ class Delta(Table):
         return any(delta_stored.physical_name(field) != field.name for field in self.columns or ())
 
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
-        """Check the partition columns, and that the table keeps its transactions."""
+        """Check that the table keeps its transactions."""
         self._require_features()
         about = None if self._table is None else self._table.metadata()
         if _RETENTION in (self._properties if about is None else about.configuration):
             yield f"its property {_RETENTION} would let the ledger expire, so unset that"
+
+    def partition_findings(self, columns: pyarrow.Schema) -> Iterator[str]:
+        """Also check the types, and that a column is left for the data files."""
+        yield from super().partition_findings(columns)
         wanted = [name.lower() for name in self._partition_by]
-        if about is not None and self.columns is not None:
-            if wanted and not self.has_given_partitions():
-                found = about.partition_columns
-                yield f"it is partitioned by {found}, not by {list(self._partition_by)}"
-            return
         for name in self._partition_by:
-            if (field := find_field(columns, name)) is None:
-                yield f"the frame lacks the partition column {name!r}"
-            elif not can_partition(field.type) and field.type not in ("large_string", "null"):
+            field = find_field(columns, name)
+            if (
+                field
+                and not can_partition(field.type)
+                and field.type not in ("large_string", "null")
+            ):
                 kinds = "a string, an integer, a boolean or a date"
                 yield f"the partition column {name!r} is {field.type}, but must be {kinds}"
         if wanted and {name.lower() for name in columns.names} <= set(wanted):
@@ -591,7 +617,8 @@ class Delta(Table):
             schema = next_schema(schema, change.columns)
         has_rows = change.rows is not None or bool(change.files or change.removed)
         is_blind = not change.replaces_all and not (has_rows and self.mode.merges)
-        change = self._as_files(table, change)
+        if change.partitions is None:
+            change = self._as_files(table, change)
         version = table.version() + 1
         entry = self.entry_for(held, version)
         hooks = PostCommitHookProperties(True, False if version % _CLEAN_UP_EVERY else None)
@@ -601,7 +628,9 @@ class Delta(Table):
         }
         self._require_same_table(table)
         save_mode: Any = "overwrite" if change.replaces_all else "append"
-        if change.rows is not None:
+        if change.partitions is not None:
+            self._repartition(table, change.rows, how)
+        elif change.rows is not None:
             self._write_rows(table, change, save_mode, how)
         # A merge that changes no row commits nothing.
         if table.version() < version:
@@ -611,6 +640,32 @@ class Delta(Table):
         self._move_to(table, version)
         self.entry, self.rolled_back = entry, False
         self._ledger.sweep()
+
+    def _repartition(
+        self, table: DeltaTable, rows: pyarrow.Table | None, how: Mapping[str, Any]
+    ) -> None:
+        """Replace all rows with deltalake's writer. Its commit of files keeps the partitions."""
+        columns = self.columns
+        assert columns is not None
+        names = [field.name for name in self._partition_by if (field := find_field(columns, name))]
+        if rows is None:
+            rows = columns.empty_table()
+        else:
+            rows = _short(fit_lengths(conformed(rows, columns), columns))
+        check_partition_values(rows, names)
+        self._call(
+            write_deltalake,
+            table,
+            rows,
+            mode="overwrite",
+            schema_mode="overwrite",
+            partition_by=names,
+            target_file_size=2 * piece_bytes(),
+            writer_properties=_writer_properties(columns),
+            **how,
+        )
+        if self._place.bucket is None:
+            self._sync(sorted(self._file_uris(table)))
 
     def _as_files(self, table: DeltaTable, change: Change) -> Change:
         """Write a change's rows unless only deltalake can, and note the files they replace."""

@@ -1,14 +1,21 @@
-"""Declares `iceberg:CATALOG` as a target of `windowed copy`."""
+"""Declares `iceberg:CATALOG` as a target of `windowed copy` and of `once`."""
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from lake_sink.declaration import LakeTarget, select_shared_options
+from lake_sink.iceberg.writes import translate_iceberg_write
 from windowlog.declarations import Call, CopyRequest, Frames, Location
 from windowlog.declarations.table_targets import (
     WRITE_FLAGS,
     build_write_options,
     name_rejects_table,
 )
+from windowlog.declarations.writes import WriteRequest, WriteTarget
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
 
 
 class IcebergTarget(LakeTarget):
@@ -31,3 +38,7 @@ class IcebergTarget(LakeTarget):
         """Return the sink of a second table in the same catalog."""
         options = {"table": name_rejects_table(target), **select_shared_options(sink_call)}
         return Call(sink_call.function, options=options)
+
+    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        """Return the table that Spark's writer would write."""
+        return translate_iceberg_write(request, frame)

@@ -10,6 +10,7 @@ from itertools import pairwise
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
+from lake_sink.iceberg.commits import SnapshotFacts
 from lake_sink.ledger import KEY, ROWS_IN, Entry
 
 MAX_AGE = "history.expire.max-snapshot-age-ms"
@@ -40,6 +41,14 @@ def _ancestors(metadata: TableMetadata, head_id: int | None) -> Iterator[Snapsho
     while snapshot := by_id.get(head_id):
         yield snapshot
         head_id = snapshot.parent_snapshot_id
+
+
+def list_snapshots(metadata: TableMetadata) -> Iterator[SnapshotFacts]:
+    """Yield the current snapshot and its ancestors."""
+    for snapshot in _ancestors(metadata, metadata.current_snapshot_id):
+        operation = "overwrite" if snapshot.summary is None else snapshot.summary.operation.value
+        number = snapshot.sequence_number or 0
+        yield SnapshotFacts(snapshot.snapshot_id, number, operation, summary(snapshot))
 
 
 def after_rollbacks(metadata: TableMetadata, stored: Entry) -> Entry | None:

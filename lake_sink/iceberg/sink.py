@@ -21,7 +21,7 @@ from lake_sink.sink import (
     required_session,
     text_properties,
 )
-from lake_sink.table import Table
+from lake_sink.table import Partition, Table
 from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S
 from windowlog.access.local_paths import expand_table_path
@@ -51,7 +51,7 @@ class IcebergSink(LakeSink, WritesFiles):
     Args:
         catalog: A dict of pyiceberg's catalog properties, the name of a catalog in pyiceberg's
             configuration, or a loaded catalog. A dict's "name" is "default" if it has none.
-            Default: the Spark session's catalogs, in which the table must exist.
+            Default: the Spark session's catalogs.
         table: The name with its namespace, such as "shop.orders". Without `catalog`, it is the name
             in Spark's SQL, such as "lake.shop.orders".
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, "accumulate"
@@ -125,9 +125,7 @@ class IcebergSink(LakeSink, WritesFiles):
     ) -> None:
         self._parts = name_parts(table, "lake.shop.orders") if catalog is None else ()
         if self._parts:
-            refuse_for_named_table(
-                partition_by=partition_by, properties=properties, keep_snapshots=keep_snapshots
-            )
+            refuse_for_named_table(properties=properties, keep_snapshots=keep_snapshots)
         else:
             _check_table(table)
         if keep_snapshots is not None and (type(keep_snapshots) is not int or keep_snapshots < 1):
@@ -186,10 +184,11 @@ class IcebergSink(LakeSink, WritesFiles):
         if self._parts:
             spark = required_session(context, self._where)
             from lake_sink.iceberg.spark import IcebergInSpark
-            from lake_sink.spark.table import qualified
+            from lake_sink.spark.table import SparkPlace, qualified
 
             name = qualified(spark, self._parts)
-            return IcebergInSpark(context, self._mode, spark, name, self._where)
+            place = SparkPlace(spark, name, self._where, self._partition_by, self._options.writer)
+            return IcebergInSpark(context, self._mode, place)
         require(self._where, "pyiceberg", extra="iceberg")
         from lake_sink.iceberg.catalog import open_catalog
         from lake_sink.iceberg.table import Iceberg, Settings
@@ -204,9 +203,12 @@ class IcebergSink(LakeSink, WritesFiles):
 
     def _in_spark(self, context: SinkContext, spark: Any, cause: NeedsSpark) -> Table | None:
         from lake_sink.iceberg.spark import IcebergInSpark, find_table
+        from lake_sink.spark.table import SparkPlace
 
         name = find_table(spark, self._table, str(cause.values.get("uuid")))
-        return IcebergInSpark(context, self._mode, spark, name, self._where) if name else None
+        if name is None:
+            return None
+        return IcebergInSpark(context, self._mode, SparkPlace(spark, name, self._where))
 
 
 def _check_table(table: object) -> None:
@@ -230,16 +232,16 @@ def _checked_catalog(catalog: Any) -> dict[str, str] | Catalog:
     raise BadArgument(argument="catalog", value=shown_place(catalog), allowed=allowed)
 
 
-def _partition(text: str) -> tuple[str, str]:
+def _partition(text: str) -> Partition:
     """Return Iceberg's name of the transform, and its column."""
     if found := _BY_TIME.fullmatch(text):
-        return found[1].lower(), found[2]
+        return Partition(found[1].lower(), found[2])
     if found := _BY_NUMBER.fullmatch(text):
-        return f"{found[1].lower()}[{found[2]}]", found[3]
+        return Partition(f"{found[1].lower()}[{found[2]}]", found[3])
     if "(" in text:
         allowed = (
             "Write a column, year(COLUMN), month(COLUMN), day(COLUMN), hour(COLUMN), "
             "bucket(N, COLUMN) or truncate(N, COLUMN)"
         )
         raise BadArgument(argument="partition_by", value=text, allowed=allowed)
-    return "identity", text
+    return Partition("identity", text)

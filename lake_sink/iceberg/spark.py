@@ -9,19 +9,21 @@ from __future__ import annotations
 
 import re
 import uuid
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
 import pyarrow
-from pyspark.sql import DataFrame, SparkSession
+from pyspark.sql import DataFrame
 from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
 from lake_sink.errors import LongHistory, TableUnsuitable
-from lake_sink.ledger import KEY, ROWS_IN, Entry, file_stem
+from lake_sink.iceberg.commits import SnapshotFacts, describe_commits
+from lake_sink.ledger import BATCH_JOB, KEY, ROWS_IN, Entry, file_stem
 from lake_sink.rows.modes import Mode
-from lake_sink.spark.table import SparkTable
-from lake_sink.table import Change
+from lake_sink.spark.table import SparkPlace, SparkTable
+from lake_sink.table import Change, Commit, Partition
 from windowlog.contracts import SinkContext
 from windowlog.errors import warn
 from windowlog.spark.casts import quoted
@@ -30,18 +32,26 @@ from windowlog.wiring import Held
 
 # The sink's next commit drops the branch of a killed driver. Without one, maintenance does.
 _BRANCH_AGE_MAX_MS = 7 * 24 * 3600 * 1000
+_IN_SUMMARY = "snapshot-property."
+
+
+def list_names(spark: Any, table: str, kind: str = "") -> list[str]:
+    """Return the table's name in each catalog of the session whose class has `kind` in its name."""
+    return [
+        ".".join(map(quoted, [catalog[1], *table.split(".")]))
+        for row in spark.sql("SET").collect()
+        if (catalog := re.fullmatch(r"spark\.sql\.catalog\.([^.]+)", row.key)) and kind in row.value
+    ]
 
 
 def find_table(spark: Any, table: str, table_uuid: str) -> str | None:
     """Return the name under which one of the session's catalogs has this very table."""
     if is_connect(spark):
         return None
-    for row in spark.sql("SET").collect():
-        if catalog := re.fullmatch(r"spark\.sql\.catalog\.([^.]+)", row.key):
-            name = ".".join(map(quoted, [catalog[1], *table.split(".")]))
-            with suppress(Exception):  # it is another kind of catalog, or lacks the table
-                if _load(spark, name).operations().current().uuid() == table_uuid:
-                    return name
+    for name in list_names(spark, table):
+        with suppress(Exception):  # it is another kind of catalog, or lacks the table
+            if _load(spark, name).operations().current().uuid() == table_uuid:
+                return name
     return None
 
 
@@ -56,14 +66,14 @@ def _load(spark: Any, name: str) -> Any:
 class IcebergInSpark(SparkTable):
     """An Iceberg table of any format version that the session's jars can write."""
 
-    def __init__(
-        self, context: SinkContext, mode: Mode, spark: SparkSession, name: str, where: str
-    ) -> None:
-        super().__init__(context, mode, spark, name, where)
-        if is_connect(spark):
+    smallest_integer_bits = 32
+
+    def __init__(self, context: SinkContext, mode: Mode, place: SparkPlace) -> None:
+        super().__init__(context, mode, place)
+        if is_connect(place.spark):
             reason = "Spark Connect cannot commit Iceberg's rows and the ledger in one step"
             remedy = "Use a classic session, or pass a catalog so that pyiceberg writes the table."
-            raise TableUnsuitable(table=where, reason=reason, remedy=remedy)
+            raise TableUnsuitable(table=place.where, reason=reason, remedy=remedy)
         self._prefix = f"windowed_{file_stem(self.key)[:16]}_"
         self._table: Any = None
         self._metadata: Any = None
@@ -74,10 +84,10 @@ class IcebergInSpark(SparkTable):
     # ------------------------------------------------------------------------
     # Reading
 
-    def load(self) -> None:
+    def _load_existing(self) -> None:
         """Read the table's current metadata from the session's catalog."""
-        self._spark.table(self._name)  # this names a missing table or catalog best
         self._table = _load(self._spark, self._name)
+        self._refuse_branch()
         self._metadata = metadata = self._table.operations().current()
         self.version = metadata.metadataFileLocation()
         text = metadata.properties().get(self.key)
@@ -92,6 +102,14 @@ class IcebergInSpark(SparkTable):
         self.has_gap = self.entry is stored  # no snapshot has a copy of it
         self._read_columns()
         self.layout = metadata.uuid(), self.layout
+
+    def _refuse_branch(self) -> None:
+        """Iceberg reads TABLE.branch_NAME as a branch, unless a table has that very name."""
+        suffix = re.search(r"\.`(branch_[^`]+)`$", self._name)
+        if suffix and not self._table.name().lower().endswith(suffix[1].lower()):
+            reason = "it names a branch, and the sink writes only the branch main"
+            remedy = f"Remove .{suffix[1]} from the name, or keep Spark's writer."
+            raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
 
     def _after_rollbacks(self, stored: Entry, by_rows: Mapping[Any, Any]) -> Entry | None:
         """Return the newest entry whose rows are still there. A rollback keeps the properties."""
@@ -112,26 +130,126 @@ class IcebergInSpark(SparkTable):
 
     def entries(self) -> Iterator[Entry]:
         """Yield the ledger entries of all sinks."""
-        properties = self._metadata.properties()
+        properties = self._read_properties()
         return (Entry.decode(properties[key]) for key in properties if KEY.fullmatch(key))
+
+    def _read_properties(self) -> Any:
+        return {} if self.columns is None else self._metadata.properties()
+
+    def commit_number(self) -> int:
+        """Return the number of the current snapshot."""
+        return next(self.history()).number
+
+    def history(self) -> Iterator[Commit]:
+        """Follow the parents of the current snapshot."""
+        return describe_commits(self._list_snapshots(), self.key)
+
+    def _list_snapshots(self) -> Iterator[SnapshotFacts]:
+        snapshot = self._metadata.currentSnapshot()
+        while snapshot is not None:
+            # Format version 1 has no sequence numbers.
+            number = snapshot.sequenceNumber() or snapshot.timestampMillis()
+            summary = snapshot.summary() or {}
+            yield SnapshotFacts(snapshot.snapshotId(), number, snapshot.operation(), summary)
+            parent = snapshot.parentId()
+            snapshot = None if parent is None else self._metadata.snapshot(parent)
 
     def row_count(self) -> int | None:
         """Return the total in the current snapshot's summary."""
-        snapshot = self._metadata.currentSnapshot()
+        snapshot = None if self.columns is None else self._metadata.currentSnapshot()
         total = None if snapshot is None else snapshot.summary().get("total-records")
         return None if total is None else int(total)
 
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Check that the session does not divert writes for an audit."""
-        if str(self._metadata.properties().get("write.wap.enabled")).lower() == "true":
+        if str(self._read_properties().get("write.wap.enabled")).lower() == "true":
             for name in ("spark.wap.id", "spark.wap.branch"):
                 if session_setting(self._spark, name):
                     yield f"the session's setting {name} would divert the rows, so unset that"
 
     # ------------------------------------------------------------------------
+    # Defining the table
+
+    def partitions(self) -> list[Partition]:
+        """Return the partition fields. Format version 1 keeps a dropped one as void."""
+        schema = self._metadata.schema()
+        fields = [
+            Partition(field.transform().toString(), schema.findColumnName(field.sourceId()))
+            for field in self._metadata.spec().fields()
+        ]
+        return [field for field in fields if field.transform != "void"]
+
+    def limit_overwrite(self, mode: Mode, partitions: Sequence[Partition]) -> Mode:
+        """Allow for the cases in which the partition columns do not tell which rows go."""
+        if partitions:
+            # The files of an earlier partitioning stay.
+            is_unknown = self.columns is not None and len(self._metadata.specs()) > 1
+        else:
+            # With this option, a frame without rows replaces nothing.
+            is_unknown = "overwrite-mode" in map(str.lower, self._writer.options)
+        if is_unknown:
+            return replace(mode, scope=("Iceberg's partitions",))
+        return super().limit_overwrite(mode, partitions)
+
+    def _create(self, no_rows: DataFrame, entry: Entry) -> None:
+        self._build_writer(no_rows, self.given_partitions, replace(entry, version=1)).create()
+
+    def can_redefine(self, change: Change) -> bool:
+        """Accept a batch job, in which an overwrite that has lost a race is repeated anyway.
+
+        REPLACE TABLE has no condition, so it would not fence the driver of a pipeline or stream.
+        Unless the user has asked for it, it must not drop a sort order, a comment or a rule.
+        """
+        is_batch_job = self.held is not None and BATCH_JOB in self.held.positions
+        is_sorted = self._metadata.sortOrder().isSorted()
+        return (
+            is_batch_job
+            and super().can_redefine(change)
+            and (self._writer.redefines or not is_sorted)
+        )
+
+    def _redefine(self, held: Held, rows: DataFrame | None, change: Change) -> None:
+        entry = self.entry_for(held, self._metadata.nextSequenceNumber())
+        self._build_writer(*self._with_new_definition(rows, change), entry).replace()
+
+    def _build_writer(self, rows: DataFrame, partitions: Sequence[Partition], entry: Entry) -> Any:
+        """Return a writer that commits the table's definition, its rows and the entry together."""
+        writer = rows.writeTo(self._name).using("iceberg").options(**self._writer.options)
+        writer.tableProperty(self.key, entry.encode()).option(
+            _IN_SUMMARY + self.key, entry.encode()
+        )
+        if self._writer.location:
+            writer.tableProperty("location", self._writer.location)
+        if "comment" in self._writer.options:
+            writer.tableProperty("comment", self._writer.options["comment"])
+        return writer.partitionedBy(*map(_as_column, partitions)) if partitions else writer
+
+    def partition_findings(self, columns: pyarrow.Schema) -> Iterator[str]:
+        """Also refuse the transform that Spark's writer lacks."""
+        yield from super().partition_findings(columns)
+        for partition in self.given_partitions:
+            if partition.transform.startswith("truncate"):
+                yield f"only CREATE TABLE or ALTER TABLE can partition it by {partition}"
+
+    # ------------------------------------------------------------------------
     # Committing
 
     def _commit(self, held: Held, rows: DataFrame | None, change: Change) -> None:
+        if change.columns is None:
+            self._commit_through_branch(held, rows, change)
+        else:
+            self._redefine(held, rows, change)
+        self.load()
+        self._spark.catalog.refreshTable(self._name)
+        if (count := len(self._metadata.snapshots())) >= LongHistory.FROM and not self._has_warned:
+            self._has_warned = True
+            warn(LongHistory.of(self._where, count))
+
+    def _commit_through_branch(self, held: Held, rows: DataFrame | None, change: Change) -> None:
+        if self.held is not None and self._metadata.currentSnapshot() is None:
+            # Someone has created the table after the early entry, and a branch needs a snapshot.
+            self._publish(self.held, None)
+            raise self._lost_race()
         snapshot, before = None, self.entry
         if rows is None and change.replaces_all:
             rows = self._spark.createDataFrame([], self._types)
@@ -145,11 +263,6 @@ class IcebergInSpark(SparkTable):
                 raise self._lost_race()
         self._publish(held, snapshot)
         self._written = None
-        self.load()
-        self._spark.catalog.refreshTable(self._name)
-        if (count := len(self._metadata.snapshots())) >= LongHistory.FROM and not self._has_warned:
-            self._has_warned = True
-            warn(LongHistory.of(self._where, count))
 
     def _still_valid(self, change: Change) -> Any:
         """Return the change's snapshot, unless it rests on rows that have changed since."""
@@ -210,6 +323,10 @@ class IcebergInSpark(SparkTable):
             # This fast-forwards if it can, and otherwise appends the snapshot's files again.
             transaction.manageSnapshots().cherrypick(snapshot.snapshotId()).commit()
             summary[ROWS_IN] = str(transaction.currentMetadata().currentSnapshot().snapshotId())
+            # Readers look for the user's properties in the newest snapshot.
+            for name, value in self._writer.options.items():
+                if name.startswith(_IN_SUMMARY):
+                    summary[name.removeprefix(_IN_SUMMARY).lower()] = value
         if branches := [name for name in base.refs() if name.startswith(self._prefix)]:
             refs = transaction.manageSnapshots()
             for name in branches:
@@ -229,3 +346,13 @@ class IcebergInSpark(SparkTable):
         actions = self._spark._jvm.org.apache.iceberg.spark.actions.SparkActions
         actions.get(self._spark._jsparkSession).rewriteDataFiles(self._table).execute()
         self._spark.catalog.refreshTable(self._name)
+
+
+def _as_column(partition: Partition) -> Any:
+    """Return a partition field for `partitionedBy`. Spark 4 has moved these functions."""
+    functions: Any = getattr(F, "partitioning", F)
+    column = F.col(quoted(partition.column))
+    transform, _, number = partition.transform.removesuffix("]").partition("[")
+    if transform == "bucket":
+        return functions.bucket(int(number), column)
+    return column if transform == "identity" else getattr(functions, f"{transform}s")(column)

@@ -33,6 +33,7 @@ from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUns
 from lake_sink.iceberg import history
 from lake_sink.iceberg.catalog import ask_catalog, undoing_failed_commits
 from lake_sink.iceberg.cleaner import IcebergCleaner
+from lake_sink.iceberg.commits import describe_commits
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
 from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
@@ -43,7 +44,7 @@ from lake_sink.marks import Mark
 from lake_sink.rows.columns import as_in_table, find_field, stored_type
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
-from lake_sink.table import Change, Table
+from lake_sink.table import Change, Commit, Partition, Table
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets import object_store
 from windowlog.access.folders import forget_folder, remember_folder
@@ -96,10 +97,10 @@ _TOKEN_REFUSED = (
 
 @dataclass(frozen=True)
 class Settings:
-    """The arguments of IcebergSink. A partition field is a transform and a column."""
+    """The arguments of IcebergSink."""
 
     table: str
-    partition_by: Sequence[tuple[str, str]]
+    partition_by: Sequence[Partition]
     properties: Mapping[str, str]
     keep_snapshots: int | None
 
@@ -118,7 +119,7 @@ class Iceberg(Table):
         *,
         owns_catalog: bool,
     ) -> None:
-        super().__init__(context, mode)
+        super().__init__(context, mode, settings.partition_by)
         self._settings = settings
         self._name = f"Iceberg table {settings.table}"
         self._connect: Callable[[], Catalog] = lambda: undoing_failed_commits(connect())
@@ -131,6 +132,7 @@ class Iceberg(Table):
         self._io_properties: dict[str, Any] = {}
         self._login: dict[str, Any] = {}
         self._connected_at = self._seen_at = self._renew_at = 0.0
+        self._names_in_spark: list[str] | None = None
         self._was_refused = self._has_warned = False
 
     @property
@@ -231,6 +233,25 @@ class Iceberg(Table):
         properties = {} if self._table is None else self._table.properties
         return (Entry.decode(properties[k]) for k in filter(KEY.fullmatch, properties))
 
+    def commit_number(self) -> int:
+        """Return the sequence number of the current snapshot."""
+        return next(self.history()).number
+
+    def history(self) -> Iterator[Commit]:
+        """Follow the parents of the current snapshot."""
+        return describe_commits(history.list_snapshots(self._loaded.metadata), self.key)
+
+    def refresh_caches(self, spark: Any) -> None:
+        """Renew the table in each of the session's Iceberg catalogs that has its name."""
+        from lake_sink.iceberg.spark import list_names
+
+        with suppress(Exception):  # a session that has stopped has nothing cached
+            if self._names_in_spark is None:
+                self._names_in_spark = list_names(spark, self._settings.table, kind="iceberg")
+        for name in self._names_in_spark or ():
+            with suppress(Exception):  # this catalog lacks the table
+                spark.catalog.refreshTable(name)
+
     def row_count(self) -> int | None:
         """Return the total in the current snapshot's summary."""
         snapshot = self._table and self._table.current_snapshot()
@@ -258,12 +279,25 @@ class Iceberg(Table):
             self._create_empty()
         transaction = self._loaded.transaction()
         transaction.update_schema().union_by_name(columns).commit()
-        with transaction.update_spec() as spec:
-            for transform, name in self._settings.partition_by:
-                field = find_field(columns, name)
-                assert field is not None
-                spec.add_field(field.name, transforms.parse_transform(transform))
+        self._update_partitions(transaction, columns).commit()
         self._change_in_catalog(transaction.commit_transaction)
+
+    def _update_partitions(self, transaction: Any, columns: pyarrow.Schema) -> Any:
+        """Return the update that leaves only the given partition fields."""
+        spec = transaction.update_spec()
+        wanted = []
+        for transform, name in self.given_partitions:
+            field = find_field(columns, name)
+            assert field is not None
+            wanted.append(Partition(transform, field.name))
+        found = self.partitions()
+        for stored, partition in zip(self._loaded.spec().fields, found, strict=True):
+            if partition not in wanted:
+                spec.remove_field(stored.name)
+        for partition in wanted:
+            if partition not in found:
+                spec.add_field(partition.column, transforms.parse_transform(partition.transform))
+        return spec
 
     def _change_in_catalog(self, change: Callable[..., object], *arguments: object) -> None:
         """After a failure, the table must be loaded again: an abandoned call may still move it."""
@@ -328,21 +362,26 @@ class Iceberg(Table):
             schema_id=max(each.schema_id for each in metadata.schemas) + 1,
             identifier_field_ids=metadata.schema().identifier_field_ids,
         )
+        if schema == metadata.schema():
+            return ()
         return (
             update.AddSchemaUpdate.model_validate({"schema": schema}),
             update.SetCurrentSchemaUpdate.model_validate({"schema-id": -1}),
         )
 
-    def _partitions(self) -> tuple[list[str], list[str]]:
-        """Return the table's partition fields, and those that the sink was given."""
-        schema, fields = self._loaded.schema(), self._loaded.spec().fields
-        found = [f"{f.transform}({schema.find_column_name(f.source_id)})".lower() for f in fields]
-        return found, [f"{how}({name.lower()})" for how, name in self._settings.partition_by]
+    def partitions(self) -> list[Partition]:
+        """Return the fields of the current partitioning."""
+        schema = self._loaded.schema()
+        return [
+            Partition(str(field.transform), str(schema.find_column_name(field.source_id)))
+            for field in self._loaded.spec().fields
+        ]
 
-    def has_given_partitions(self) -> bool:
-        """A table without columns gets its partition fields with them."""
-        found, wanted = ([], []) if self.columns is None else self._partitions()
-        return found == wanted
+    def limit_overwrite(self, mode: Mode, partitions: Sequence[Partition]) -> Mode:
+        """Leave the partitions of a transform to Spark."""
+        if any(partition.transform != "identity" for partition in partitions):
+            raise needs_spark(self._loaded, "a dynamic overwrite must follow its transforms")
+        return super().limit_overwrite(mode, partitions)
 
     def can_drop(self) -> bool:
         """Look at the totals of all snapshots."""
@@ -357,21 +396,22 @@ class Iceberg(Table):
         self._change_in_catalog(self._loaded.catalog.purge_table, self._loaded.name())
 
     def findings(self, columns: pyarrow.Schema) -> Iterator[str]:
-        """Check the partition fields, and that no column would get NULL in place of its default."""
+        """Check that no column would get NULL in place of its default."""
         if self.columns is not None:
-            schema, (found, wanted) = self._loaded.schema(), self._partitions()
+            schema = self._loaded.schema()
             for name in _lacking_defaults(schema.as_struct(), pyarrow.struct(columns)):
                 raise needs_spark(self._loaded, f"the frame lacks {name!r}, which has a default")
             for ours, theirs in zip(columns, as_in_table(columns, self.columns), strict=True):
                 if ours.type == pyarrow.string() and "uuid" in str(theirs.type):
                     raise needs_spark(self._loaded, f"the uuid column {ours.name!r} is given text")
-            if wanted and wanted != found:
-                yield f"it is partitioned by {found}, not by {wanted}"
-            return
-        for how, name in self._settings.partition_by:
-            if (field := find_field(columns, name)) is None:
-                yield f"the frame lacks the partition column {name!r}"
-            elif not _can_partition(how, field):
+        return iter(())
+
+    def partition_findings(self, columns: pyarrow.Schema) -> Iterator[str]:
+        """Also check that each transform suits its column."""
+        yield from super().partition_findings(columns)
+        for how, name in self.given_partitions:
+            field = find_field(columns, name)
+            if field and not _can_partition(how, field):
                 yield f"the partition transform {how} does not suit {name!r} of type {field.type}"
 
     # ------------------------------------------------------------------------
@@ -460,6 +500,10 @@ class Iceberg(Table):
             table.metadata = update.update_table_metadata(metadata, retyping)
             self.columns, self.layout = change.columns, None
         try:
+            if change.partitions is not None:
+                updates, _ = self._update_partitions(table.transaction(), change.columns)._commit()
+                table.metadata = update.update_table_metadata(table.metadata, updates)
+                retyping += updates
             snapshot = self._snapshot(change).write(ledger)
         finally:
             table.metadata = metadata

@@ -29,7 +29,11 @@ from windowlog.rows.spill import Spill
 
 @dataclass(frozen=True, slots=True)
 class Mode:
-    """A mode with its columns. `order_by` and `delete` have at most one."""
+    """A mode with its columns. `order_by` and `delete` have at most one.
+
+    An overwrite has a `scope` if Spark chooses the rows to replace. It names the partition columns,
+    or describes those rows in other words.
+    """
 
     name: str
     key: tuple[str, ...] = ()
@@ -39,6 +43,7 @@ class Mode:
     by: tuple[str, ...] = ()
     allow_empty: bool = False
     insert_only: tuple[str, ...] = ()
+    scope: tuple[str, ...] = ()
 
     @classmethod
     def from_arguments(cls, sink: str, given: str | WriteMode, **options: object) -> Mode:
@@ -66,10 +71,15 @@ class Mode:
             order_by=next(iter(self.order_by), None),
             delete=next(iter(self.delete), None),
             combine=tuple((column, "sum") for column in self.add),
-            by=self.by,
+            by=self.by or self.scope,
             allow_empty=self.allow_empty,
             insert_only=self.insert_only,
         )
+
+    @property
+    def replaces_all(self) -> bool:
+        """Whether each window replaces all rows of the table."""
+        return self.as_write_mode().replaces_all
 
     @property
     def merges(self) -> bool:

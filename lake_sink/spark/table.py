@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import dataclasses
 import re
 import uuid
 from abc import abstractmethod
@@ -15,13 +16,16 @@ from pyspark.sql import DataFrame, SparkSession, types
 from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
 from lake_sink.errors import TableUnavailable, TableUnsuitable
+from lake_sink.ledger import Entry
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.evolving import has_more_digits
 from lake_sink.rows.modes import Mode
 from lake_sink.sink import name_parts
 from lake_sink.spark import rows as spark_rows
-from lake_sink.table import Change, Table
+from lake_sink.spark.early_entry import EarlyEntry
+from lake_sink.table import Change, Partition, Table
 from lake_sink.tasks import marked_error
+from lake_sink.writer_settings import WriterSettings
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
 from windowlog.errors import KitError
@@ -42,6 +46,7 @@ from windowlog.wiring import Held
 # Spark's and the formats' conditions for a row that breaks a rule of the table.
 _BROKEN_RULE = re.compile(
     r"\[(DELTA_NOT_NULL_CONSTRAINT_VIOLATED|DELTA_VIOLATE_CONSTRAINT\w*|NOT_NULL_ASSERT_VIOLATION"
+    r"|DELTA_REPLACE_WHERE_MISMATCH[.\w]*"
     r"|DELTA_EXCEED_CHAR_VARCHAR_LIMIT|EXCEED_LIMIT_LENGTH|DELTA_MISSING_NOT_NULL_COLUMN_VALUE)\]"
     r".*(\n - .*)*|Null value appeared in non-nullable field.*"
 )
@@ -51,42 +56,81 @@ _PASSING = re.compile(
     r"|ServiceUnavailableException|ServiceFailureException|UncheckedSQLException"
     r"|ConnectException|SocketTimeoutException|SocketException|UnknownHostException"
 )
-_MISSING = re.compile("TABLE_OR_VIEW_NOT_FOUND|NoSuchTableException|DELTA_MISSING_DELTA_TABLE")
+_MISSING = re.compile(
+    "TABLE_OR_VIEW_NOT_FOUND|NoSuchTableException|DELTA_MISSING_DELTA_TABLE"
+    "|PATH_DOES_NOT_EXIST|PATH_NOT_FOUND|DELTA_TABLE_NOT_FOUND"
+)
 _REASON_CHARS_MAX = 600
 
 
-class SparkTable(Table):
-    """An existing table that a session reads and writes.
+@dataclasses.dataclass(frozen=True)
+class SparkPlace:
+    """A table of a session, and how it is created and written.
 
-    Args:
+    Attributes:
         name: The table in Spark's SQL, quoted.
         where: Its name in messages.
     """
+
+    spark: SparkSession
+    name: str
+    where: str
+    partitions: Sequence[Partition] = ()
+    writer: WriterSettings = dataclasses.field(default_factory=WriterSettings)
+
+
+class SparkTable(Table):
+    """A table that a session reads and writes. The commit that creates it has the first entry."""
 
     writes_frames = True
     # A MERGE reads its source twice, and would double a key if the two readings differed.
     stores_merge_source: ClassVar[bool] = False
 
-    def __init__(
-        self, context: SinkContext, mode: Mode, spark: SparkSession, name: str, where: str
-    ) -> None:
-        super().__init__(context, mode)
-        self._spark: Any = spark
-        self._name, self._where = name, where
+    def __init__(self, context: SinkContext, mode: Mode, place: SparkPlace) -> None:
+        super().__init__(context, mode, place.partitions)
+        self._spark: Any = place.spark
+        self._name = place.name
+        self._where = place.where
+        self._writer = place.writer
+        self._early = EarlyEntry(context, self.key)
         self._types = types.StructType()
         self._own_session: Any = None
 
     # ------------------------------------------------------------------------
     # Reading
 
-    def may_exist(self) -> bool:
-        """Ask the session's catalogs."""
+    def load(self) -> None:
+        """Read the table if it exists. Until it has an entry, the early one counts."""
+        if not self._find_table():
+            self.columns = self.layout = self.in_doubt = None
+            self.rolled_back = self.has_gap = False
+            self.version = self.entry = self._early.read()
+            return
+        self._load_existing()
+        if self.entry is None and not self.rolled_back:
+            self.entry = self._early.read()
+            self.has_gap = False
+        elif not self.context.observes:
+            self._early.discard()
+
+    @abstractmethod
+    def _load_existing(self) -> None:
+        """Read the version, the entry and the columns."""
+
+    def _find_table(self) -> bool:
+        return self._exists(self._name)
+
+    def _exists(self, name: str) -> bool:
         try:
-            return self._spark.table(self._name).schema is not None
+            return self._spark.table(name).schema is not None
         except Exception as error:
             if _MISSING.search(str(error)):
                 return False
             raise
+
+    def has_rows(self) -> bool:
+        """Ask for one row, because `read` would bring all of them to the driver."""
+        return self.columns is not None and not self._spark.table(self._name).isEmpty()
 
     def read(self, names: Sequence[str], keys: pyarrow.Table | None) -> Iterator[pyarrow.Table]:
         """Have the executors find the rows, which then wait on the driver's disk."""
@@ -110,8 +154,41 @@ class SparkTable(Table):
         self.layout = self._types
 
     def create(self, columns: pyarrow.Schema) -> None:
-        """Give a table without columns its first ones."""
-        self.alter(columns)
+        """Create the table together with the entry, so that a retry knows it for its own."""
+        assert self.entry is not None, "adopt comes before prepare"
+        self._create(self._no_rows(columns), self.entry)
+
+    @abstractmethod
+    def _create(self, no_rows: DataFrame, entry: Entry) -> None:
+        """Create the table with this frame's columns. Leave the rows of a rival's table alone."""
+
+    def _no_rows(self, columns: pyarrow.Schema) -> Any:
+        """Return an empty frame. A column that the user's frame has keeps its comment or length."""
+        given = {field.name: field for field in self._writer.fields}
+        fields = []
+        for field in spark_schema(columns):
+            own = given.get(field.name, field)
+            kind = re.sub(r" collate \w+", "", own.dataType.simpleString())
+            fields.append(own if kind == field.dataType.simpleString() else field)
+        return self._spark.createDataFrame([], to_nullable(types.StructType(fields))).limit(0)
+
+    def _with_new_definition(
+        self, rows: DataFrame | None, change: Change
+    ) -> tuple[DataFrame, Sequence[Partition]]:
+        """Return the rows with all columns of an overwrite that has its own, and the partitions."""
+        shaped = self._no_rows(change.columns)
+        if rows is not None:
+            shaped = shaped.unionByName(rows, allowMissingColumns=True)
+        return shaped, self.partitions() if change.partitions is None else change.partitions
+
+    def can_redefine(self, change: Change) -> bool:
+        """Unless the user has asked for that, no column may lose its comment, default or rule."""
+        is_plain = all(field.nullable and not field.metadata for field in self._types)
+        return self._writer.redefines or is_plain
+
+    def limit_overwrite(self, mode: Mode, partitions: Sequence[Partition]) -> Mode:
+        """Let Spark find the partitions, which needs no merge."""
+        return dataclasses.replace(mode, scope=tuple(map(str, partitions)))
 
     def alter(self, columns: pyarrow.Schema) -> None:
         """Run ALTER TABLE for each difference."""
@@ -143,14 +220,13 @@ class SparkTable(Table):
     def discard(self, files: Sequence[Any]) -> None:
         """Do nothing. Spark drops the staged rows when no frame refers to them."""
 
-    def staged(self, frame: Any, schema: pyarrow.Schema) -> Change:
+    def staged(self, frame: Any, schema: pyarrow.Schema, columns: pyarrow.Schema) -> Change:
         """Compute the rows now, unless nothing can happen between this step and the commit.
 
         A pipeline verifies what it has read, and other sinks commit, before this sink does. A cache
         would not do: Spark computes it again after a write to any table that the frame reads.
         """
-        assert self.columns is not None
-        rows = spark_rows.checked(frame, schema, self.mode, self.columns)
+        rows = spark_rows.checked(frame, schema, self.mode, columns)
         is_alone = self.context.is_sole and not self.context.inputs
         is_read_once = not self.mode.merges or self.stores_merge_source
         if is_alone and is_read_once and self.mode.name != "overwrite":
@@ -165,6 +241,10 @@ class SparkTable(Table):
 
     def commit(self, held: Held, change: Change) -> None:
         """Commit, and read the table again."""
+        if self.columns is None:
+            self._early.write(self.entry_for(held, 0))
+            self.version = self.entry = self._early.read()
+            return
         rows = change.frame if change.rows is None else self._frame(change.rows)
         with self._explaining():
             self._commit(held, rows, change)
@@ -178,9 +258,16 @@ class SparkTable(Table):
     ) -> None:
         # The session may be set to add columns, or to replace only some partitions.
         exact = {"mergeSchema": "false", "partitionOverwriteMode": "static"}
-        writer = rows.writeTo(table).options(**exact, **options)
-        if change.replaces_all:
+        writer = rows.writeTo(table).options(**exact)
+        # The user's options must not apply to a commit that only moves the ledger.
+        is_window = change.frame is not None
+        if is_window:
+            writer.options(**self._writer.options)
+        writer.options(**options)
+        if change.replaces_all or (is_window and self._writer.overwrites == "condition"):
             writer.overwrite(F.lit(True))
+        elif is_window and self.mode.scope:
+            writer.option("partitionOverwriteMode", "dynamic").overwritePartitions()
         else:
             writer.append()
 
@@ -248,7 +335,7 @@ class SparkTable(Table):
         remedy = "Check that this session has the format's jars, and may write the table."
         if _MISSING.search(text):
             reason = "the Spark session finds no such table"
-            remedy = "Check its name and the session's catalogs, or create it with CREATE TABLE."
+            remedy = "Check its name and the session's catalogs."
         elif "DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL" in text:
             remedy = (
                 "Set the table's property delta.enableTypeWidening to true, which all its readers"

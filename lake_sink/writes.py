@@ -1,0 +1,90 @@
+"""What Delta and Iceberg tables share as targets of `windowed.once`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import closing
+from copy import copy
+from typing import TYPE_CHECKING, Any
+
+from lake_sink.sink import LakeSink
+from windowlog.arguments import check_choice
+from windowlog.contracts import SinkContext
+from windowlog.declarations.writes import NotHonoured, WriteRequest, WriteTarget
+from windowlog.rows.modes import WriteMode, append, overwrite
+from windowlog.spark.sessions import session_setting
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+# Ledgers store this name. Each table has a ledger of its own, so one name serves all tables.
+_SINK_NAME = "table"
+
+
+class LakeWrite(WriteTarget):
+    """A Delta or Iceberg table. Its sink is only copied, and never opened itself."""
+
+    def __init__(self, label: str, sink: LakeSink) -> None:
+        self._label = label
+        self._sink = sink
+
+    @property
+    def label(self) -> str:
+        """The table's name or path."""
+        return self._label
+
+    def build_sink(self) -> LakeSink:
+        """Return a new sink for the table."""
+        return copy(self._sink)
+
+    def find_sink_name(self, frame: DataFrame) -> str:
+        """Return the same name for a table's path and for each of its names."""
+        return _SINK_NAME
+
+    def exists(self, frame: DataFrame) -> bool:
+        """Tell whether the table exists, with or without rows."""
+        context = SinkContext("once", _SINK_NAME, "", "", observes=True, spark=frame.sparkSession)
+        with closing(self.build_sink()) as sink:
+            sink.open(context)
+            return sink.target().exists
+
+
+def build_sink_arguments(request: WriteRequest, **translated: object) -> dict[str, Any]:
+    """Return the arguments that both sinks have, then the translated ones, then the user's."""
+    mode = request.mode
+    if not isinstance(mode, WriteMode):
+        mode = overwrite(allow_empty=True) if mode == "overwrite" else append()
+    shared = {"mode": mode, "partition_by": request.partition_by}
+    return {**shared, **translated, **request.sink_arguments}
+
+
+def select_other_options(request: WriteRequest, *translated: str) -> dict[str, str]:
+    """Return the options that the format's jars get as they are."""
+    names = {name.lower() for name in ("path", "partitionOverwriteMode", *translated)}
+    return {name: value for name, value in request.options.items() if name.lower() not in names}
+
+
+def refuse_options(request: WriteRequest, refusals: Mapping[str, tuple[str, str]]) -> None:
+    """Raise NotHonoured if the request has one of these options, with its reason and remedy."""
+    for name, (reason, remedy) in refusals.items():
+        if request.get_option(name) is not None:
+            raise NotHonoured(setting=f"the option {name}", reason=reason, remedy=remedy)
+
+
+def read_flag(request: WriteRequest, name: str, *, default: bool = False) -> bool:
+    """Return an option that is true or false."""
+    value = request.get_option(name)
+    if value is None:
+        return default
+    check_choice(name, value.lower(), ("true", "false"))
+    return value.lower() == "true"
+
+
+def is_dynamic(request: WriteRequest, spark: Any = None) -> bool:
+    """Tell whether partitionOverwriteMode is dynamic, in the option or else in this session."""
+    value = request.get_option("partitionOverwriteMode")
+    if value is None and spark is not None:
+        value = session_setting(spark, "spark.sql.sources.partitionOverwriteMode")
+    value = (value or "static").lower()
+    check_choice("partitionOverwriteMode", value, ("static", "dynamic"))
+    return value == "dynamic"
