@@ -400,6 +400,7 @@ class JdbcSink(
         if self.routes and context.batch_run is not None:
             allowed = "A batch job needs to know its tables. Name them in tables="
             raise BadArgument(argument="table", value=self._arguments["table"], allowed=allowed)
+        self._database.sessions.require_packages(self._connections.engine)
         self._database.sessions.refuse_open_transaction(self._arguments["database"], context.sink)
         self._connections.drop()
         self._unstage()

@@ -139,7 +139,7 @@ class HdfsTree:
     def __init__(self, url: str, **options: str | float | bool | os.PathLike[str] | None) -> None:
         self._place = name_nodes(url, options)
         # A client serves one thread at a time.
-        self._idle = [WebHdfs(self._place)]
+        self._idle: list[WebHdfs] = []
 
     def __getstate__(self) -> dict[str, object]:
         return {**vars(self), "_idle": []}

@@ -11,7 +11,7 @@ import sqlalchemy as sql
 
 from windowlog.access.sql.databases.names import TableName
 from windowlog.access.sql.databases.types import Types
-from windowlog.access.sql.servers import Password, server_engine
+from windowlog.access.sql.servers import Password, require_driver, server_engine
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
@@ -42,7 +42,11 @@ class Sessions:
 
         The sink must stay connected to a database in memory. It releases others when it is idle.
         """
-        return server_engine(given, password=password), False
+        return server_engine(given, password=password, may_lack_driver=True), False
+
+    def require_packages(self, engine: Engine) -> None:
+        """Raise BadArgument for a missing package. A sink that is never opened needs none."""
+        require_driver(engine)
 
     def is_own_connection(self, given: Any) -> bool:
         """Return whether this is a connection of the native driver that `engine` accepts."""

@@ -18,14 +18,18 @@ class PostgreSqlSessions(Sessions):
 
     def engine(self, given: Any, password: Any = None) -> tuple[Engine, bool]:
         """Accept a URL, or an engine whose driver has COPY."""
-        engine = server_engine(given, password=password)
+        engine = server_engine(given, password=password, may_lack_driver=True)
         if engine.driver not in ("psycopg", "psycopg2") or engine.dialect.is_async:
             allowed = "Pass a postgresql:// URL, or an engine with the driver psycopg or psycopg2"
-        elif find_spec("pgpq") is None:
+            raise BadArgument(argument="database", value=engine.url.drivername, allowed=allowed)
+        return engine, False
+
+    def require_packages(self, engine: Engine) -> None:
+        """Also require the encoder of COPY."""
+        super().require_packages(engine)
+        if find_spec("pgpq") is None:
             allowed = "Writing to PostgreSQL needs the package pgpq: pip install pgpq"
-        else:
-            return engine, False
-        raise BadArgument(argument="database", value=engine.url.drivername, allowed=allowed)
+            raise BadArgument(argument="database", value=engine.url.drivername, allowed=allowed)
 
     def check_settings(
         self, connection: Connection, schemas: frozenset[str | None]

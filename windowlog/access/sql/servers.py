@@ -9,7 +9,8 @@ import ssl
 import threading
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any, NoReturn
 
 from windowlog.access.sql.login import (
     KEEPALIVE_COUNT,
@@ -34,6 +35,7 @@ __all__ = [
     "describe_engine",
     "discard_connection",
     "open_connection",
+    "require_driver",
     "server_engine",
     "server_url",
     "task_login",
@@ -68,12 +70,14 @@ def server_engine(
     password: Password = None,
     argument: str = "database",
     connect_args: Mapping[str, Any] | None = None,
+    may_lack_driver: bool = False,
     **options: Any,
 ) -> Engine:
     """Create an engine without a pool for a URL, or return the user's engine as it is.
 
     `password` replaces the URL's, and a function is called for each connection. The URL's options
-    override `connect_args`. `options` go to `create_engine`. Nothing connects yet.
+    override `connect_args`. `options` go to `create_engine`. Nothing connects yet. With
+    `may_lack_driver`, a missing psycopg or PyMySQL is reported only by `require_driver`.
 
     Raises:
         BadArgument: The URL or the password is invalid, or the driver is not installed.
@@ -95,6 +99,15 @@ def server_engine(
     extra = {name: value for name, value in defaults.items() if name not in url.query}
     extra |= {name: url.query[name] for name in _SECRET_OPTIONS if name in url.query}
     options = {"poolclass": sql.NullPool, "connect_args": extra, **options}
+    driver = url.drivername.partition("+")[2]
+    if may_lack_driver and driver in ("psycopg", "pymysql") and find_spec(driver) is None:
+        allowed = f"Its driver is missing. Run pip install {_PACKAGES[driver]} and try again"
+        refusal = BadArgument(argument=argument, value=_describe(url), allowed=allowed)
+        return _create(
+            url.difference_update_query(_SECRET_OPTIONS),
+            argument,
+            {**options, "module": _MissingDriver(refusal)},
+        )
     engine = _create(
         url.difference_update_query([*_SECRET_OPTIONS, WALLET_ONLY]), argument, options
     )
@@ -104,6 +117,29 @@ def server_engine(
         # Unlike a listener that connects, this lets later listeners change the arguments.
         engine.dialect.connect = connect_pymysql  # type: ignore[method-assign]
     return engine
+
+
+class _MissingDriver:
+    """Stands for a driver's module, so that a unit test can build a sink that it never opens."""
+
+    paramstyle = "pyformat"
+    Error = ConnectionError
+
+    def __init__(self, refusal: BadArgument) -> None:
+        self.refusal = refusal
+
+    def __bool__(self) -> bool:
+        return False  # A dialect then leaves the module alone.
+
+    def connect(self, *arguments: object, **options: object) -> NoReturn:
+        raise self.refusal
+
+
+def require_driver(engine: Engine) -> None:
+    """Raise BadArgument if the engine was created without its driver."""
+    driver: object = engine.dialect.dbapi
+    if isinstance(driver, _MissingDriver):
+        raise driver.refusal
 
 
 def _bad_password(allowed: str) -> BadArgument:
