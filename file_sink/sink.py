@@ -5,10 +5,12 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
+from copy import copy
 from dataclasses import replace
 from functools import partial
 from os import PathLike, fspath
-from typing import TYPE_CHECKING, Any, NoReturn
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 from weakref import WeakKeyDictionary
 
 from file_sink import layout
@@ -39,6 +41,7 @@ from windowlog.contracts import (
     ProposedChange,
     PublishesWindowIds,
     RedoesRuns,
+    Rehearses,
     ReplacesWindows,
     RollsUp,
     Sink,
@@ -120,6 +123,7 @@ def check_not_shared(sink: object) -> None:
 class FileSink(
     Sink,
     RedoesRuns,
+    Rehearses,
     ReplacesWindows,
     RollsUp,
     KnowsColumns,
@@ -264,6 +268,15 @@ class FileSink(
     def mode_of_table(self, table: str | None) -> WriteMode:
         """Return the mode that the sink was given."""
         return self._settings.mode
+
+    def build_rehearsal(self, folder: Path) -> Self:
+        """Return a sink that writes the same files into a local folder."""
+        rehearsal = copy(self)
+        rehearsal._tree = LocalTree()
+        rehearsal._path = str(folder / Path(self._places().path).name)
+        rehearsal._reads = OwnReads(f"file:{rehearsal._path}")
+        rehearsal._settings = replace(self._settings, rollup=None)
+        return rehearsal
 
     def files(self) -> Sequence[str]:
         """Return a sample path each for published, staged, Spark's and rolled-up files."""

@@ -7,10 +7,12 @@ import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
+from copy import copy
 from dataclasses import replace
 from importlib.util import find_spec
 from os import PathLike
-from typing import TYPE_CHECKING, Any, NoReturn
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NoReturn, Self
 
 import pyarrow
 
@@ -37,6 +39,7 @@ from windowlog.contracts import (
     PreviewsRows,
     ProposedChange,
     RedoesRuns,
+    Rehearses,
     Sink,
     SinkContext,
     StartsOver,
@@ -83,6 +86,7 @@ REWRITE_EVERY_S = 60.0
 class LakeSink(
     Sink,
     RedoesRuns,
+    Rehearses,
     MirrorsChanges,
     FollowsSource,
     KnowsColumns,
@@ -102,6 +106,7 @@ class LakeSink(
     """
 
     takes_arrow = True
+    _rehearsal_folder: Path | None = None
     lacks = Special.UNFIT | Special.INFINITE_TIME
     # After so many appends, the upkeep rewrites their small files.
     _append_rest_s = REWRITE_EVERY_S / ROUND_WINDOWS
@@ -142,6 +147,12 @@ class LakeSink(
         if spark is None or (table := self._in_spark(context, spark, cause)) is None:
             raise cause
         return table
+
+    def build_rehearsal(self, folder: Path) -> Self:
+        """Return a sink whose table has only its columns and rows, in this folder."""
+        rehearsal = copy(self)
+        rehearsal._rehearsal_folder = folder
+        return rehearsal
 
     def identity(self) -> SinkIdentity:
         """Return the table's name and the mode."""

@@ -8,8 +8,10 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from lake_sink.delta.partitions import find_partition_problems
 from lake_sink.delta.paths import spell_for_spark
 from lake_sink.errors import NeedsSpark
+from lake_sink.rehearsal import RehearsedTable
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
 from lake_sink.sink import (
@@ -159,6 +161,11 @@ class DeltaSink(LakeSink, WritesFiles):
         return () if self._parts else (self._url,)
 
     def _open_table(self, context: SinkContext) -> Table:
+        if (folder := self._rehearsal_folder) is not None:
+            check = None if self._parts else find_partition_problems
+            return RehearsedTable(
+                context, self._mode, identity_partitions(self._partition_by), folder, check
+            )
         if self._parts:
             spark = required_session(context, self._where)
             from lake_sink.delta.spark import DeltaInSpark

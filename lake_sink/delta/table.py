@@ -37,6 +37,7 @@ from lake_sink.delta.features import columns_in, expressions, missing_features
 from lake_sink.delta.files import DeltaFiles, TaskBucket, can_partition, check_partition_values
 from lake_sink.delta.history import describe_commit
 from lake_sink.delta.ledger import DeltaLedger, after_restores, entry_in, is_taken_over
+from lake_sink.delta.partitions import find_partition_problems
 from lake_sink.delta.paths import spell_for_spark
 from lake_sink.delta.schemas import next_schema, without_notes
 from lake_sink.delta.stored import (
@@ -466,18 +467,7 @@ class Delta(Table):
     def partition_findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Also check the types, and that a column is left for the data files."""
         yield from super().partition_findings(columns)
-        wanted = [name.lower() for name in self._partition_by]
-        for name in self._partition_by:
-            field = find_field(columns, name)
-            if (
-                field
-                and not can_partition(field.type)
-                and field.type not in ("large_string", "null")
-            ):
-                kinds = "a string, an integer, a boolean or a date"
-                yield f"the partition column {name!r} is {field.type}, but must be {kinds}"
-        if wanted and {name.lower() for name in columns.names} <= set(wanted):
-            yield "all columns are partition columns"
+        yield from find_partition_problems(self.given_partitions, columns)
 
     # ------------------------------------------------------------------------
     # Data files

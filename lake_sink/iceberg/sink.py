@@ -9,6 +9,8 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from lake_sink.errors import NeedsSpark
+from lake_sink.iceberg.partitions import find_partition_problems
+from lake_sink.rehearsal import RehearsedTable
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
 from lake_sink.sink import (
@@ -181,6 +183,9 @@ class IcebergSink(LakeSink, WritesFiles):
         return f"{folder}/data/00000.parquet", f"{folder}/metadata/00000.metadata.json"
 
     def _open_table(self, context: SinkContext) -> Table:
+        if (folder := self._rehearsal_folder) is not None:
+            check = None if self._parts else find_partition_problems
+            return RehearsedTable(context, self._mode, self._partition_by, folder, check)
         if self._parts:
             spark = required_session(context, self._where)
             from lake_sink.iceberg.spark import IcebergInSpark

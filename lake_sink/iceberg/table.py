@@ -35,13 +35,14 @@ from lake_sink.iceberg.catalog import ask_catalog, undoing_failed_commits
 from lake_sink.iceberg.cleaner import IcebergCleaner
 from lake_sink.iceberg.commits import describe_commits
 from lake_sink.iceberg.files import IcebergFiles, open_io, plain
+from lake_sink.iceberg.partitions import find_partition_problems
 from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.iceberg.watching import local_path
 from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.marks import Mark
-from lake_sink.rows.columns import as_in_table, find_field, stored_type
+from lake_sink.rows.columns import as_in_table, find_field
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Commit, Partition, Table
@@ -409,10 +410,7 @@ class Iceberg(Table):
     def partition_findings(self, columns: pyarrow.Schema) -> Iterator[str]:
         """Also check that each transform suits its column."""
         yield from super().partition_findings(columns)
-        for how, name in self.given_partitions:
-            field = find_field(columns, name)
-            if field and not _can_partition(how, field):
-                yield f"the partition transform {how} does not suit {name!r} of type {field.type}"
+        yield from find_partition_problems(self.given_partitions, columns)
 
     # ------------------------------------------------------------------------
     # Data files
@@ -693,14 +691,3 @@ def _lacking_defaults(theirs: Any, ours: pyarrow.DataType) -> Iterator[str]:
             yield from _lacking_defaults(field.field_type, given[name.lower()])
         elif field.write_default is not None:
             yield field.name
-
-
-def _can_partition(how: str, field: pyarrow.Field) -> bool:
-    try:
-        columns = pyarrow.schema({"column": stored_type(field.type, 32)})
-    except TypeError:
-        return False
-    kind = Catalog._convert_schema_if_needed(columns).fields[0].field_type
-    # pyiceberg fails on NaN as a partition value, and writes 0.0 and -0.0 twice.
-    is_exact = not pyarrow.types.is_floating(field.type)
-    return is_exact and bool(transforms.parse_transform(how).can_transform(kind))

@@ -10,6 +10,9 @@ _page = module_of("testing_your_pipeline.md")
 
 test_words_of_all_windows_add_up = pytest.mark.spark(_page.test_words_of_all_windows_add_up)
 test_each_order = pytest.mark.slow(pytest.mark.spark(_page.test_each_order_is_stored_once))
+test_a_retry = pytest.mark.slow(
+    pytest.mark.spark(_page.test_a_retry_adds_nothing_and_the_next_day_does)
+)
 test_a_second_run = _page.test_a_second_run_goes_on_where_the_first_one_died
 test_whatever_instruction = pytest.mark.soak(_page.test_whatever_instruction_the_driver_dies_at)
 test_each_word_is_seen_once = _page.test_each_word_is_seen_once_wherever_the_driver_dies

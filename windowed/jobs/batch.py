@@ -196,6 +196,8 @@ def write_once(
     _check_frame(frame)
     refuse_micro_batch(run, "write_once")
     _check_options(transform, redo, adopt)
+    if Job.stand_in is not None:
+        job = Job.stand_in(job)
     with ExitStack() as at_end, job.work_on(run) as listener:
         at_end.callback(listener.ended)
         if redo:

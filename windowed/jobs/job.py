@@ -6,7 +6,7 @@ import logging
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, ClassVar
 from uuid import uuid4
 from weakref import WeakValueDictionary
 
@@ -60,6 +60,9 @@ class Job:
         words: The terms of messages, for the batch or run of the latest `work_on`.
         recording_place: Where outputs are recorded, or None if the job is deterministic.
     """
+
+    # While a test's `run_job` is under way, this returns the job that `write_once` really runs.
+    stand_in: ClassVar[Callable[[Job], Job] | None] = None
 
     def __init__(
         self,

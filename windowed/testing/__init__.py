@@ -25,6 +25,7 @@ from windowed.testing.ability_contracts import (
     StagesBatchesContract,
     StartsOverContract,
 )
+from windowed.testing.batch_jobs import run_job
 from windowed.testing.batches import run_batches
 from windowed.testing.fakes import CRASH, ListSink, ListStore, ManualClock, RowsInput, StorageState
 from windowed.testing.faults import (
@@ -69,4 +70,5 @@ __all__ = [
     "crash_everywhere",
     "every_fault",
     "run_batches",
+    "run_job",
 ]

@@ -14,25 +14,18 @@ from uuid import uuid4
 from windowed.jobs.job import Job
 from windowed.jobs.refusals import OtherQuery
 from windowed.jobs.stream import StreamWriter
-from windowed.progress import Listener
 from windowed.spark.classic import QueryRun
 from windowed.spark.frames import is_frame, refuse_streaming, type_name
-from windowed.testing.fakes import ListSink
+from windowed.testing.batch_jobs import ImitatedDriver
 from windowed.testing.faults import Crash
+from windowed.testing.stand_ins import KnownTargets, StandIns, connect_unless_given
 from windowlog.arguments import known_arguments
 from windowlog.errors import BadArgument
-from windowlog.retry import RetryPolicy
-from windowlog.rows.modes import WriteMode, overwrite
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
 
-    from windowlog.contracts import Frame, Sink
-    from windowlog.window import Window
-
-# The arguments of JdbcSink that say how to reach a database, and not what to store there.
-_ACCESS = ("database", "password", "user", "properties", "load", "spool", "ledger_table")
-_NO_RETRIES = RetryPolicy(window_attempts=1, run_attempts=1)
+    from windowlog.contracts import Frame
 
 
 @known_arguments
@@ -49,7 +42,8 @@ def run_batches(
 
     No query is started. Each `exactly_once` that the function uses writes to DuckDB instead of its
     targets, and leaves its checkpoint and recordings alone. A JdbcSink keeps its tables and modes.
-    Any other sink becomes a table with the sink's name, but a ListSink stays as it is.
+    Any other sink becomes a table with the sink's name, but a ListSink stays as it is. A file or
+    lake sink still refuses the columns that it would refuse for a new target.
 
     Args:
         function: What you pass to `foreachBatch`.
@@ -72,26 +66,21 @@ def run_batches(
         ...     database.sql("FROM orders").fetchall()
         [(7,)]
     """
-    import duckdb
-
     batches = _checked_frames(frames)
-    _check_options(len(batches), repeat, crash, keep)
-    given: object = database
-    if database is None:
-        database = duckdb.connect()
-    elif not isinstance(given, duckdb.DuckDBPyConnection):
-        allowed = "Pass a connection from duckdb.connect()"
-        raise BadArgument(argument="database", value=type_name(database), allowed=allowed)
+    _check_options(len(batches), repeat, crash)
+    database = connect_unless_given(database)
+    # A second call with the same database is another query, which one ledger would refuse.
+    stand_ins = StandIns(database, keep, KnownTargets())
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory(prefix="windowed-batches-")))
-        query = _Query(folder, _Targets(database, keep))
+        query = _Query(folder, stand_ins)
         stack.callback(setattr, StreamWriter, "stand_in", StreamWriter.stand_in)
         stack.callback(query.stop)
         StreamWriter.stand_in = query.stand_in
         for batch_id, frame in enumerate(batches):
             query.plan(batch_id)
             if batch_id in crash:
-                query.crash.is_due = True
+                query.driver.crash_after = query.driver.commit_count + 1
                 with suppress(Crash):
                     query.call(function, frame, batch_id)
                 query.stop()
@@ -114,40 +103,24 @@ def _checked_frames(frames: Any) -> list[Frame]:
     return batches
 
 
-def _check_options(count: int, repeat: object, crash: object, keep: object) -> None:
+def _check_options(count: int, repeat: object, crash: object) -> None:
     for argument, ids in (("repeat", repeat), ("crash", crash)):
         if not isinstance(ids, Collection) or any(one not in range(count) for one in ids):
             allowed = f"Pass a list of batch ids below {count}"
             raise BadArgument(argument=argument, value=ids, allowed=allowed)
-    if isinstance(keep, str) or not isinstance(keep, Collection):
-        raise BadArgument(argument="keep", value=keep, allowed="Pass a list of names of sinks")
-
-
-class _CrashAfterSink(Listener):
-    is_due = False
-    has_happened = False
-
-    def held(self, window: Window, sink: str) -> None:
-        self.has_happened = self.is_due
-        self.check()
-
-    def check(self) -> None:
-        """A bare `except:` must not bring the driver back to life."""
-        if self.has_happened:
-            raise Crash
 
 
 class _Query(QueryRun):
     """Keeps a checkpoint as Spark does. After `stop`, the next call is that of a new driver."""
 
-    def __init__(self, folder: Path, targets: _Targets) -> None:
+    def __init__(self, folder: Path, stand_ins: StandIns) -> None:
         self._execution = None  # What only a JVM knows takes its fallback.
         self.root = f"file:{folder}"
         self.id = str(uuid4())
-        self.crash = _CrashAfterSink()
+        self.driver = ImitatedDriver(stand_ins, folder / "recordings")
         self.checks: list[Callable[[], None]] = []
         self._folder = folder
-        self._targets = targets
+        self._stand_ins = stand_ins
         self._writers: dict[StreamWriter, _Writer] = {}
         (folder / "offsets").mkdir()
         (folder / "metadata").write_text(json.dumps({"id": self.id}))
@@ -159,8 +132,9 @@ class _Query(QueryRun):
     def call(self, function: Callable[[Any, int], object], frame: Frame, batch_id: int) -> None:
         self.checks = []
         try:
-            function(frame, batch_id)
-            self.crash.check()
+            with self.driver.running():
+                function(frame, batch_id)
+            self.driver.crash_if_due()
             for check in self.checks:
                 check()
         except OtherQuery as error:
@@ -174,21 +148,17 @@ class _Query(QueryRun):
             ) from None
 
     def stand_in(self, writer: StreamWriter) -> StreamWriter:
-        self.crash.check()
+        self.driver.crash_if_due()
         if writer not in self._writers:
-            job = writer._job
-            sinks = {name: self._targets.sink_for(name, sink) for name, sink in job.sinks.items()}
-            place = self._folder / "recordings" if job.recording_place else None
-            listeners = [*job.listeners, self.crash]
-            job = Job(job.name, sinks, job.transform, listeners, _NO_RETRIES, not place, place)
-            self._writers[writer] = _Writer(job, self)
+            self._writers[writer] = _Writer(self.driver.replace_job(writer._job), self)
         return self._writers[writer]
 
     def stop(self) -> None:
         for writer in self._writers.values():
             writer.close()
             writer._query = None
-        self._writers, self.crash = {}, _CrashAfterSink()
+        self._writers = {}
+        self.driver = ImitatedDriver(self._stand_ins, self._folder / "recordings")
 
     def is_active(self) -> bool:
         return True
@@ -216,47 +186,3 @@ class _Writer(StreamWriter):
     def _check_before_commit(self, check: Callable[[], None]) -> bool:
         self._imitated.checks.append(check)
         return True
-
-
-class _Targets:
-    """Makes the sinks that write to DuckDB."""
-
-    def __init__(self, database: DuckDBPyConnection, keep: Collection[str]) -> None:
-        self._database = database
-        self._keep = keep
-        # A second call with the same database is another query, which one ledger would refuse.
-        self._ledger = f"window_ledger_{uuid4().hex[:8]}"
-        # By table, the real database or sink that it stands for.
-        self._origins: dict[str, object] = {}
-
-    def sink_for(self, name: str, sink: Sink) -> Sink:
-        from jdbc_sink import JdbcSink
-
-        if name in self._keep or isinstance(sink, ListSink):
-            return sink
-        options: dict[str, Any]
-        if isinstance(sink, JdbcSink):
-            # A subclass keeps its methods and attributes.
-            copy, origin = object.__new__(type(sink)), sink._arguments["database"]
-            vars(copy).update(vars(sink))
-            options = {key: value for key, value in sink._arguments.items() if key not in _ACCESS}
-        else:
-            copy, origin = object.__new__(JdbcSink), sink.identity().target
-            options = {"tables": dict.fromkeys(sink.tables, "append")}
-            if not sink.tables:
-                options = {"table": name, "mode": _mode_of(sink), "evolve": "add_columns"}
-        if (table := options.get("table")) and self._origins.setdefault(table, origin) != origin:
-            options["table"] = f"{table}_{name}"
-        for one in filter(None, [table, options.get("dead_letters"), *sink.tables]):
-            if schema := one.rpartition(".")[0].strip('"`[]').replace('"', '""'):
-                self._database.execute(f'CREATE SCHEMA IF NOT EXISTS "{schema}"')
-        JdbcSink.__init__(copy, self._database, ledger_table=self._ledger, **options)
-        return copy
-
-
-def _mode_of(sink: Sink) -> WriteMode:
-    """Return the mode that does to a table what this sink does to its target."""
-    mode = sink.mode_of_table(None)
-    if any(kind.__module__ == "lake_sink.sink" for kind in type(sink).__mro__):
-        return mode
-    return overwrite(by=mode.by, allow_empty=True) if mode.name == "overwrite" else WriteMode()

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Self
 
-from windowed.writers.formats import translate_write
 from windowed.writers.rules import write_batch
 from windowed.writers.settings import Columns, OptionValue, PathText, WriterBase
 from windowlog.declarations.writes import NotHonoured, WriteRequest
@@ -222,4 +221,4 @@ class OnceBatchWriter(WriterBase):
         )
 
     def _write_frame(self, frame: DataFrame, request: WriteRequest) -> None:
-        write_batch(frame, request, translate_write(request, frame), self._settings)
+        write_batch(frame, request, self._find_target(request, frame), self._settings)

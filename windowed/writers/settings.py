@@ -5,13 +5,14 @@
 from __future__ import annotations
 
 import os
+from abc import ABC, abstractmethod
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import date
-from typing import TYPE_CHECKING, Literal, Self, TypeAlias
+from typing import TYPE_CHECKING, ClassVar, Literal, Self, TypeAlias
 
-from windowed.writers.formats import choose_format
-from windowlog.declarations.writes import NotHonoured, SaveMode, WriteRequest
+from windowed.writers.formats import choose_format, translate_write
+from windowlog.declarations.writes import NotHonoured, SaveMode, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode, column_names
 
@@ -48,12 +49,28 @@ class OnceSettings:
     sink_arguments: Mapping[str, object] = field(default_factory=dict, repr=False)
 
 
+class StandIn(ABC):
+    """Redirects the writes of `once` during a unit test."""
+
+    @abstractmethod
+    def replace_settings(self, settings: OnceSettings) -> OnceSettings:
+        """Return the arguments that the write has in the test."""
+
+    @abstractmethod
+    def replace_target(
+        self, request: WriteRequest, target: WriteTarget, frame: DataFrame
+    ) -> WriteTarget:
+        """Return the target that the write has in the test."""
+
+
 class WriterBase:
     """The methods that both of Spark's writers have. Each changes this writer and returns it."""
 
+    _stand_in: ClassVar[StandIn | None] = None
+
     def __init__(self, frame: DataFrame, settings: OnceSettings) -> None:
         self._frame = frame
-        self._settings = settings
+        self._settings = self._stand_in.replace_settings(settings) if self._stand_in else settings
         self._format: str | None = None
         self._mode: SaveMode | WriteMode | None = None
         self._options: dict[str, str] = {}
@@ -138,6 +155,10 @@ class WriterBase:
             is_stream=is_stream,
             sink_arguments=self._settings.sink_arguments,
         )
+
+    def _find_target(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        target = translate_write(request, frame)
+        return self._stand_in.replace_target(request, target, frame) if self._stand_in else target
 
     def _check_kind_of_frame(self, *, is_stream: bool) -> None:
         if self._frame.isStreaming and not is_stream:

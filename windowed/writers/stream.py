@@ -8,7 +8,6 @@ import posixpath
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
-from windowed.writers.formats import translate_write
 from windowed.writers.query import prepare_query
 from windowed.writers.settings import Columns, OnceSettings, OptionValue, PathText, WriterBase
 from windowlog.arguments import check_choice
@@ -181,7 +180,7 @@ class OnceStreamWriter(WriterBase):
             for name, value in request.options.items()
             if name.lower() not in _QUERY_OPTIONS
         }
-        target = translate_write(replace(request, options=options), self._frame)
+        target = self._find_target(replace(request, options=options), self._frame)
         mode = request.mode.name if isinstance(request.mode, WriteMode) else request.mode
         if mode in _UNFIT_MODES[self._output_mode] and not target.appends_by_default:
             raise NotHonoured(

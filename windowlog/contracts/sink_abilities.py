@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from enum import Enum
-from typing import TYPE_CHECKING
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
 
 from windowlog.contracts.abilities import Ability
 from windowlog.contracts.base import ProposedChange, required
@@ -61,6 +62,17 @@ class KnowsColumns(Ability):
     @required
     def target_columns(self, table: str | None) -> TargetColumns:
         """Describe one of `tables`, or the sole target. Changes nothing."""
+
+
+class Rehearses(Ability):
+    """A sink that lets `run_batches` and `run_job` refuse the rows that it would refuse."""
+
+    @required
+    def build_rehearsal(self, folder: Path) -> Any:
+        """Return a sink with the same settings, whose target lies in this temporary folder.
+
+        It must not use the real target or the network. The folder has a test's earlier writes.
+        """
 
 
 class PreviewsRows(Ability):

@@ -1,0 +1,1 @@
+"""A nightly PySpark job, before and after `once`."""

@@ -1,0 +1,148 @@
+"""`run_job`: runs an unchanged batch job, with DuckDB in place of its targets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
+from weakref import WeakKeyDictionary
+
+import pytest
+
+from windowed.jobs.job import Job
+from windowed.progress import Listener
+from windowed.testing.faults import Crash
+from windowed.testing.stand_ins import KnownTargets, StandIns, connect_unless_given
+from windowed.writers.rules import forget_appends
+from windowed.writers.settings import OnceSettings, StandIn, WriterBase
+from windowlog.arguments import check_count, known_arguments
+from windowlog.errors import BadArgument
+from windowlog.retry import RetryPolicy
+
+if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection
+    from pyspark.sql import DataFrame
+
+    from windowlog.declarations.writes import WriteRequest, WriteTarget
+    from windowlog.window import Window
+
+_NO_RETRIES = RetryPolicy(window_attempts=1, run_attempts=1)
+# A later call with the same database is a later run of the job.
+_known_targets: WeakKeyDictionary[DuckDBPyConnection, KnownTargets] = WeakKeyDictionary()
+
+
+@known_arguments
+def run_job(
+    job: Callable[[], object],
+    *,
+    repeat: bool = False,
+    crash_after: int | None = None,
+    database: DuckDBPyConnection | None = None,
+    keep: Collection[str] = (),
+) -> DuckDBPyConnection:
+    """Call a batch job as a new process would, and return a DuckDB with what it wrote.
+
+    Each `once` and `write_once` writes to DuckDB instead of its target. A table of a database keeps
+    its name. Any other target becomes a table that has the sink's name, or with `once` the last
+    part of its path or name. The job's reads and its other writes are real.
+
+    Args:
+        job: A function without arguments, such as `lambda: main(spark, "2026-12-24")`.
+        repeat: Run the job a second time after it has succeeded. Default: False.
+        crash_after: Crash the job after this many commits, and run it again. Default: never.
+        database: An open connection. Pass the result of an earlier call to run the job's next day.
+            Default: a new one.
+        keep: The names of sinks or targets that are really written. Default: none.
+
+    Raises:
+        BadArgument: An argument is invalid. The job's own errors are raised too.
+
+    Example:
+        >>> import pyarrow
+        >>> from jdbc_sink import JdbcSink
+        >>> from windowed import write_once
+        >>> def load():
+        ...     sinks = {"shop": JdbcSink("sqlite:///shop.db", table="orders")}
+        ...     write_once(pyarrow.table({"id": [7]}), "orders", run="monday", sinks=sinks)
+        >>> with run_job(load, crash_after=1) as database:
+        ...     database.sql("FROM orders").fetchall()
+        [(7,)]
+    """
+    if not callable(job):
+        allowed = "Pass a function, such as lambda: main(spark). Calling it yourself really writes"
+        raise BadArgument(argument="job", value=job, allowed=allowed)
+    if crash_after is not None:
+        check_count("crash_after", crash_after)
+    database = connect_unless_given(database)
+    stand_ins = StandIns(database, keep, _known_targets.setdefault(database, KnownTargets()))
+    with TemporaryDirectory(prefix="windowed-job-") as recordings:
+        if crash_after is not None:
+            driver = ImitatedDriver(stand_ins, Path(recordings), crash_after)
+            with suppress(Crash), driver.running():
+                job()
+            if driver.commit_count < crash_after:
+                allowed = f"The job has only {driver.commit_count} commit(s), so it did not crash"
+                raise BadArgument(argument="crash_after", value=crash_after, allowed=allowed)
+        for _ in range(2 if repeat else 1):
+            with ImitatedDriver(stand_ins, Path(recordings)).running():
+                job()
+    return database
+
+
+class ImitatedDriver(Listener, StandIn):
+    """One process of a job under test. It crashes once `commit_count` has reached `crash_after`."""
+
+    def __init__(
+        self, stand_ins: StandIns, recordings: Path, crash_after: int | None = None
+    ) -> None:
+        self._stand_ins = stand_ins
+        self._recordings = recordings
+        self.crash_after = crash_after
+        self.commit_count = 0
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Give each `once` and `write_once` in the block its stand-ins."""
+        forget_appends()
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(Job, "stand_in", self.replace_job)
+            patch.setattr(WriterBase, "_stand_in", self)
+            yield
+
+    def held(self, window: Window, sink: str) -> None:
+        """Count the commit."""
+        self.commit_count += 1
+        self.crash_if_due()
+
+    def crash_if_due(self) -> None:
+        """Raise Crash, also after a bare `except:` has caught the first one."""
+        if self.crash_after is not None and self.commit_count >= self.crash_after:
+            raise Crash
+
+    def replace_job(self, job: Job) -> Job:
+        """Return the job with its stand-ins, and with temporary recordings."""
+        self.crash_if_due()
+        replace_sink = self._stand_ins.replace_sink
+        return Job(
+            name=job.name,
+            sinks={name: replace_sink(name, sink) for name, sink in job.sinks.items()},
+            transform=job.transform,
+            listeners=[*job.listeners, self],
+            retry=_NO_RETRIES,
+            deterministic=job.recording_place is None,
+            record_in=self._recordings if job.recording_place else None,
+        )
+
+    def replace_settings(self, settings: OnceSettings) -> OnceSettings:
+        """Implement `StandIn.replace_settings`."""
+        return replace(settings, listeners=[*settings.listeners, self], retry=_NO_RETRIES)
+
+    def replace_target(
+        self, request: WriteRequest, target: WriteTarget, frame: DataFrame
+    ) -> WriteTarget:
+        """Implement `StandIn.replace_target`."""
+        self.crash_if_due()
+        return self._stand_ins.replace_target(request, target, frame)

@@ -1,0 +1,273 @@
+"""The tables in DuckDB that stand for a job's targets in `run_batches` and `run_job`.
+
+DuckDB takes columns that a folder or a lake table refuses. So the rows of such a sink first go to
+its rehearsal, which has the real sink's code and settings, and leaves the real target alone.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import tempfile
+import weakref
+from collections.abc import Callable, Collection
+from contextlib import closing
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import partial
+from hashlib import sha256
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+from uuid import uuid4
+
+from windowed.jobs.runs import BATCH_JOB
+from windowed.spark.frames import arrow_schema, session_of, type_name
+from windowed.testing.fakes import ListSink
+from windowlog.contracts import Rehearses, SinkContext, has_ability
+from windowlog.contracts.asking import written_folders
+from windowlog.declarations.writes import WriteRequest, WriteTarget
+from windowlog.errors import BadArgument
+from windowlog.rows.modes import WriteMode, overwrite
+from windowlog.spark.sessions import session_zone
+from windowlog.values import Plan
+from windowlog.window import Window
+from windowlog.wiring import Held
+
+if TYPE_CHECKING:
+    from duckdb import DuckDBPyConnection
+    from pyspark.sql import DataFrame
+
+    from windowlog.contracts import Frame, Sink
+
+# The arguments of JdbcSink that say how to reach a database, and not what to store there.
+_ACCESS = ("database", "password", "user", "properties", "load", "spool", "ledger_table")
+
+
+def connect_unless_given(database: object) -> DuckDBPyConnection:
+    """Check the argument `database`, and return it or a new database in memory."""
+    import duckdb
+
+    if database is None:
+        return duckdb.connect()
+    if not isinstance(database, duckdb.DuckDBPyConnection):
+        allowed = "Pass a connection from duckdb.connect()"
+        raise BadArgument(argument="database", value=type_name(database), allowed=allowed)
+    return database
+
+
+class KnownTargets:
+    """What is remembered of the real targets while DuckDB stands for them."""
+
+    def __init__(self) -> None:
+        self.ledger_table = f"window_ledger_{uuid4().hex[:8]}"
+        self._origins_by_table: dict[str, object] = {}
+        self._folders: dict[object, Path] = {}
+        self._root = Path(tempfile.mkdtemp(prefix="windowed-rehearsal-"))
+        weakref.finalize(self, shutil.rmtree, self._root, ignore_errors=True)
+
+    def choose_table(self, wanted: str, origin: object, suffix: str | None) -> str:
+        """Return the wanted name. If another target has it, add the suffix, or else a number."""
+        table = wanted
+        number = 1
+        while self._origins_by_table.setdefault(table, origin) != origin:
+            number += 1
+            table = f"{table}_{suffix}" if suffix else f"{wanted}_{number}"
+        return table
+
+    def rehearse(self, sink: Sink, name: str, window: Window, frame: Frame) -> WriteMode:
+        """Raise what the sink would for these rows, and return the mode that it would apply."""
+        if not has_ability(sink, Rehearses):
+            return sink.mode_of_table(None)
+        folder = self._folders.setdefault(_find_origin(sink), self._root / uuid4().hex)
+        folder.mkdir(exist_ok=True)
+        with closing(sink.build_rehearsal(folder)) as rehearsal:
+            return _write_next_window(rehearsal, name, window, frame)
+
+
+def _find_origin(sink: Sink) -> object:
+    return tuple(written_folders(sink)) or sink.identity().target
+
+
+def _write_next_window(sink: Sink, name: str, model: Window, frame: Frame) -> WriteMode:
+    """Write the frame whatever the ledger says, since only the stand-in decides on retries."""
+    spark = session_of(frame)
+    run_id = str(uuid4())
+    sink.open(SinkContext("test", name, "test", run_id, time_zone=session_zone(spark), spark=spark))
+    held = sink.held()
+    entry = Held(
+        log_id="test",
+        window_id=held.window_id if held else 0,
+        digest=uuid4().hex,
+        run_id=run_id,
+        identity=sink.identity(),
+        positions={},
+    )
+    sink.adopt(held, entry)
+    window = replace(
+        model,
+        id=entry.window_id + 1,
+        log_id=entry.log_id,
+        sinks={name: entry.identity},
+        previous=entry.digest,
+        digest=uuid4().hex,
+    )
+    sink.prepare(arrow_schema(frame, name))
+    sink.stage(window, frame)
+    sink.hold(window)
+    sink.committed(window.id)
+    return sink.mode_of_table(None)
+
+
+class StandIns:
+    """Makes the sinks that write to DuckDB. Those that `keep` names stay as they are."""
+
+    def __init__(
+        self, database: DuckDBPyConnection, keep: Collection[str], known: KnownTargets
+    ) -> None:
+        if isinstance(keep, str) or not isinstance(keep, Collection):
+            raise BadArgument(argument="keep", value=keep, allowed="Pass a list of names of sinks")
+        self._database = database
+        self._keep = keep
+        self._known = known
+
+    def replace_sink(self, name: str, sink: Sink) -> Sink:
+        """Return the stand-in for a sink of `exactly_once` or `write_once`."""
+        from jdbc_sink import JdbcSink
+
+        if name in self._keep or isinstance(sink, ListSink):
+            return sink
+        if isinstance(sink, JdbcSink):
+            return self._redirect_jdbc_sink(sink, suffix=name)
+        if sink.tables:
+            tables = dict.fromkeys(sink.tables, "append")
+            return self._point_at_duckdb(object.__new__(JdbcSink), {"tables": tables})
+        rehearse = partial(self._known.rehearse, sink, name)
+
+        class RehearsingSink(JdbcSink):
+            def stage(self, window: Window, frame: Frame) -> None:
+                """Let the real sink's code see the rows first."""
+                rehearse(window, frame)
+                super().stage(window, frame)
+
+        options = {
+            "table": self._known.choose_table(name, _find_origin(sink), suffix=name),
+            "mode": _translate_mode(sink, sink.mode_of_table(None)),
+            "evolve": "widen",
+        }
+        return self._point_at_duckdb(object.__new__(RehearsingSink), options)
+
+    def replace_target(
+        self, request: WriteRequest, target: WriteTarget, frame: DataFrame
+    ) -> WriteTarget:
+        """Return the stand-in for a target of `once`."""
+        from jdbc_sink import JdbcSink
+
+        if request.is_stream:
+            allowed = (
+                "The query would move its real checkpoint. Start it outside of this call, with a"
+                " temporary checkpoint and the URL duckdb:///FILE"
+            )
+            raise BadArgument(argument="frame", value="a stream", allowed=allowed)
+        name = _name_target(request)
+        if name in self._keep:
+            return target
+        sink = target.build_sink()
+        if isinstance(sink, JdbcSink):
+            return _TableTarget(target, partial(self._redirect_jdbc_sink, sink, suffix=None))
+        table = self._known.choose_table(name, target.label, suffix=None)
+
+        def build_sink(mode: WriteMode) -> Sink:
+            """Return the sink of the table."""
+            options = {"table": table, "mode": _translate_mode(sink, mode), "evolve": "widen"}
+            return self._point_at_duckdb(object.__new__(JdbcSink), options)
+
+        appending = _TableTarget(target, partial(build_sink, WriteMode()))
+        if request.mode in ("errorifexists", "ignore") and appending.exists(frame):
+            return appending
+        mode = self._known.rehearse(sink, name, _make_batch_window(), target.adapt_frame(frame))
+        if {column.lower() for column in mode.by} - {column.lower() for column in frame.columns}:
+            allowed = f"DuckDB cannot replace the rows by {', '.join(mode.by)}. Add {name!r}"
+            raise BadArgument(argument="keep", value=self._keep, allowed=allowed)
+        return _TableTarget(target, partial(build_sink, mode))
+
+    def _redirect_jdbc_sink(self, sink: Any, suffix: str | None) -> Sink:
+        """Return a copy with the same tables and modes. A subclass keeps its own attributes."""
+        copy = object.__new__(type(sink))
+        vars(copy).update(vars(sink))
+        options = {key: value for key, value in sink._arguments.items() if key not in _ACCESS}
+        if table := options.get("table"):
+            options["table"] = self._known.choose_table(table, sink._arguments["database"], suffix)
+        if "new_table" in vars(copy):
+            # `createTableOptions` is in the dialect of the real database.
+            copy.new_table = replace(copy.new_table, options="")
+        return self._point_at_duckdb(copy, options)
+
+    def _point_at_duckdb(self, sink: Any, options: dict[str, Any]) -> Sink:
+        """Initialise a JdbcSink for the test's database, and create the schemas of its tables."""
+        from jdbc_sink import JdbcSink
+
+        JdbcSink.__init__(sink, self._database, ledger_table=self._known.ledger_table, **options)
+        tables = [options.get("table"), options.get("dead_letters"), *sink.tables]
+        for table in filter(None, tables):
+            if schema := table.rpartition(".")[0].strip('"`[]').replace('"', '""'):
+                self._database.execute(f'CREATE SCHEMA IF NOT EXISTS "{schema}"')
+        ready: Sink = sink
+        return ready
+
+
+def _translate_mode(sink: Sink, mode: WriteMode) -> WriteMode:
+    """Return the mode that does to a table what this sink does to its target."""
+    if mode.name == "overwrite":
+        return overwrite(by=mode.by, allow_empty=True)
+    is_lake = any(kind.__module__ == "lake_sink.sink" for kind in type(sink).__mro__)
+    return mode if is_lake else WriteMode()
+
+
+def _name_target(request: WriteRequest) -> str:
+    """Return the last part of the target's table or path, or its topic, as a plain SQL name."""
+    table = request.table or request.get_option("dbtable")
+    path = (request.get_option("path") or "").rstrip("/")
+    name = table.rpartition(".")[2] if table else path.rpartition("/")[2]
+    return re.sub(r"\W", "_", name.strip('`"') or request.get_option("topic") or request.format)
+
+
+def _make_batch_window() -> Window:
+    return Window(
+        id=1,
+        planned_at=datetime.now(UTC),
+        plans={BATCH_JOB: Plan((), None)},
+        inputs={},
+        sinks={},
+        run_id="",
+        log_id="",
+        previous="",
+        digest="",
+    )
+
+
+@dataclass
+class _TableTarget(WriteTarget):
+    real: WriteTarget
+    build_stand_in: Callable[[], Sink]
+
+    def __post_init__(self) -> None:
+        self.appends_by_default = self.real.appends_by_default
+
+    @property
+    def label(self) -> str:
+        return self.real.label
+
+    def build_sink(self) -> Sink:
+        return self.build_stand_in()
+
+    def find_sink_name(self, frame: DataFrame) -> str:
+        table = self.build_sink().identity().target
+        return f"table_{sha256(table.encode()).hexdigest()}"
+
+    def exists(self, frame: DataFrame) -> bool:
+        with closing(self.build_sink()) as sink:
+            sink.open(SinkContext("test", "test", "", "", observes=True))
+            return sink.target().exists
+
+    def adapt_frame(self, frame: DataFrame) -> DataFrame:
+        return self.real.adapt_frame(frame)
