@@ -1,0 +1,40 @@
+"""Programs of writes through `once`, against Delta's and Iceberg's own writers."""
+
+from collections import Counter
+from uuid import uuid4
+
+import pytest
+
+from tests.windowed.writers.programs import search
+
+
+class LakeTables:
+    has_partitions = True
+
+    def __init__(self, spark, table_format, prefix):
+        self.spark = spark
+        self.format = table_format
+        self.prefix = prefix
+        self.has_path = prefix.endswith("/")
+
+    def new(self):
+        return f"{self.prefix}t{uuid4().hex[:8]}"
+
+    def save(self, writer, target):
+        if self.has_path:
+            writer.format(self.format).save(target)
+        else:
+            writer.format(self.format).saveAsTable(target)
+
+    def read(self, target):
+        frame = self.spark.table(f"delta.`{target}`" if self.has_path else target)
+        return frame.dtypes, Counter(frame.collect())
+
+
+@pytest.mark.timeout(3000)
+@pytest.mark.parametrize(
+    ("table_format", "prefix"), [("delta", None), ("delta", "default."), ("iceberg", "lake.shop.")]
+)
+def test_programs_that_write_lake_tables(session, tmp_path, table_format, prefix):
+    place = LakeTables(session, table_format, prefix or f"{tmp_path}/")
+    search(session, place, examples=10, random_seed=str(prefix))
