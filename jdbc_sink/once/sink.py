@@ -14,12 +14,18 @@ from jdbc_sink.sink import JdbcSink
 from jdbc_sink.takeover import find_jvm_zone
 from jdbc_sink.writing.table import NewTable
 from windowlog.access.sql.databases.names import fold
+from windowlog.access.sql.databases.postgresql.catalog import ask_about_table, table_query
 from windowlog.contracts import Presence, TracesRows
+from windowlog.declarations.writes import NotHonoured
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from windowlog.contracts import Schema, SinkContext
+
+_HAS_HEIRS = table_query(
+    "relkind = 'r' AND EXISTS (SELECT FROM pg_inherits WHERE inhparent = c.oid)"
+)
 
 
 class OnceSink(JdbcSink, TracesRows):
@@ -83,9 +89,21 @@ class OnceSink(JdbcSink, TracesRows):
 
     def prepare(self, schema: Schema) -> None:
         """Also read the receipt, because `stage` may leave the connection in a transaction."""
+        if self.new_table.replaces_any_table and self._database.dialect == "postgresql":
+            self._connections.run(self._refuse_heirs, reads=True)
         super().prepare(schema)
         if not self._receipt:
             self._receipt = self._connections.run(self._read_receipt, reads=True)
+
+    def _refuse_heirs(self, connection: Connection) -> None:
+        """A DELETE reaches the tables that inherit from this one, and Spark's TRUNCATE does not."""
+        table = self._tables.target_of(None).name
+        if ask_about_table(connection, _HAS_HEIRS, table).scalar():
+            raise NotHonoured(
+                setting='mode("overwrite")',
+                reason=f"it would also empty the tables that inherit from table {table}",
+                remedy="If they should be emptied, pass mode(jdbc_sink.overwrite()).",
+            )
 
     def make_receipt(self) -> str:
         """Return a digest that changes when another program replaces the table or its rows."""

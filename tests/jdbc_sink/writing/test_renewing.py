@@ -10,7 +10,7 @@ import pytest
 import sqlalchemy as sql
 
 from tests.jdbc_sink.runs import on
-from tests.jdbc_sink.windows import Copy, everywhere
+from tests.jdbc_sink.windows import Copy, everywhere, soak
 
 WIDEN = {"mode": "overwrite", "evolve": "widen"}
 OLD = {"zip": [10001], "day": ["mon"], "n": [1]}
@@ -25,11 +25,12 @@ class Killed(BaseException):
 
 @contextmanager
 def killed_after(number):
-    """Let only so many commits and statements that create, drop or rename succeed."""
+    """Let only so many commits and DDL statements on tables succeed, from the first DDL on."""
     seen = []
 
     def step(_connection, _cursor=None, statement="COMMIT", *_):
-        if statement.startswith(("CREATE", "DROP", "RENAME", "COMMIT")):
+        is_ddl = statement.startswith(("CREATE TABLE", "DROP TABLE", "RENAME TABLE"))
+        if is_ddl or (seen and statement == "COMMIT"):
             seen.append(statement)
         if len(seen) > number:
             raise Killed
@@ -54,6 +55,7 @@ def test_a_running_job_adds_removes_reorders_and_retypes(tmp_path, database):
     assert list(job.types()) == list(NEW)
 
 
+@pytest.mark.sample(2)
 @everywhere
 def test_only_other_columns_make_a_new_table(job, caplog):
     caplog.set_level("INFO")
@@ -65,7 +67,7 @@ def test_only_other_columns_make_a_new_table(job, caplog):
     assert caplog.text.count("created again") == 1
 
 
-@on("mariadb", "postgresql")
+@on("mariadb", soak("postgresql"))
 def test_a_kill_at_any_step_leaves_the_old_table_or_the_new(job):
     for number in count():
         job.write(f"old {number}", OLD, **WIDEN)
