@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import hashlib
+import re
 from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from jdbc_sink.errors import DatabaseUnusable
+from jdbc_sink.ledger import Ledger
 from jdbc_sink.owners import may_hide_rows
 from jdbc_sink.rows import ONLY
 from jdbc_sink.sink import JdbcSink
@@ -58,13 +60,25 @@ class OnceSink(JdbcSink, TracesRows):
             return False
         return self._connections.run(self._tables.target_of(None).exists, reads=True)
 
-    def find_full_name(self) -> str:
-        """Return one name for all spellings of the table. The sink need not be open."""
+    def find_name(self) -> str:
+        """Return the sink's name, which all spellings of the table share. It need not be open."""
+        if not self._database.in_file:
+            return self._connections.run(self._find_name_on_server, reads=True)
         table = self._tables.target_of(None).name
-        if self._database.in_file:
-            return fold(f"{table.schema or 'main'}.{table.name}")
+        return _name_prefix(fold(table.name)) + _digest(fold(table.schema or "main"))
+
+    def _find_name_on_server(self, connection: Connection) -> str:
+        """Keep the stored name if the schema was renamed, or restored under another name."""
         catalog = self._database.catalog
-        return str(self._connections.run(lambda at: catalog.full_name(at, table), reads=True))
+        table = catalog.full_name(connection, self._tables.target_of(None).name)
+        prefix = _name_prefix(table.name)
+        beside = Ledger(replace(self._ledger_name, schema=table.schema), self._database, "", "")
+        is_readable = table.schema in catalog.schemas_with(connection, beside.name.name)
+        if is_readable and beside.has_same_columns(connection, beside.name):
+            for row in beside.sink_rows(connection, beside.name):
+                if row.sink.startswith(prefix) and not row.notes.schemas:
+                    return row.sink
+        return prefix + _digest(str(table.schema))
 
     def has_rows(self) -> bool | None:
         """Return None if the rows may be elsewhere, or hidden from this user."""
@@ -119,4 +133,13 @@ class OnceSink(JdbcSink, TracesRows):
         facts = sorted(f"{job.key} {job.progress}" for job in target.others if job.claim.replaces)
         table = self._tables.target_of(None).name
         facts.append(self._database.catalog.creation_mark(connection, table))
-        return hashlib.sha256("\n".join(facts).encode()).hexdigest()[:8]
+        return _digest("\n".join(facts))
+
+
+def _name_prefix(table: str) -> str:
+    """Begin a sink's name with its table's. Ledgers store these names, so never change them."""
+    return f"table_{re.sub('[^A-Za-z0-9]', '_', table)}_{_digest(table)}"
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()[:8]

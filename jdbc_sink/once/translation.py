@@ -51,9 +51,9 @@ class TableTarget(WriteTarget):
         return sink
 
     def find_sink_name(self, frame: DataFrame) -> str:
-        """Return the table with its schema, since several schemas can share a ledger."""
+        """Name the sink after the table and its schema, since several schemas can share a ledger."""
         with closing(self.build_sink()) as sink:
-            return sink.find_full_name()
+            return sink.find_name()
 
     def exists(self, frame: DataFrame) -> bool:
         """Look for a table or view, with or without rows."""

@@ -152,6 +152,28 @@ def test_a_table_that_was_created_again_puts_an_append_in_doubt(spark, job):
         writer.jdbc(job.url, "t", "append")
 
 
+@on("postgresql")
+def test_a_renamed_schema_keeps_its_runs(spark, job):
+    writer = once(spark.sql("SELECT 1 AS id"), "job", run=1, if_repeated="skip")
+    writer.jdbc(job.url, "sales.t", "append")
+    job.ask("ALTER SCHEMA sales RENAME TO shop")
+    writer.jdbc(job.url, "shop.t", "append")
+    assert job.ask("SELECT * FROM shop.t") == [(1,)]
+
+
+@on("postgresql")
+def test_a_complete_stream_overwrites_the_table(spark, job, tmp_path):
+    job.ask("CREATE TABLE t AS SELECT 1 AS old")
+    (tmp_path / "in").mkdir()
+    for name in ("1.txt", "2.txt"):
+        (tmp_path / "in" / name).write_text("a")
+    lines = spark.readStream.option("maxFilesPerTrigger", 1).text(str(tmp_path / "in"))
+    writer = once(lines.groupBy("value").count()).format("jdbc").outputMode("complete")
+    writer.options(url=job.url, dbtable="T", checkpointLocation=str(tmp_path / "checkpoint"))
+    writer.trigger(availableNow=True).start().awaitTermination()
+    assert job.ask("SELECT * FROM t") == [("a", 2)]
+
+
 @on("duckdb")
 def test_the_kits_modes_and_a_dropped_table(spark, job):
     for run in (1, 2):
