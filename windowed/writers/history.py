@@ -9,7 +9,7 @@ import base64
 import json
 import uuid
 import zlib
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from os.path import commonprefix
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
@@ -122,7 +122,7 @@ class History:
         )
 
 
-def _pack_rows(rows: Iterable[Sequence[str | int]]) -> str:
+def _pack_rows(rows: Iterable[tuple[str | int, ...]]) -> str:
     """Compress rows, so that years of scheduled runs fit an entry and none has to be forgotten.
 
     Each value is stored as the length that it shares with the one above it, and the rest. For times

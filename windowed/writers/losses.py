@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from windowlog.contracts import Presence
+from windowlog.spark.batches import collected
 
 if TYPE_CHECKING:
     from pyspark.sql import Column
@@ -93,7 +94,8 @@ class Partitions:
         """Compute which partitions have rows."""
         if isinstance(self._frame, pyarrow.Table):
             return set(self._compute_arrow_keys())
-        return {key for (key,) in self._frame.select(self._build_spark_key()).distinct().collect()}
+        keys = collected(self._frame.select(self._build_spark_key().alias("key")).distinct())
+        return set(keys["key"].to_pylist())
 
     def select_rows(self, keys: Collection[str]) -> Frame:
         """Return the rows of these partitions."""
