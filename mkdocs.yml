@@ -51,6 +51,7 @@ nav:
   - Start:
       - Tutorial: tutorial.md
       - Recipes: recipes.md
+      - Changing one line of a job: once.md
       - Streaming queries: existing_jobs.md
       - Batch jobs: batch_jobs.md
       - Moving from Kafka Connect: from_connect.md

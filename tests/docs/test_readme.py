@@ -14,6 +14,7 @@ import pytest
 
 from tests.docs.blocks import DOCS
 from windowed.commands.app import main
+from windowed.writers.rules import forget_appends
 
 FIRST_SCREEN_LINES = 40
 README = (DOCS.parent / "README.md").read_text()
@@ -76,13 +77,14 @@ def test_the_existing_jobs_write_their_rows_once(spark, folder):
     stream = spark.readStream.text(str(folder / "in"))
     names = {"stream": stream, "frame": spark.sql("SELECT 'nightly' AS value")}
     # The shared JVM has another working directory.
-    exec(_block("python", "An existing job").replace('"state/', f'"{folder}/state/'), names)
-    try:
-        names["query"].processAllAvailable()
-    finally:
-        names["query"].stop()
+    program = _block("python", "An existing job").replace('"state/', f'"{folder}/state/')
     for _ in range(2):
-        exec(re.search(r"`(write_once\(.*?)`", README)[1], names)
+        forget_appends()
+        exec(program, names)
+        try:
+            names["query"].processAllAvailable()
+        finally:
+            names["query"].stop()
     with duckdb.connect("shop.duckdb") as connection:
         assert connection.sql("FROM orders ORDER BY 1").fetchall() == [("nightly",), ("streamed",)]
 

@@ -1,0 +1,41 @@
+"""docs/once.md: its functions, and what they print."""
+
+import re
+
+import duckdb
+import pytest
+
+from tests.docs.blocks import DOCS, module_of
+from windowed.writers.rules import forget_appends
+
+pytestmark = [pytest.mark.spark, pytest.mark.slow]
+page = module_of("once.md")
+
+
+def test_the_examples_for_a_database(spark, tmp_path, capsys):
+    url = f"duckdb:///{tmp_path}/shop.duckdb"
+    for _ in range(2):
+        forget_appends()
+        page.save_day(spark.range(2), "2026-12-24", url)
+        page.save_customers(spark.range(1), url)
+    [printed] = re.findall(r"```text\n(.*)\n", (DOCS / "once.md").read_text())
+    assert printed in capsys.readouterr().err
+    (tmp_path / "in").mkdir()
+    (tmp_path / "in/a.csv").write_text("7\n")
+    query = page.start(spark.readStream.csv(f"{tmp_path}/in", "id long"), url, tmp_path / "state")
+    try:
+        query.processAllAvailable()
+    finally:
+        query.stop()
+    with duckdb.connect(tmp_path / "shop.duckdb") as database:
+        assert database.sql("FROM orders ORDER BY id").fetchall() == [(0,), (1,), (7,)]
+        assert database.sql("FROM customers").fetchall() == [(0,)]
+
+
+def test_the_overwrite_keeps_other_days(spark, tmp_path):
+    for rows in ("(1, 1), (2, 2)", "(3, 2)"):
+        page.replace_days(spark.sql(f"VALUES {rows} t(id, day)"), tmp_path / "out")
+    assert duckdb.sql(f"FROM '{tmp_path}/out/*/*.parquet' ORDER BY id").fetchall() == [
+        (1, 1),
+        (3, 2),
+    ]
