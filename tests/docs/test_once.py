@@ -35,7 +35,6 @@ def test_the_examples_for_a_database(spark, tmp_path, capsys):
 def test_the_overwrite_keeps_other_days(spark, tmp_path):
     for rows in ("(1, 1), (2, 2)", "(3, 2)"):
         page.replace_days(spark.sql(f"VALUES {rows} t(id, day)"), tmp_path / "out")
-    assert duckdb.sql(f"FROM '{tmp_path}/out/*/*.parquet' ORDER BY id").fetchall() == [
-        (1, 1),
-        (3, 2),
-    ]
+    with duckdb.connect() as reader:
+        rows = reader.sql(f"FROM '{tmp_path}/out/*/*.parquet' ORDER BY id").fetchall()
+    assert rows == [(1, 1), (3, 2)]
