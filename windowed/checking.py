@@ -19,6 +19,7 @@ from windowed.engine import lifecycle, starting_over
 from windowed.engine.column_names import check_column_names
 from windowed.engine.dropped import DroppedChanges
 from windowed.engine.staging import previews_of
+from windowed.engine.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed.progress import count_text
 from windowed.recovery.facts import Facts, read_facts
 from windowed.recovery.refusals import InputChanged
@@ -367,6 +368,7 @@ class PipelineCheck:
 
     def _outputs(self, window: Window, frames: dict[str, Frame] | None) -> dict[str, Output]:
         loop, parts, findings, make = self._loop, self._all, self._findings, self._maker()
+        warn_of_whole_sources(parts)
         if (phases := self._recorded(window)) is not None:
             findings.add("unchecked", f"It was not called, because window {window.id} is recorded.")
             sinks = {n: s for n, s in self._parts.sinks.items() if not phases.unnamed({n: s})}
@@ -375,6 +377,8 @@ class PipelineCheck:
             if self._transform is not None:
                 findings.add("unchecked", "It was not called, for lack of an input or the state.")
             return {}
+        if self._facts is not None:
+            check_overwrites(parts, window.plans, self._facts.sinks_behind(window.id))
         with naming_line(self._transform), explaining_input_errors(parts.inputs):
             made = make(loop.entering(window), frames, loop.state)
             if parts.deterministic and (len(parts.sinks) > 1 or parts.store is not None):

@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
+from windowed.dimensions import with_dimensions
 from windowed.run_errors import InUse
 from windowlog.caller import calling, words
 from windowlog.contracts import Input, Sink
@@ -30,7 +31,8 @@ class Parts:
     """The components and settings of a pipeline, for the loop and the commands.
 
     Attributes:
-        inputs: The inputs, adapted so that every hook of `Input` can be called.
+        inputs: The inputs, adapted so that every hook of `Input` can be called. A `Dimension`
+            stands in for each one with `dimension=True`.
         sinks: The sinks, adapted likewise. They commit in the order of their names.
         locator: What commands call the pipeline. May be a placeholder; see `located`.
         locator_note: A hint that error messages print below their commands.
@@ -57,7 +59,8 @@ class Parts:
     wide_windows: bool | None = None
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "inputs", {n: Input.adapt(i) for n, i in self.inputs.items()})
+        inputs = {name: Input.adapt(source) for name, source in self.inputs.items()}
+        object.__setattr__(self, "inputs", with_dimensions(inputs, self.log))
         object.__setattr__(self, "sinks", {n: Sink.adapt(s) for n, s in self.sinks.items()})
 
     @property

@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
+from windowed.dimensions import dimensions_of
 from windowed.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
 from windowlog.contracts import ReadsTables, ReadsTopics, has_ability, with_ability
@@ -45,6 +46,9 @@ class Copy:
         if parts.store is not None:
             allowed = "A copy has no state. Pass transform= to the Pipeline, or remove state="
             raise BadArgument(argument="transform", value=None, allowed=allowed)
+        for name, source in dimensions_of(parts.inputs).items():
+            allowed = f"Only a transform needs it. Remove it from input {name}, or pass transform="
+            raise BadArgument(argument="dimension", value=source.dimension, allowed=allowed)
         self._inputs, self._sinks = parts.inputs, parts.sinks
         self._frames = frame_names(parts.inputs)
         self._row_frames = [

@@ -39,6 +39,8 @@ KitError
 ├── AppendInDoubt           WD70  the rows of a repeated append may or may not be there
 ├── TargetExists            WD71  the mode `errorifexists` has found its target
 ├── RunNeeded               WD72  an append of `once` lacks its name or run
+├── WindowLacksSource       WD74  an overwrite would lack the rows of a whole source
+├── DimensionNotReady       WD75  a dimension is empty, or is still being written
 ├── DecisionRefused         WD36  a sink refuses rows that were recorded and decided
 ├── SparkTooOld             WD45  the job runs on Spark 3.4 or older, or on Spark Connect 3.5
 ├── TooLargeToShare         WD49  sinks share more rows than fit without persist()
@@ -91,6 +93,8 @@ from windowed.run_errors import (
     ChoiceRefused,
     CountsTwice,
     DecisionRefused,
+    DimensionNotChosen,
+    DimensionNotReady,
     InUse,
     LogServesOther,
     NotDeterministic,
@@ -111,6 +115,7 @@ from windowed.run_errors import (
     TimedOut,
     TooLargeToShare,
     TopicsMixed,
+    WindowLacksSource,
     WorkersUnfit,
     WrongCheckpoint,
     WrongOutputs,
@@ -140,6 +145,8 @@ __all__ = [
     "ColumnBecomesText",
     "CountsTwice",
     "DecisionRefused",
+    "DimensionNotChosen",
+    "DimensionNotReady",
     "InUse",
     "InputChanged",
     "JobNameTaken",
@@ -189,6 +196,7 @@ __all__ = [
     "TimedOut",
     "TooLargeToShare",
     "TopicsMixed",
+    "WindowLacksSource",
     "WorkersUnfit",
     "WouldDelete",
     "WrongCheckpoint",

@@ -21,6 +21,7 @@ from windowed.engine import lifecycle, starting_over
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
 from windowed.engine.run import OwnRun, Run, Until, drained
+from windowed.engine.whole_sources import warn_of_whole_sources
 from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.recovery.table import decide
 from windowed.spark.frames import (
@@ -135,6 +136,7 @@ def _peek(loop: Loop) -> Window:
     loop.parts, facts = starting_over.as_it_would_start(parts, facts, loop.spark)
     parts, decision = loop.parts, lifecycle.accepted(loop.parts, facts, decide(facts))
     lifecycle.open_inputs(parts, loop.spark, read_only=True)
+    warn_of_whole_sources(parts)
     loop.open_state(facts)
     if decision.replay:
         return parts.log.read(decision.replay[0])

@@ -76,6 +76,20 @@ class RepeatsRows(KitError):
     code = "WD63"
 
 
+class WindowLacksSource(KitError):
+    """Pipeline {pipeline!r} would overwrite {target} from a window that lacks the rows of input
+    {input}. That input has rows only in the windows that load it anew. The target was not changed.
+    {remedy}"""
+
+    code = "WD74"
+
+
+class DimensionNotReady(KitError):
+    """Dimension {input} cannot be used, because {problem}. The window was not written. {remedy}"""
+
+    code = "WD75"
+
+
 class OutOfTurn(KitError):
     """{what}. Call next(), then hold() with the window that it returned, then next() again."""
 
@@ -169,6 +183,10 @@ class RedoUnfinished(KitWarning):
 
 class NotDeterministic(KitWarning):
     """Several sinks, or a sink and a state, get rows that a replay would compute differently."""
+
+
+class DimensionNotChosen(KitWarning):
+    """A transform gets a whole source beside another input, and `dimension=` was not passed."""
 
 
 class ChangesDropped(KitWarning):

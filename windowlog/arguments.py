@@ -17,6 +17,9 @@ from windowlog.redaction import is_connection_string
 
 _Called = TypeVar("_Called", bound=Callable[..., Any])
 
+# The value of `dimension=` for a dimension that may have no rows.
+MAY_BE_EMPTY = "may_be_empty"
+
 # The arguments whose value, or whose keys, are stored or shown as a place or a name.
 _PLACES = frozenset({"path", "spool", "bootstrap_servers"})
 _NAMES = frozenset({"name", "run", "table", "tables", "ledger_table", "dead_letters", "topic"})
@@ -122,6 +125,17 @@ def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
         allowed = f"Supported values: {', '.join(map(repr, choices))}"
         raise BadArgument(argument=argument, value=value, allowed=allowed)
     return str(value)
+
+
+def check_dimension(value: Any, *, is_full: bool = True, remedy: str = "") -> bool | str | None:
+    """Accept a value of `Input.dimension`. `remedy` says how to read the whole source."""
+    if not (value is None or isinstance(value, bool) or value == MAY_BE_EMPTY):
+        allowed = f"Pass True, False or {MAY_BE_EMPTY!r}"
+        raise BadArgument(argument="dimension", value=value, allowed=allowed)
+    if value and not is_full:
+        allowed = f"A dimension is read whole. {remedy}"
+        raise BadArgument(argument="dimension", value=value, allowed=allowed)
+    return cast("bool | str | None", value)
 
 
 def check_number(argument: str, value: Any, low: float, high: float) -> float:

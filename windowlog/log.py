@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
@@ -364,6 +364,12 @@ class WindowLog:
         return self._last().newest
 
     @property
+    def positions(self) -> Mapping[str, Json]:
+        """Each input's end in the newest window that is known, or else its start in the header."""
+        window = self._state.window if self._state else None
+        return window.positions if window else self.header.positions
+
+    @property
     def begun(self) -> bool:
         """True once the log has a window."""
         return self._last().newest >= self.header.first
@@ -397,12 +403,22 @@ class WindowLog:
             logger.debug("Moved the low-water mark to window %d", floor)
         return self.sweep(at_once)
 
-    def purge_recordings(self) -> None:
-        """Delete the recordings of the windows below the mark."""
+    def purge_recordings(self, reused: Callable[[Window], set[str]] | None = None) -> None:
+        """Delete the recordings of the windows below the mark.
+
+        `reused` names the pieces that a window has taken over from the window before it. So the
+        oldest kept window names all old pieces that any later window needs.
+        """
         mark = self._last().mark
+        try:
+            spared = reused(self.read(self._last().oldest)) if reused and self.begun else set()
+        except RecordTorn:
+            return  # A later purge has another oldest window.
         # Only a durable mark keeps their plans from being used again after a power cut.
         self._marks.sync()
-        self.recordings.purge(lambda at: at < mark, lambda names: still_needed(names, mark))
+        self.recordings.purge(
+            lambda at: at < mark, lambda names: spared | still_needed(names, mark)
+        )
 
     def sweep(self, at_once: int | None = None) -> int:
         """Delete at most `at_once` plans below the mark, oldest first. Return the count."""

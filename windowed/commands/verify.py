@@ -12,6 +12,7 @@ import typer
 
 from windowed.commands._common import Locator, opened_pipeline
 from windowed.commands.skip import amount_named
+from windowed.dimensions import dimension_pieces
 from windowed.engine.lifecycle import unfinished_text
 from windowed.progress import count_text
 from windowed.recovery.anew import way_after_refusal
@@ -216,8 +217,9 @@ def _recordings(opened: Opened, report: Report) -> None:
     storage, mark = opened.parts.log.storage, opened.facts.log.mark
     _decode_all(storage.within(records.DECISIONS), DECISION_KIND, report, floor=mark)
     rows = storage.within(records.ROWS)
+    reused = {piece for window in report.windows.values() for piece in dimension_pieces(window)}
     for name in rows.list():
-        if (number := records.staged_window(name) or 0) >= mark:
+        if (number := records.staged_window(name) or 0) >= mark or name in reused:
             check = partial(_unframe, rows, name, ROWS_KIND, number)
             report.check(ROWS_KIND, f"recording {name}", check)
 

@@ -14,6 +14,7 @@ from windowed.copying import (
     takes_only_rejects,
     target_columns,
 )
+from windowed.dimensions import check_still_dimension
 from windowed.engine.announcing import follows_migrations, keeps_history
 from windowed.engine.width import Width
 from windowed.progress import count_text
@@ -269,6 +270,7 @@ def open_inputs(
         return choice.target_for_source(choice.table_of(frame or ""), found) if choice else found
 
     for name in parts.inputs if only is None else [only]:
+        check_still_dimension(name, parts.inputs[name], parts.log.positions.get(name))
         memory = (ReadOnlyMemory if read_only else JudgedMemory)(parts.log.memory(name))
         parts.inputs[name].open(
             InputContext(

@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING
 from windowed.accounts import Account, given, known
 from windowed.components import close, close_quietly, error_name
 from windowed.copying import is_full_load
+from windowed.dimensions import Dimension, dimension_pieces, dimensions_of
 from windowed.engine import lifecycle, moves, owners, starting_over
 from windowed.engine.column_names import check_column_names
 from windowed.engine.decisions import TwoPhases
@@ -44,6 +45,7 @@ from windowed.engine.keeper import Keeper
 from windowed.engine.keeper import logger as state_logger
 from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
+from windowed.engine.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed.engine.width import Width
 from windowed.monitoring.json_lines import history_listener
 from windowed.monitoring.monitor import HealthMonitor
@@ -68,13 +70,13 @@ from windowlog.contracts import (
 )
 from windowlog.contracts.asking import knows_columns
 from windowlog.errors import (
-    BadArgument,
     CommitUnknown,
     Fenced,
     KitError,
     KitWarning,
     NotHeld,
     PreviousFailure,
+    RecordingLost,
     SourceChanged,
     WouldDelete,
     pipeline_command,
@@ -151,8 +153,8 @@ class Loop:
     _unfinished_redo: Redo | None = None
     # What the newest plans were made from. None during the replays, which come first.
     _bounds: Mapping[str, Bounds] | None = None
-    # While an input has nothing to infer its columns from, no input is read.
-    _without_columns: list[str] = field(default_factory=list)
+    # No input is read while one has nothing to infer its columns from, or is an unready dimension.
+    _awaited_inputs: list[str] = field(default_factory=list)
     # Whether the inputs last had nothing to plan, and which of them then had data to wait for.
     _is_idle: bool = False
     _unready: list[str] = field(default_factory=list)
@@ -255,6 +257,7 @@ class Loop:
 
     def _start(self, facts: Facts, decision: Decision) -> Decision:
         lifecycle.warn_of_existing_rows(self.parts, facts)
+        warn_of_whole_sources(self.parts)
         self.parts.begin()
         self._unfinished_redo = lifecycle.warn_of_redos(self.parts)
         self._recorder = self.parts.log.recorder(self.run_id)
@@ -350,8 +353,8 @@ class Loop:
         """Return the plans of a new window, or None if there is nothing to log."""
         with self.timing.step("plan"):
             self._bounds = bounds()
-        plans = self._plan_limited_last(self._bounds)
-        if self._without_columns:
+        plans = self._plan_dimensions_last(self._bounds)
+        if self._awaited_inputs:
             self._recorder.forget()
             return None
         self._check_column_names()
@@ -362,33 +365,69 @@ class Loop:
             self._width.note_idle()
             self.release()
             return None
+        # A full load begins anew only after a logged window has failed, so a copy stops in `read`.
+        if not self.parts.is_copy:
+            with self._dropping_plans_on_error():
+                check_overwrites(self.parts, plans, self.parts.sinks)
         return self._width.complete_plans(plans)
+
+    @contextmanager
+    def _dropping_plans_on_error(self) -> Iterator[None]:
+        """Delete the rows that the inputs have recorded for plans that will not be logged."""
+        try:
+            yield
+        except KitError:
+            self._recorder.forget()
+            raise
 
     def _check_column_names(self) -> None:
         """Check them once in a run. After a misspelt name, the log must not keep the column."""
-        try:
+        with self._dropping_plans_on_error():
             for name in () if self._has_checked_names else self.parts.inputs:
                 check_column_names(self.parts, name, self._positions.get(name))
-        except BadArgument:
-            self._recorder.forget()
-            raise
         self._has_checked_names = True
+
+    def _plan_dimensions_last(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
+        """Plan the dimensions only if a window is due, so that an idle run does not read them."""
+        dimensions = dimensions_of(self.parts.inputs)
+        # A dimension that keeps failing must not cost a queue's records their deliveries.
+        doubtful = {name: source for name, source in dimensions.items() if not source.is_loaded}
+        if not self._load_dimensions(doubtful, bounds):
+            return {}
+        plans = self._plan_limited_last({n: bounds[n] for n in bounds if n not in dimensions})
+        is_idle = plans and self.parts.log.begun and all(plan.empty for plan in plans.values())
+        if is_idle or self._awaited_inputs or not self._load_dimensions(dimensions, bounds):
+            return plans
+        for name, source in dimensions.items():
+            with self.timing.step("plan"):
+                plans[name] = source.plan(self._positions.get(name), bounds[name])
+        return {name: plans[name] for name in self.parts.inputs}
+
+    def _load_dimensions(
+        self, dimensions: Mapping[str, Dimension], bounds: Mapping[str, Bounds]
+    ) -> bool:
+        """Return whether all of these dimensions have usable rows."""
+        self._awaited_inputs = []
+        for name, source in dimensions.items():
+            with self.timing.step("plan"), self._dropping_plans_on_error():
+                if not source.load(bounds[name]):
+                    self._awaited_inputs.append(name)
+        return not self._awaited_inputs
 
     def _plan_limited_last(self, bounds: Mapping[str, Bounds]) -> dict[str, Plan]:
         """Plan the inputs that limit a record's deliveries after all else that can fail."""
         inputs, plans = self.parts.inputs, dict[str, Plan]()
-        self._without_columns = []
-        for name in sorted(inputs, key=lambda name: inputs[name].limits_deliveries):
+        for name in sorted(bounds, key=lambda name: inputs[name].limits_deliveries):
             if inputs[name].limits_deliveries:
-                if self._without_columns:
+                if self._awaited_inputs:
                     break
                 with self.timing.step("log"):
                     self._create_ledgers()
             with self.timing.step("plan"):
                 plans[name] = inputs[name].plan(self._positions.get(name), bounds[name])
             if not knows_columns(inputs[name], plans[name]):
-                self._without_columns.append(name)
-        return {name: plans[name] for name in inputs if name in plans}
+                self._awaited_inputs.append(name)
+        return plans
 
     # Step 2: log
 
@@ -434,8 +473,14 @@ class Loop:
         """Step 3: return the window's frames. Raises SourceChanged if it needs a removed input."""
         for name in window.plans.keys() - self.parts.inputs.keys():
             self._check_removed_input(name, window)
-        with self.timing.step("read"):
-            frames = read_all(self.parts.inputs, window)
+        behind = [name for name in self.parts.sinks if self._held.get(name, 0) < window.id]
+        check_overwrites(self.parts, window.plans, behind)
+        try:
+            with self.timing.step("read"):
+                frames = read_all(self.parts.inputs, window)
+        except RecordingLost:
+            self.parts.log.fence(window.id)  # Another driver may have purged a dimension's rows.
+            raise
         self._frames = frames
         return frames
 
@@ -576,7 +621,9 @@ class Loop:
             needed = min([*self._held.values(), *states, *inputs])
             self._look_for_redo()
             self.parts.log.purge(min(needed, self._kept_after()), at_once)
-            if self.parts.records_rows:
+            if dimensions_of(self.parts.inputs):
+                self.parts.log.purge_recordings(reused=dimension_pieces)
+            elif self.parts.records_rows:
                 self.parts.log.purge_recordings()
 
     def _kept_after(self) -> int:
@@ -665,7 +712,7 @@ class Loop:
         """Name the data that exists but cannot be planned yet."""
         by_input = {
             name: list(self.parts.inputs[name].waiting(bounds[name]))
-            for name in self._without_columns or self.parts.inputs
+            for name in self._awaited_inputs or self.parts.inputs
         }
         self._unready = [name for name, items in by_input.items() if items]
         return [item for items in by_input.values() for item in items]

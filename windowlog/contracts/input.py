@@ -53,6 +53,9 @@ class Input(ReleasedInput, Interface):
             the sinks a ledger, so that their failures leave it untouched.
         is_full: True if each window that has parts holds all that the source has, as a table
             without a cursor does. Such a window needs no earlier one.
+        dimension: The user's argument, for an input that `is_full`. With True or "may_be_empty",
+            the run opens it without its history, records each load, and gives the newest to every
+            window. False accepts empty frames between the loads, and None warns of them.
         plans_afresh: True if a first plan leaves no trace at the source, and a later first plan
             would begin no later. Until a row is committed, a corrected job may then drop its plans.
         named_frames: The names of its frames, if it has several or its own names for them.
@@ -70,6 +73,7 @@ class Input(ReleasedInput, Interface):
     is_consumed: bool = False
     limits_deliveries: bool = False
     is_full: bool = False
+    dimension: bool | str | None = None
     plans_afresh: bool = False
     named_frames: Sequence[str] = ()
     frames_vary: bool = False
@@ -245,6 +249,8 @@ class InputContext:
             rows then cost time and are not needed, and neither are their columns.
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
             neither state nor `keep`. A replay may then give other rows than the first read.
+        loads_on_demand: True for a dimension that is planned only when another input has rows. It
+            then needs no pause between its loads.
         lacks: The special values, such as infinity, that must not be in the input's frames.
         widen: `widen(usual, widest)` returns the limits for the next plan, between the input's
             defaults and the most that it can handle. Call it once in each `plan`, unless the user
@@ -270,6 +276,7 @@ class InputContext:
     keeps_history: bool = field(default=False, kw_only=True)
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
+    loads_on_demand: bool = field(default=False, kw_only=True)
     lacks: Special = field(default=NOT_IN_PYTHON, kw_only=True)
     widen: Callable[[WindowLimits, WindowLimits], WindowLimits] = field(
         default=keep_usual, kw_only=True
