@@ -27,7 +27,7 @@ from connectors.files.settings import (
     utc_now,
 )
 from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.arguments import known_arguments
+from windowlog.arguments import check_dimension, known_arguments
 from windowlog.contracts import (
     ChecksReplays,
     ExecutorNeeds,
@@ -143,6 +143,8 @@ class FileInput(
         exclude_columns: Patterns of columns that are not read. A rejected record still has them.
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` and `by` take the new names, and `schema` and `types` those of the files.
+        dimension: True gives a transform the rows of all files in every window, for a join. It
+            implies scope="all". For False and "may_be_empty", see docs/two_inputs.md.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.
@@ -201,7 +203,11 @@ class FileInput(
         on_change: str = "fail",
         exclude_columns: str | Sequence[str] = (),
         rename: Mapping[str, str] | None = None,
+        dimension: bool | str | None = None,
     ) -> None:
+        if dimension and scope == "new":
+            scope = "all"
+        self.dimension = check_dimension(dimension, is_full=scope == "all", remedy="Remove scope=")
         self.column_choice = ColumnChoice(exclude_columns, rename)
         self._arguments = check_arguments(
             path=path,
