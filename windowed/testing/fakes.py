@@ -15,7 +15,7 @@ import pyarrow
 from windowed.progress import count_text
 from windowed.state import column_types
 from windowed.testing.faults import Crash
-from windowlog.arguments import known_arguments
+from windowlog.arguments import check_dimension, known_arguments
 from windowlog.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound
 from windowlog.expiry import check_expiry
@@ -118,6 +118,8 @@ class RowsInput(Input):
         windows: For each window a list of rows, or CRASH. A row is a dict, or a tuple in the order
             of the schema. You can append windows between runs.
         schema: DDL such as "word string, count bigint", a StructType or a pyarrow.Schema.
+        dimension: With True, every window gets the last list of rows. Append a list to change the
+            dimension. With False, each list is one load of a whole source. Default: neither.
 
     Raises:
         BadArgument: The schema is invalid or, on reading, a row does not fit the schema.
@@ -128,8 +130,17 @@ class RowsInput(Input):
         [{'word': 'a', 'n': 1}]
     """
 
-    def __init__(self, windows: list[Any], *, schema: str | StructType | pyarrow.Schema) -> None:
+    def __init__(
+        self,
+        windows: list[Any],
+        *,
+        schema: str | StructType | pyarrow.Schema,
+        dimension: bool | str | None = None,
+    ) -> None:
         self.windows = windows
+        if dimension is not None:
+            self.dimension = check_dimension(dimension)
+            self.is_full = True
         self.schema = parse_schema(schema)
         self._context: InputContext | None = None
         self._committed: int | None = None
@@ -157,6 +168,8 @@ class RowsInput(Input):
         assert isinstance(bounds.detail, int), "bounds come from bounds()"
         if at >= bounds.detail or at >= len(self.windows):
             return Plan((), at, records=0)
+        if self.is_full and self.dimension:
+            at = len(self.windows) - 1
         if self.windows[at] is CRASH:
             del self.windows[at]
             raise Crash(f"CRASH was written before window {at + 1}")
