@@ -66,8 +66,9 @@ class FullLoads:
     ) -> None:
         from connectors.table.snapshot import Snapshot
 
-        self._refresh_s = _REFRESH_S if refresh_s is None else refresh_s
-        check_seconds("refresh_s", self._refresh_s)
+        self._refresh_s = refresh_s
+        if refresh_s is not None:
+            check_seconds("refresh_s", refresh_s)
         self._max_connections = _CONNECTIONS if max_connections is None else max_connections
         check_count("max_connections", self._max_connections)
         self._tasks: TaskLoads | None = None
@@ -228,7 +229,12 @@ class FullLoads:
         if self._is_fresh:
             self._is_fresh = False
             self._loaded_count += 1
-            self._due_s = time.monotonic() + self._refresh_s
+            self._due_s = time.monotonic() + self._pause_s()
+
+    def _pause_s(self) -> float:
+        if self._refresh_s is not None:
+            return self._refresh_s
+        return 0.0 if self._opened.loads_on_demand else _REFRESH_S
 
     def seek(self, to: str, after: Json) -> Seek:
         """Accept only the beginning, where each load starts."""

@@ -40,7 +40,7 @@ from connectors.table.settings import (
     checked_zone,
 )
 from connectors.tasks import Handover, as_dataframe
-from windowlog.arguments import check_choice, check_window_records, known_arguments
+from windowlog.arguments import check_choice, check_dimension, check_window_records, known_arguments
 from windowlog.caller import words
 from windowlog.contracts import (
     REJECTS,
@@ -157,7 +157,8 @@ class TableInput(
         tables: Several tables to read without a cursor, from one snapshot. Each frame is called
             TABLE, or SCHEMA_TABLE outside public and main if two names are equal. A dict has the
             tables by other names for their frames. `find_tables` resolves patterns.
-        refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60.
+        refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60,
+            but 0 for a dimension that is loaded only when another input has rows.
         on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
             "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
         max_connections: The connections on which a cluster reads a large full load from
@@ -168,6 +169,8 @@ class TableInput(
             and its key are still read and recorded, but not passed on.
         rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
             `columns` takes the new names, and `cursor` and `key` those of the source.
+        dimension: Without a cursor, True gives a transform all rows in every window, for a join.
+            For False and "may_be_empty", see docs/two_inputs.md.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.
@@ -205,6 +208,7 @@ class TableInput(
         epoch_unit: str | None = None,
         exclude_columns: str | Sequence[str] = (),
         rename: Mapping[str, str] | None = None,
+        dimension: bool | str | None = None,
     ) -> None:
         from connectors.table.databases.by_url import source_of
         from connectors.table.databases.sqlite import Sqlite
@@ -218,6 +222,7 @@ class TableInput(
         # An outbox deletes a window's rows in one transaction, which must stay short.
         self._may_widen = on_committed != "delete" and all(limit is None for limit in limits)
         self.is_full = not (cursor := checked_cursor(cursor))
+        self.dimension = check_dimension(dimension, is_full=self.is_full, remedy="Remove cursor=")
         if self.is_full:
             refuse_arguments(
                 "Without a cursor, each run reads all rows in one window",
@@ -314,12 +319,7 @@ class TableInput(
         return {frame: database.locate_table(name) for frame, name in tables.items()}
 
     def clashes(self, other: object) -> str | None:
-        """Refuse any input beside a full load, or of a table from which this one deletes."""
-        if self.is_full:
-            return (
-                "A table without a cursor would be empty in the windows of another input. Give it a"
-                " pipeline of its own, or read several tables with tables="
-            )
+        """Refuse another input of a table from which this one deletes."""
         if not (self._settings.deletes and isinstance(other, TableInput)):
             return None
         mine, theirs = ((each._source.link.name, each._settings.table) for each in (self, other))

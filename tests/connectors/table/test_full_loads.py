@@ -13,6 +13,7 @@ from connectors.table.errors import HiddenRows, TableUnavailable, TableUnreadabl
 from jdbc_sink import JdbcSink, overwrite
 from tests.connectors.table.gear import Killed, ask
 from windowed import Pipeline, SinkIdentity, WindowLog
+from windowed.errors import DimensionNotChosen, WindowLacksSource
 from windowed.testing import ListSink, RowsInput
 from windowlog.errors import BadArgument, KitError
 from windowlog.rows.declared import declared_key
@@ -182,11 +183,14 @@ def test_an_argument_that_would_be_ignored_is_refused(sqlite, name, options):
 
 
 @pytest.mark.parametrize("step", [1, -1])
-def test_a_full_load_shares_no_pipeline(sqlite, tmp_path, step):
-    inputs = [("a", TableInput(sqlite, table="t")), ("b", RowsInput([], schema="n int"))][::step]
+def test_a_full_load_is_not_overwritten_by_the_window_of_another_input(sqlite, tmp_path, step):
+    fill(sqlite)
+    numbers = RowsInput([[(1,)], [(2,)]], schema="n int")
+    inputs = [("a", TableInput(sqlite, table="units")), ("b", numbers)][::step]
     parts = {"transform": lambda a, b: a, "sinks": {"out": Loads()}, "log": tmp_path / "log"}
-    with pytest.raises(BadArgument, match="pipeline of its own"):
-        Pipeline("load", inputs=dict(inputs), **parts)
+    with pytest.warns(DimensionNotChosen), pytest.raises(WindowLacksSource):
+        Pipeline("load", inputs=dict(inputs), **parts).run(progress=False)
+    assert list(parts["sinks"]["out"].store.windows) == [1]
 
 
 # Several tables
