@@ -86,6 +86,7 @@ nav:
       - Large windows: sql_loads.md
   - Transforms:
       - Testing: testing_your_pipeline.md
+      - Joining two inputs: two_inputs.md
       - State: state.md
       - Random values and services: recordings.md
   - Operations:
