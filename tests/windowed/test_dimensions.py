@@ -8,6 +8,7 @@ import tempfile
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from decimal import Decimal
+from itertools import count
 from pathlib import Path
 
 import pyarrow
@@ -22,7 +23,9 @@ from windowed import KitError, Pipeline, WindowLog, forever
 from windowed.commands.app import main
 from windowed.errors import DimensionNotChosen, DimensionNotReady, WindowLacksSource
 from windowed.testing import Crash, ListSink, ManualClock, RowsInput, StorageState
+from windowed.testing.faults import Fault
 from windowlog.errors import BadArgument, RecordingLost
+from windowlog.storage.memory import MemoryStorage
 
 SHOPS = "shop bigint, region string"
 SALES = "id bigint, region string"
@@ -180,6 +183,31 @@ def test_each_order_meets_the_rows_of_its_first_attempt(kind, steps, has_state):
             assert len(log.storage.within("rows").list()) == 1
 
 
+@pytest.mark.slow
+def test_a_crash_after_any_operation_of_the_log_leaves_the_sinks_equal(tmp_path):
+    for number in count(1):
+        job = Job(Rows, tmp_path)
+        storage = MemoryStorage()
+        other = ListSink()
+        sinks = {"a": job.sink, "b": other}
+        job.order()
+        job.run(log=WindowLog(storage), sinks=sinks)
+        job.shops.fill("south")
+        job.order()
+        job.order()
+        fault = Fault(number, "after", crash=True)
+        with fault.suffered():
+            job.run(log=WindowLog(fault.over(storage)), sinks=sinks)
+        if fault.struck is None:
+            break
+        logged = max(int(name[:12]) for name in storage.within("windows").list())
+        job.shops.fill("west")
+        job.run(log=WindowLog(storage), sinks=sinks)
+        later = [(order, "south" if order <= logged else "west") for order in (2, 3)]
+        assert job.stored() == pairs(other.rows) == [(1, "north"), *later], fault.struck
+    assert number > 20
+
+
 def test_equal_rows_are_stored_once_and_a_running_job_sees_a_change(job):
     for regions in (["north", "north"], ["north", "south"]):
         with job.pipeline(keep=9).open(None) as run:
@@ -201,6 +229,7 @@ def test_an_idle_run_does_not_read_the_dimension(tmp_path):
         assert run.next() is None
 
 
+@pytest.mark.sample(1)
 def test_a_redo_gets_the_recorded_rows(job, command):
     job.write_to_table(replace_window())
     for _ in range(4):
@@ -212,6 +241,7 @@ def test_a_redo_gets_the_recorded_rows(job, command):
 
 
 @pytest.mark.parametrize(("whole_orders", "region"), [(None, "north"), (True, "south")])
+@pytest.mark.sample(2)
 def test_a_change_alone_opens_a_window_only_among_dimensions(job, whole_orders, region):
     job.write_to_table(overwrite(allow_empty=True))
     job.order()
@@ -261,6 +291,7 @@ def test_orders_wait_for_a_file_that_is_half_written(tmp_path):
 
 
 @pytest.mark.parametrize(("choice", "stored"), [(True, [(2, "north")]), (False, [])])
+@pytest.mark.sample(2)
 def test_without_a_choice_the_run_warns_and_does_not_overwrite(job, choice, stored):
     job.write_to_table(overwrite(allow_empty=True))
     job.order()
@@ -287,6 +318,7 @@ def test_check_and_preview_foresee_the_stop(tmp_path):
         job.pipeline(None).preview()
 
 
+@pytest.mark.sample(1)
 def test_a_copy_does_not_empty_the_target_of_a_whole_source(job):
     job.write_to_table(overwrite(allow_empty=True))
     job.order()
@@ -299,6 +331,7 @@ def test_a_copy_does_not_empty_the_target_of_a_whole_source(job):
         job.run(**options)
 
 
+@pytest.mark.sample(1)
 def test_check_preview_and_starting_over_use_the_present_rows(job, command):
     job.order()
     job.run()
@@ -331,6 +364,7 @@ def test_a_window_from_before_the_choice_gets_the_present_rows(job):
     assert job.stored() == [(1, "north"), (2, "north"), (3, "north")]
 
 
+@pytest.mark.sample(1)
 def test_a_lost_recording_can_be_skipped_and_is_made_again(job, command):
     crash_in_second_window(job, True)
     shutil.rmtree(job.folder / "log/rows")
@@ -353,6 +387,7 @@ def test_verify_checks_a_recording_that_is_older_than_all_plans(tmp_path, comman
     assert command(job.pipeline(), "verify") == 1
 
 
+@pytest.mark.sample(1)
 def test_a_dimension_becomes_an_ordinary_input_under_a_new_name(job, command):
     job.order()
     job.run()
