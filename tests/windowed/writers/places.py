@@ -34,7 +34,7 @@ class Target(WriteTarget):
         return self._sink
 
     def find_sink_name(self, frame):
-        return self._place.name
+        return self._place.name.replace(".", "_")
 
     def exists(self, frame):
         return self._place.exists()
