@@ -6,8 +6,8 @@ from pathlib import Path
 import pyarrow
 import pyarrow.dataset
 
-from file_sink import FileSink
-from jdbc_sink import JdbcSink
+from file_sink.once.sink import OnceSink as FolderSink
+from jdbc_sink.once.sink import OnceSink as TableSink
 from lake_sink import DeltaSink, IcebergSink
 from tests.windowed.jobs.targets import place_of, query
 from windowed.writers.rules import write_batch
@@ -73,7 +73,7 @@ class Place:
 
 class Folder(Place):
     def build_sink(self, mode):
-        return FileSink(self.path, layout="files", partition_by=["day"], mode=mode)
+        return FolderSink(f"file://{self.path}", partition_by=["day"], mode=mode)
 
     def read_table(self):
         return pyarrow.dataset.dataset(self.path).to_table()
@@ -113,7 +113,7 @@ class Iceberg(Place):
 
 class Table(Place):
     def build_sink(self, mode):
-        return JdbcSink(self.home, table=self.name, mode=mode)
+        return TableSink(self.home, table=self.name, mode=mode)
 
     def read(self):
         return sorted(n for (n,) in query(self.home, f"SELECT n FROM {self.name}"))

@@ -16,6 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from file_sink import FileSink
 from tests.windowed.jobs.targets import before_first, query
 from tests.windowed.writers.places import DAYS, WHOLE, make_place
 from windowed import write_once
@@ -355,7 +356,7 @@ def test_the_folder_of_another_job_exists_as_it_does_for_spark(place):
     from pyspark.errors import AnalysisException
 
     rows = pyarrow.table({"day": [2], "n": [20]})
-    write_once(rows, "other", run=1, sinks={"out": place.build_sink("append")})
+    write_once(rows, "other", run=1, sinks={"out": FileSink(place.path)})
     place.write("ignore", [10])
     with pytest.raises(AnalysisException, match="t already exists") as refusal:
         place.write("errorifexists", [10])
