@@ -117,14 +117,15 @@ class Checkpoint:
         try:
             if planned_ids and commit_file not in contents:
                 return self._parse_batch(last_id, contents)
-            is_new = not planned_ids and _METADATA not in contents
+            if not planned_ids:
+                contents.setdefault(_METADATA, json.dumps({"id": NEW_QUERY}).encode())
             return Batch(
                 checkpoint=self._shown_path,
-                query_id=NEW_QUERY if is_new else _parse_query_id(contents),
+                query_id=_parse_query_id(contents),
                 id=last_id + 1,
                 digest="",
                 planned_at=datetime.now(UTC),
-                predecessors={} if is_new else self._find_predecessors(last_id + 1, contents),
+                predecessors=self._find_predecessors(last_id + 1, contents),
             )
         except _FORMAT_ERRORS as error:
             allowed = "Its files metadata or offsets/N are missing or damaged. Restore them"

@@ -12,7 +12,7 @@ from dataclasses import replace
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
-from windowed.jobs.checkpoint import NEW_QUERY, Batch, Checkpoint
+from windowed.jobs.checkpoint import Batch, Checkpoint
 from windowed.jobs.job import Job
 from windowed.jobs.ledgers import move_ledger, parse_adopt, read_standing
 from windowed.jobs.stream import StreamWriter
@@ -44,7 +44,7 @@ def prepare_query(
     settings: OnceSettings,
     location: str,
     *,
-    creates_table: bool = False,
+    is_table: bool = False,
 ) -> QueryWriter:
     """Check the checkpoint at `location`, note the start there, and return the query's function."""
     adopt = parse_adopt(settings.adopt)
@@ -69,11 +69,10 @@ def prepare_query(
     sinks = {target.find_sink_name(stream): sink}
     job = Job(name, sinks, transform=None, listeners=settings.listeners, retry=settings.retry)
     writer = QueryWriter(job, location, adopt, target, notes, name_if_new)
-    # On Spark Connect, the sink runs on the server, with the server's files and network.
-    if not is_connect(stream):
+    if is_table:
+        writer.ensure_table(batch, stream)
+    elif not is_connect(stream):  # There, the sink needs the server's files and network.
         writer.check_ledger(batch, stream)
-    if creates_table:
-        writer.create_table(stream)
     write_notes(checkpoint, stored, notes)
     return writer
 
@@ -158,13 +157,18 @@ class QueryWriter(StreamWriter):
                     raise
             self._job.close()
 
-    def create_table(self, stream: DataFrame) -> None:
-        """Create the target without rows, so that another query can read it at once."""
-        no_rows = stream.sparkSession.createDataFrame([], to_nullable(stream.schema))
-        with self._job.work_on(0):
-            self._job.open(NEW_QUERY, stream)
-            self._sink.prepare(known_schema(self._target.adapt_frame(no_rows), self._job.name))
-            self._job.close()
+    def ensure_table(self, batch: Batch, stream: DataFrame) -> None:
+        """Check the ledger, and create a missing table, so that another query can read it now."""
+        job = self._job
+        with job.work_on(batch.id):
+            job.open(batch.query_id, stream)
+            takeover = self._read_takeover(batch)
+            takeover.choose_first_batch(stream)
+            if not self._sink.target().exists:
+                move_ledger(job, takeover.standing, batch.id - 1)
+                no_rows = stream.sparkSession.createDataFrame([], to_nullable(stream.schema))
+                self._sink.prepare(known_schema(self._target.adapt_frame(no_rows), job.name))
+            job.close()
 
     def _read_takeover(self, batch: Batch) -> Takeover:
         return Takeover(

@@ -133,10 +133,8 @@ class OnceStreamWriter(WriterBase):
             spark_writer.trigger(**self._trigger)
         if (query_name := request.get_option("queryName")) is not None:
             spark_writer.queryName(query_name)
-        creates_table = request.table is not None and not target.exists(self._frame)
-        write = prepare_query(
-            self._frame, target, self._settings, location, creates_table=creates_table
-        )
+        is_table = request.table is not None
+        write = prepare_query(self._frame, target, self._settings, location, is_table=is_table)
         return spark_writer.foreachBatch(write).start(checkpointLocation=location)
 
     def _refuse_query_settings(self, request: WriteRequest) -> None:
