@@ -230,6 +230,19 @@ class LakeSink(
         run = self._opened()
         return run.either_way(lambda: run.trace_rows(int(receipt)))
 
+    def find_last_spark_batch(self, query_id: str) -> int | None:
+        """Search the history for the last batch that Spark's own sink wrote for this query."""
+        run = self._opened()
+        table = run.either_way(run.loaded)
+
+        def search_history() -> int | None:
+            for commit in table.history():
+                if commit.query_id == query_id and commit.batch_id is not None:
+                    return int(commit.batch_id)
+            return None
+
+        return None if table.columns is None else run.patiently(search_history)
+
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the table's types, and whether they may change."""
         run = self._opened()

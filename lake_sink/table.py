@@ -40,10 +40,15 @@ def identity_partitions(columns: Iterable[str]) -> list[Partition]:
 
 
 class Commit(NamedTuple):
-    """A commit, and whether a writer other than this sink has overwritten or deleted rows in it."""
+    """A commit, and whether a writer other than this sink has overwritten or deleted rows in it.
+
+    If Spark's own streaming sink has made the commit, it also has a query's id and a batch's id.
+    """
 
     number: int
     removes_rows: bool
+    query_id: str | None = None
+    batch_id: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

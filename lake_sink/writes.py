@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import closing
+from collections.abc import Iterator, Mapping
+from contextlib import closing, contextmanager
 from copy import copy
 from typing import TYPE_CHECKING, Any
 
@@ -43,10 +43,20 @@ class LakeWrite(WriteTarget):
 
     def exists(self, frame: DataFrame) -> bool:
         """Tell whether the table exists, with or without rows."""
+        with self._observing(frame) as sink:
+            return sink.target().exists
+
+    def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
+        """Look in the table's history, as far as it is kept."""
+        with self._observing(frame) as sink:
+            return sink.find_last_spark_batch(query_id)
+
+    @contextmanager
+    def _observing(self, frame: DataFrame) -> Iterator[LakeSink]:
         context = SinkContext("once", _SINK_NAME, "", "", observes=True, spark=frame.sparkSession)
         with closing(self.build_sink()) as sink:
             sink.open(context)
-            return sink.target().exists
+            yield sink
 
 
 def build_sink_arguments(request: WriteRequest, **translated: object) -> dict[str, Any]:

@@ -26,4 +26,9 @@ def describe_commit(info: Mapping[str, Any], entry: Entry | None, key: str) -> C
         # The history shows the kit's overwrite of groups as a merge or an append.
         overwrites = entry.held.identity.mode.startswith("overwrite")
         removes_rows = entry.key != key and (removes_rows or overwrites)
-    return Commit(info["version"], removes_rows)
+    return Commit(
+        number=info["version"],
+        removes_rows=removes_rows,
+        query_id=parameters.get("queryId"),
+        batch_id=parameters.get("epochId"),
+    )

@@ -26,4 +26,9 @@ def describe_commits(newest_first: Iterable[SnapshotFacts], key: str) -> Iterato
         if key in snapshot.summary:
             is_own = True
             own_rows_in = snapshot.summary.get(ROWS_IN)
-        yield Commit(snapshot.number, not is_own and snapshot.operation in ("overwrite", "delete"))
+        yield Commit(
+            number=snapshot.number,
+            removes_rows=not is_own and snapshot.operation in ("overwrite", "delete"),
+            query_id=snapshot.summary.get("spark.sql.streaming.queryId"),
+            batch_id=snapshot.summary.get("spark.sql.streaming.epochId"),
+        )
