@@ -47,6 +47,7 @@ def describe_new_table(request: WriteRequest, frame: DataFrame, dialect: str) ->
         comment=request.get_option("tableComment") or "",
         has_server_defaults=not isinstance(request.mode, WriteMode),
         replaces_any_table=request.mode == "overwrite",
+        prefers_dropping=request.mode == "overwrite" and not request.is_stream,
     )
 
 

@@ -51,7 +51,7 @@ class TableTarget(WriteTarget):
         return sink
 
     def find_sink_name(self, frame: DataFrame) -> str:
-        """Name the sink after the table and its schema, since several schemas can share a ledger."""
+        """Name the sink after the table and its schema, since schemas can share a ledger."""
         with closing(self.build_sink()) as sink:
             return sink.find_name()
 

@@ -54,16 +54,15 @@ def may_renew(connection: Connection, target: TargetTable) -> bool:
 def plan_renewal(
     connection: Connection, target: TargetTable, schema: pyarrow.Schema
 ) -> TargetTable:
-    """Return the target with the frame's columns in its `reload`, unless the table has those."""
+    """Return the target with the frame's columns in its `reload`, unless the table stays."""
     stored = target.columns(connection)
     renewed = replace(target, origin=Origin.SINK)
     wanted = [_plan_column(renewed, field, stored.get(fold(field.name))) for field in schema]
     is_same = len(wanted) == len(stored) and all(
-        _is_same_column(connection, target, old, new) and not (old.refuses_null and field.nullable)
-        for old, new, field in zip(stored.values(), wanted, schema, strict=True)
+        _is_same_column(connection, target, old, new)
+        for old, new in zip(stored.values(), wanted, strict=True)
     )
-    # The catalog does not tell whether a table was created with the same options.
-    if is_same and not (target.new_table.options or target.new_table.comment):
+    if is_same and not _is_always_renewed(connection, target):
         return target
     if not is_same:
         listed = ", ".join(f"{column.name} {column.type}" for column in wanted)
@@ -73,6 +72,14 @@ def plan_renewal(
         renewed.reload.columns[fold(column.name)] = column
         renewed.plan(column, column.type)
     return renewed
+
+
+def _is_always_renewed(connection: Connection, target: TargetTable) -> bool:
+    new_table = target.new_table
+    if new_table.options or new_table.comment:
+        return True  # The catalog does not tell whether a table was created with the same.
+    is_faster = new_table.prefers_dropping and not target.database.in_file
+    return is_faster and target.database.ddl.is_bare(connection, target.name)
 
 
 def _plan_column(target: TargetTable, field: pyarrow.Field, stored: Column | None) -> Column:
@@ -87,7 +94,7 @@ def _plan_column(target: TargetTable, field: pyarrow.Field, stored: Column | Non
 
 
 def _is_same_column(connection: Connection, target: TargetTable, old: Column, new: Column) -> bool:
-    if old.name != new.name or old.generated:
+    if old.name != new.name or old.generated or old.refuses_null:
         return False
     # The catalogs of MySQL and MariaDB have other names for these two types.
     if target.database.catalog.checks_json(connection, target.name, old):

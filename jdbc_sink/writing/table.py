@@ -73,6 +73,8 @@ class NewTable:
         comment: The table's comment, in place of its `Origin`.
         has_server_defaults: The server chooses the character set and the collation.
         replaces_any_table: An overwrite may drop a table that the user has created or extended.
+        prefers_dropping: An overwrite drops a table that has nothing but its rows to lose. That is
+            faster than DELETE, but makes readers wait.
     """
 
     column_types: Mapping[str, pyarrow.DataType | SizedText] = dataclass_field(default_factory=dict)
@@ -80,6 +82,7 @@ class NewTable:
     comment: str = ""
     has_server_defaults: bool = False
     replaces_any_table: bool = False
+    prefers_dropping: bool = False
 
 
 @dataclass(slots=True)

@@ -77,7 +77,7 @@ class MySqlDdl(Ddl):
     def is_bare(self, connection: Connection, table: TableName) -> bool:
         """Search the table's own DDL. Grants go by name, and outlast a table."""
         _, *columns, options = self._catalog.definition(connection, table).splitlines()
-        if not (all(map(_BARE_COLUMN.fullmatch, columns)) and options.endswith("'")):
+        if "VERSIONING" in options or not all(map(_BARE_COLUMN.fullmatch, columns)):
             return False
         place = self._catalog.schema_of(connection, table), table.name
         has_trigger = connection.exec_driver_sql(_TRIGGERS, place).first()

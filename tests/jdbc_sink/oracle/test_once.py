@@ -174,6 +174,17 @@ def test_a_complete_stream_overwrites_the_table(spark, job, tmp_path):
     assert job.ask("SELECT * FROM t") == [("a", 2)]
 
 
+@pytest.mark.sample(1)
+@on("postgresql", "mariadb")
+def test_an_overwrite_with_the_same_columns_keeps_an_index(spark, job):
+    for number in range(3):
+        if number == 2:
+            job.ask("CREATE INDEX by_id ON t (id)")
+        once(spark.sql(f"SELECT {number} AS id")).jdbc(job.url, "t", "overwrite")
+        assert job.ask("SELECT * FROM t") == [(number,)]
+    job.ask("DROP INDEX by_id" + (" ON t" if job.database == "mariadb" else ""))
+
+
 @on("duckdb")
 def test_the_kits_modes_and_a_dropped_table(spark, job):
     for run in (1, 2):
