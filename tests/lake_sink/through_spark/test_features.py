@@ -85,3 +85,19 @@ def test_text_for_a_uuid_column_goes_through_spark(iceberg, warehouse):
     sinks = {"out": IcebergSink(properties, table=name)}
     write_once(iceberg.frame(f"SELECT '{text}' AS id"), "job", run=1, sinks=sinks)
     assert iceberg.rows() == [(text,)]
+
+
+def test_a_write_of_the_library_renews_a_cached_frame(lake, warehouse, tmp_path):
+    if lake.format == "delta":
+        lake.create("id bigint", f"LOCATION '{tmp_path}'")
+        sink = DeltaSink(tmp_path)
+    else:
+        lake.create("id bigint")
+        catalog = lake_spark.catalog_properties(warehouse)
+        sink = IcebergSink(catalog, table=lake.name.removeprefix("lake."))
+    for size in (1, 2, 3):
+        known = lake.spark.table(lake.name).cache()
+        new = lake.spark.range(size).join(known, "id", "left_anti")
+        write_once(new, "job", run=size, sinks={"out": sink})
+    lake.spark.catalog.clearCache()
+    assert lake.rows() == [(0,), (1,), (2,)]

@@ -71,9 +71,27 @@ def test_the_rules_and_defaults_of_a_delta_table_hold(delta):
     assert delta.rows() == [(1, "EUR", "x")]
 
 
-def test_a_missing_table_is_named(lake):
-    with pytest.raises(TableUnsuitable, match=r"finds no such table.*CREATE TABLE"):
-        lake.write({"id": [1]})
+def test_a_missing_table_is_created_also_after_a_failed_first_window(lake, tmp_path):
+    def run(transform):
+        inputs = {"rows": RowsInput([[(1, "mon")]], schema="id bigint, day string")}
+        sinks = {"out": lake.sink(partition_by="day")}
+        pipeline = Pipeline("p", inputs=inputs, transform=transform, sinks=sinks, log=tmp_path)
+        pipeline.run(lake.spark)
+
+    with pytest.raises(ZeroDivisionError):
+        run(lambda rows: 1 / 0)
+    run(lambda rows: rows)
+    assert lake.rows() == [(1, "mon")]
+    assert "day=mon" in lake.sql("SELECT input_file_name() FROM {}")[0][0]
+
+
+def test_a_whole_overwrite_brings_its_types_and_partitions(lake):
+    lake.create("zip bigint, day string, note string")
+    lake.write(
+        {"zip": ["K1A"], "day": ["mon"]}, mode="overwrite", evolve="widen", partition_by="day"
+    )
+    assert lake.rows() == [("K1A", "mon", None)]
+    assert "day=mon" in lake.sql("SELECT input_file_name() FROM {}")[0][0]
 
 
 def test_a_commit_does_not_change_the_rows_that_another_sink_has_staged(delta, iceberg, tmp_path):
