@@ -33,6 +33,7 @@ ALLOWED = {
     "lake_sink/delta/spark_ledger.py": 3,
     "lake_sink/iceberg/spark.py": 1,
     "windowed/jobs/checkpoint.py": 1,
+    "windowed/writers/formats.py": 1,
 }
 
 

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from windowlog.retry import RetryPolicy
 
 
+@known_arguments
 class OnceWriter(OnceBatchWriter, OnceStreamWriter):
     """What `once` returns. It has the methods of `DataFrameWriter` and of `DataStreamWriter`.
 
