@@ -356,7 +356,9 @@ def schema_fixes(settings: Settings, schema: pyarrow.Schema) -> Iterator[Fix]:
 def _name_findings(settings: Settings, names: list[str]) -> Iterator[str]:
     folded: dict[str, str] = {}
     for name in names:
-        if settings.layout == WINDOWS and name.lower() == WINDOW_COLUMN:
+        # Any other column of that name is stored under a new one.
+        keeps_name = name in (*settings.partition_by, *settings.sort_by)
+        if settings.layout == WINDOWS and name.lower() == WINDOW_COLUMN and keeps_name:
             yield (
                 f"column {name} clashes with the column that readers derive from the"
                 f" {WINDOW_COLUMN}=… folders"

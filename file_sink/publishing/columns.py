@@ -13,13 +13,14 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial, reduce
+from itertools import chain, count
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 import pyarrow
 from pyarrow import types
 
 from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
-from file_sink.layout import FILES, from_spark, join_path, published_file
+from file_sink.layout import FILES, WINDOW_COLUMN, WINDOWS, from_spark, join_path, published_file
 from file_sink.publishing.existing_files import data_files
 from file_sink.settings import ADD_COLUMNS, ANY, COUNTED, FAIL, WARN, other_lines
 from file_sink.writing.spark_types import (
@@ -30,7 +31,7 @@ from file_sink.writing.spark_types import (
 )
 from file_sink.writing.writers import TIMESTAMP_TYPE, misread_in_orc
 from windowlog.caller import words
-from windowlog.errors import KitError, RecordNotFound, warn
+from windowlog.errors import KitError, RecordNotFound, tell, warn
 from windowlog.rows.conversion import cast_array, completed, lacks_type, leaves, normalized
 from windowlog.rows.pieces import map_slices
 from windowlog.rows.widening import widened_type
@@ -188,6 +189,17 @@ def _merged(
     return pyarrow.schema(kinds)
 
 
+def _rename_columns(
+    frame: Frame, schema: pyarrow.Schema, names: list[str]
+) -> tuple[Frame, pyarrow.Schema]:
+    if names == schema.names:
+        return frame, schema
+    schema = pyarrow.schema(map(pyarrow.Field.with_name, schema, names))
+    if isinstance(frame, pyarrow.Table):
+        return pyarrow.table(frame.columns, schema=schema), schema
+    return frame.toDF(*names), schema
+
+
 def _kinds(schema: pyarrow.Schema) -> dict[str, pyarrow.DataType]:
     return dict(zip(schema.names, schema.types, strict=True))
 
@@ -263,6 +275,8 @@ class Conforming:
         """
         settings = self._settings
         empty = isinstance(frame, pyarrow.Table) and not frame.num_rows
+        if settings.layout == WINDOWS and not empty:
+            frame, schema = self._free_window_column(frame, schema, published)
         frame, schema = self._for_spark(frame, schema, published)
         if empty or settings.format == "text" or settings.evolve == ANY:
             yield frame, None
@@ -343,12 +357,27 @@ class Conforming:
         kept = {*published.names, *self._settings.partition_by, *self._settings.sort_by}
         free = {name.lower(): name for name in published.names if name not in schema.names}
         names = [name if name in kept else free.pop(name.lower(), name) for name in schema.names]
-        if names == schema.names:
+        return _rename_columns(frame, schema, names)
+
+    def _free_window_column(
+        self, frame: Frame, schema: pyarrow.Schema, published: pyarrow.Schema | None
+    ) -> tuple[Frame, pyarrow.Schema]:
+        """Rename `window_id`, which the rows of another sink have. Readers would get it twice."""
+        taken = [name.lower() for name in schema.names]
+        if WINDOW_COLUMN not in taken:
             return frame, schema
-        schema = pyarrow.schema(map(pyarrow.Field.with_name, schema, names))
-        if isinstance(frame, pyarrow.Table):
-            return pyarrow.table(frame.columns, schema=schema), schema
-        return frame.toDF(*names), schema
+        suffixes = chain([""], (f"_{number}" for number in count(2)))
+        candidates = (f"source_{WINDOW_COLUMN}{suffix}" for suffix in suffixes)
+        new_name = next(name for name in candidates if name not in taken)
+        text = (
+            f"Sink {self._sink}: column {WINDOW_COLUMN} is stored as {new_name}, because the sink's"
+            f" own {WINDOW_COLUMN}=… folders have that name."
+        )
+        if text not in self._warned and (published is None or new_name not in published.names):
+            tell(text)
+            self._warned.add(text)
+        names = [new_name if name.lower() == WINDOW_COLUMN else name for name in schema.names]
+        return _rename_columns(frame, schema, names)
 
     def _target(
         self, given: dict[str, pyarrow.DataType], published: dict[str, pyarrow.DataType] | None

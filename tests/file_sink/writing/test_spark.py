@@ -277,7 +277,7 @@ def test_odd_columns_are_columns(tmp_path: Path, spark: SparkSession) -> None:
 
 def test_a_dataframe_is_checked_like_a_table(tmp_path: Path, spark: SparkSession) -> None:
     """The schema comes as Arrow."""
-    bench = Bench(tmp_path / "out")
+    bench = Bench(tmp_path / "out", partition_by="Window_ID")
     with pytest.raises(FrameUnsuitable, match="column Window_ID clashes with"):
         bench.stage(numbers(spark, 1).withColumnRenamed("n", "Window_ID"))
 

@@ -24,9 +24,9 @@ NESTED = pyarrow.schema([("word", pyarrow.string()), ("many", pyarrow.list_(pyar
 
 
 @pytest.mark.parametrize("column", ["window_id", "WINDOW_ID", "Window_Id"])
-def test_a_column_of_the_folders_name_is_refused(tmp_path: Path, column: str) -> None:
+def test_a_partition_of_the_folders_name_is_refused(tmp_path: Path, column: str) -> None:
     """Readers would have it twice; nothing is made."""
-    bench = Bench(tmp_path / "out")
+    bench = Bench(tmp_path / "out", partition_by=column)
     with pytest.raises(FrameUnsuitable, match=f"column {column} clashes with"):
         bench.sink.prepare(pyarrow.schema([("word", pyarrow.string()), (column, pyarrow.int64())]))
     assert not bench.path.exists()
