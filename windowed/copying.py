@@ -291,6 +291,9 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         read_column=partial(_read_column, targets),
         members=tuple(found),
         key=frozenset(column.lower() for mode in modes for column in (*mode.key, *mode.by)),
+        appends=any(
+            mode.name == "append" and each.filled for mode, each in zip(modes, found, strict=True)
+        ),
     )
 
 

@@ -129,6 +129,8 @@ class TargetColumns:
             pipeline sets it.
         key: The lower-case names of the columns by which rows replace stored ones. The pipeline
             sets it.
+        appends: True if some sink adds every row to a target that is `filled`. The pipeline sets
+            it.
     """
 
     types: Mapping[str, pyarrow.DataType] = field(default_factory=dict)
@@ -144,6 +146,7 @@ class TargetColumns:
         default=lambda _: (), compare=False, repr=False
     )
     key: frozenset[str] = field(default=frozenset(), compare=False, repr=False)
+    appends: bool = field(default=False, compare=False, repr=False)
 
     def type_of(self, column: str) -> pyarrow.DataType | None:
         """Return the type of the column with this name, in any letter case, if it has one."""
