@@ -13,6 +13,7 @@ KitError
 ├── NotRemoved       FI20 a committed file cannot be deleted or moved
 ├── FileUnfinished   FI30 a file of a full load ends too early
 ├── TooManyFiles     FI31 the files of a full load do not fit into one plan
+├── RowsWouldRepeat  FI33 a roll-up or redo has replaced files that a copy has appended
 └── SourceChanged
     └── FileChanged  FI32 a file changed during its window, and the next run reads it again
 
@@ -151,6 +152,18 @@ class FileChanged(SourceChanged):
 
     code = "FI32"
     passing = True
+
+
+class RowsWouldRepeat(KitError):
+    """Input {input}: {finding}, so appending would store rows twice. Nothing was changed. To follow
+    such changes, pass on_change="reread" and upsert, or scope="all" and overwrite. Then start over.
+    """
+
+    code = "FI33"
+
+
+class RowsMayRepeat(KitWarning):
+    """An overwrite, a redo or a roll-up has replaced files, and both versions are read."""
 
 
 class FileKept(KitWarning):

@@ -26,12 +26,13 @@ from connectors.files.filesystems.locator import Locator
 from connectors.files.formats import Format
 from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.edits import Edits
-from connectors.files.planning.index import FileRange, to_part
+from connectors.files.planning.index import FileRange, ranges_of, to_part
 from connectors.files.planning.listing import Lister
 from connectors.files.planning.matching import Matcher, Matches
 from connectors.files.planning.planner import Cutter, Planner, Tails
 from connectors.files.planning.progress import Progress
 from connectors.files.planning.scopes import Scope, named
+from connectors.files.planning.successors import Successors
 from connectors.files.planning.surveys import Surveyor
 from connectors.files.settings import WIDEST_LIMITS, Settings
 from windowlog.errors import tell
@@ -114,6 +115,7 @@ class WindowPlanner:
         # The files that are quiet but cut off, and when each was first found so.
         self._incomplete_since: dict[str, datetime] = {}
         self._surveyor = self._new_surveyor()
+        self._successors = Successors(settings, context, self.notices, removes_files=removes_files)
 
     def _new_surveyor(self) -> Surveyor | None:
         """Return a surveyor if the tasks of a cluster may read the files."""
@@ -209,6 +211,8 @@ class WindowPlanner:
             self._last_match = None
             planner = self._new_planner(bounds, list_again=True)
             pieces = planner.plan(limits)
+        assert self._last_match is not None, "the planner has matched a listing"
+        self._successors.check(pieces, self.progress.index, self._last_match.tree)
         planner.matches.tell_twins(pieces)
         self._incomplete_since = {
             path: self._incomplete_since.get(path) or self._settings.clock()
@@ -243,6 +247,7 @@ class WindowPlanner:
             # No schema is inferred from files that are still being written.
             if not self.waits_for_first_files():
                 plan = completer.complete_plan(after, plan)
+        self._successors.check(ranges_of(plan.parts), self.progress.index, tree)
         awaits_files = current_waits().is_service and not tree.files
         if self._scope.takes_all and not self._scope.waiting and not awaits_files:
             completer.check_full_load(plan)

@@ -1,0 +1,256 @@
+"""An input that reads a real sink's folder says when files take the place of those that it read."""
+
+import io
+import shlex
+import sqlite3
+import sys
+import warnings
+from contextlib import closing, redirect_stderr, suppress
+from itertools import count
+from types import SimpleNamespace
+from unittest.mock import patch
+
+import pyarrow
+import pytest
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
+
+from connectors import FileInput
+from connectors.files.errors import FileInDoubt, FileReplaced, RowsMayRepeat, RowsWouldRepeat
+from connectors.files.filesystems import file_table
+from file_sink import FileSink, overwrite
+from file_sink.rollups import sweeping
+from jdbc_sink import JdbcSink, upsert
+from tests.connectors.files.world import World
+from tests.file_sink.bench import Bench
+from tests.file_sink.outputs import Pause, WithoutExchange
+from tests.windowlog.storage.conftest import no_fsync
+from windowed import Pipeline, once, write_once
+from windowed.commands.app import main
+from windowed.testing import ListSink
+from windowlog.storage import MemoryStorage
+
+__all__ = ["no_fsync"]
+pytestmark = pytest.mark.usefixtures("no_fsync")
+
+
+@pytest.fixture(autouse=True)
+def no_grace(monkeypatch):
+    monkeypatch.setattr(sweeping, "LISTING_S", 0.0)
+
+
+class Runs:
+    """A batch job with a run for each day. A row keeps its id when it is written again."""
+
+    def __init__(self, path, **arguments):
+        self.path = path
+        self.arguments = arguments
+        self.versions = count()
+        self.day = 0
+
+    def rows(self):
+        version = next(self.versions)
+        rows = [{"id": 2 * self.day + n, "day": self.day, "version": version} for n in (0, 1)]
+        return pyarrow.Table.from_pylist(rows)
+
+    def add(self):
+        self.day += 1
+        self.rewrite()
+
+    def rewrite(self):
+        sinks = {"out": FileSink(self.path, **self.arguments)}
+        write_once(self.rows(), "job", run=self.day, sinks=sinks, redo=True)
+
+
+class RolledUp(Runs):
+    def __init__(self, path, **arguments):
+        super().__init__(path)
+        self.bench = Bench(path, **arguments)
+
+    def add(self):
+        self.day += 1
+        self.bench.publish(self.rows().append_column("shop", [["a", "b"]]))
+
+    def rewrite(self):
+        _, apply = self.bench.sink.roll_up()
+        if apply is not None:
+            apply()
+
+
+WRITERS = {
+    "redo": (Runs, {}),
+    "redo into other partitions": (Runs, {"partition_by": ["version"]}),
+    "overwrite": (Runs, {"mode": overwrite()}),
+    "overwrite into other partitions": (Runs, {"mode": overwrite(), "partition_by": ["version"]}),
+    "days": (Runs, {"mode": overwrite(by=["day"])}),
+    "nested days": (Runs, {"mode": overwrite(by=["day"]), "partition_by": ["day", "version"]}),
+    "roll-up": (RolledUp, {}),
+    "roll-up of partitions": (RolledUp, {"partition_by": ["shop"]}),
+    "roll-up of files": (RolledUp, {"layout": "files"}),
+    "roll-up of shared partitions": (RolledUp, {"layout": "files", "partition_by": ["shop"]}),
+}
+READERS = [
+    {},
+    {"max_files_per_window": 1},
+    {"on_change": "reread"},
+    {"scope": "changed", "by": ["day"]},
+    {"scope": "all"},
+]
+
+
+class Reader:
+    def __init__(self, folder, **arguments):
+        self.sink = ListSink()
+        inputs = {"rows": FileInput(folder, quiet_s=0, **{"format": "parquet", **arguments})}
+        self.pipeline = Pipeline(
+            "p",
+            inputs=inputs,
+            transform=lambda rows: rows,
+            sinks={"out": self.sink},
+            log=MemoryStorage(),
+        )
+
+    def run(self):
+        """Return the new ids, and whether the run has warned or told of replaced files."""
+        before = len(self.sink.rows)
+        with warnings.catch_warnings(record=True) as caught, redirect_stderr(io.StringIO()) as said:
+            warnings.simplefilter("always")
+            self.pipeline.run(None, progress=False)
+        return SimpleNamespace(
+            ids=[row["id"] for row in self.sink.rows[before:]],
+            warned=any(one.category is RowsMayRepeat for one in caught),
+            told="has replaced it with" in said.getvalue(),
+        )
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("writer", WRITERS)
+@settings(
+    max_examples=4,
+    suppress_health_check=[HealthCheck.function_scoped_fixture],
+)
+@example(["add", "read", "add", "read", "rewrite", "read", "add"], {}, "parquet", 1000)
+@given(
+    steps=st.lists(st.sampled_from(["add", "rewrite", "read"]), min_size=3, max_size=8),
+    options=st.sampled_from(READERS),
+    file_format=st.sampled_from(["parquet", "json"]),
+    few_files=st.sampled_from([1, 1000]),
+)
+def test_no_row_comes_again_without_a_word(
+    tmp_path_factory, writer, steps, options, file_format, few_files
+):
+    parent = tmp_path_factory.mktemp("chain")
+    kind, arguments = WRITERS[writer]
+    job = kind(parent / "out", format=file_format, **arguments)
+    reader = Reader(parent, format=file_format, **options)
+    known_ids = set()
+    known_files = set()
+    for step in ["add", *steps, "read"]:
+        if step != "read":
+            getattr(job, step)()
+            continue
+        with patch.object(file_table, "FEW_FILES", few_files):
+            result = reader.run()
+        files = set(job.path.rglob("part-*"))
+        assert len(set(result.ids)) == len(result.ids)
+        if known_files <= files or options.get("scope") == "all":
+            assert (result.warned, result.told) == (False, False)
+        elif known_ids.intersection(result.ids):
+            assert result.told if {"scope", "on_change"} & set(options) else result.warned
+        known_ids.update(result.ids)
+        known_files = files
+        assert {2 * job.day, 2 * job.day + 1} <= known_ids
+
+
+@pytest.mark.parametrize("writer", ["redo", "days"])
+@pytest.mark.parametrize("on_committed", ["keep", "delete"])
+def test_old_files_may_be_deleted_and_are_still_remembered(tmp_path, writer, on_committed):
+    job = Runs(tmp_path / "out", max_records_per_file=1, **WRITERS[writer][1])
+    reader = Reader(job.path, on_committed=on_committed, max_files_per_window=1)
+    for _ in range(6):
+        older = list(job.path.rglob("part-*"))
+        job.add()
+        assert not reader.run().warned
+        for file in older:
+            file.unlink(missing_ok=True)
+    job.day = 1
+    job.rewrite()
+    assert reader.run().warned
+
+
+@pytest.mark.parametrize("by", [[], ["day"]])
+@pytest.mark.parametrize("uses_once", [False, True])
+def test_an_overwrite_by_spark_or_once_is_told_from_an_append(spark, tmp_path, by, uses_once):
+    reader = Reader(tmp_path / "out")
+    for mode, day in [("append", 1), ("append", 2), ("overwrite", 1), ("append", 1)]:
+        frame = spark.sql(f"select rand() id, {day} day")
+        writer = once(frame, "job", run=len(reader.sink.rows)) if uses_once else frame.write
+        writer = writer.partitionBy(by)
+        writer.option("partitionOverwriteMode", "dynamic").parquet(str(tmp_path / "out"), mode)
+        assert reader.run().warned == (mode == "overwrite")
+
+
+@pytest.mark.parametrize("scope", ["new", "changed", "all"])
+def test_an_unfinished_overwrite_is_reported(tmp_path, scope):
+    out = WithoutExchange(tmp_path)
+    out.write(1, ("a", 1), mode="overwrite")
+
+    def read():
+        with pytest.warns(RowsMayRepeat, match="probably unfinished"):
+            World(out.copy(), scope=scope).values()
+
+    pause = Pause(f"remove {out.path}/part-", read)
+    out.write(2, ("a", 2), mode="overwrite", moment=pause)
+    assert pause.happened
+
+
+@pytest.mark.parametrize("mode", ["append", "overwrite"])
+@pytest.mark.parametrize("file_format", ["parquet", "json"])
+def test_a_single_file_that_is_written_again_repeats_no_row_silently(tmp_path, mode, file_format):
+    bench = Bench(tmp_path / f"out.{file_format}", single_file=True, mode=mode)
+    reader = Reader(tmp_path, format=file_format)
+    bench.publish(pyarrow.table({"id": [1]}))
+    assert reader.run().ids == [1]
+    bench.publish(pyarrow.table({"id": [2] if mode == "append" else [2, 1]}))
+    bench.sink.idle()
+    with suppress(FileInDoubt, FileReplaced):
+        reader.pipeline.run(None, progress=False)
+    assert reader.sink.rows in ([{"id": 1}], [{"id": 1}, {"id": 2}])
+
+
+def stored_ids(folder):
+    with closing(sqlite3.connect(folder / "db")) as db:
+        return [row[0] for row in db.execute("select id from t order by id")]
+
+
+@pytest.mark.parametrize("kind", [Runs, RolledUp])
+@pytest.mark.parametrize("remedy", ["skip", "upsert", "overwrite"])
+def test_a_copy_stops_before_it_appends_a_window_again(tmp_path, monkeypatch, kind, remedy):
+    def build(mode="append", **options):
+        inputs = {"rows": FileInput(job.path, format="parquet", quiet_s=0, **options)}
+        sinks = {"db": JdbcSink(f"sqlite:///{tmp_path}/db", table="t", mode=mode)}
+        pipeline = Pipeline("p", inputs=inputs, sinks=sinks, log=tmp_path / "log")
+        monkeypatch.setitem(sys.modules, "second", SimpleNamespace(pipeline=pipeline))
+        return pipeline
+
+    job = kind(tmp_path / "out")
+    job.add()
+    job.add()
+    build().run(None, progress=False)
+    job.rewrite()
+    with pytest.raises(RowsWouldRepeat) as stop:
+        build().run(None, progress=False)
+    assert stored_ids(tmp_path) == [2, 3, 4, 5]
+    job.add()
+    if remedy == "skip":
+        pipeline = build()
+        [(_, command)] = stop.value.choices
+        printed = shlex.split(command)
+        assert main(["reset", "second:pipeline", *printed[printed.index("rows") :], "--apply"]) == 0
+    else:
+        is_keyed = remedy == "upsert"
+        options = {"on_change": "reread"} if is_keyed else {"scope": "all"}
+        pipeline = build(upsert("id") if is_keyed else overwrite(), **options)
+        assert main(["start-over", "second:pipeline", "--apply"]) == 0
+    pipeline.run(None, progress=False)
+    assert stored_ids(tmp_path) == [2, 3, 4, 5, 6, 7]
