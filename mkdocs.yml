@@ -71,6 +71,7 @@ nav:
   - Sinks:
       - SQL databases: sql.md
       - Files: file_sink.md
+      - Chaining two jobs: chains.md
       - File formats: file_formats.md
       - Kafka: kafka_sink.md
       - Delta Lake and Iceberg: lake.md
