@@ -49,6 +49,7 @@ def prepare_query(
     """Check the checkpoint at `location`, note the start there, and return the query's function."""
     adopt = parse_adopt(settings.adopt)
     sink = target.build_sink()
+    is_folder = has_ability(sink, PublishesWindowIds)
     checkpoint = Checkpoint(settings.name or _NAME_PREFIX, location, stream, query_id=None)
     batch = _stop_earlier_run(stream, checkpoint)
     stored = read_notes(checkpoint)
@@ -58,7 +59,7 @@ def prepare_query(
 
     if settings.name is not None:
         name = name_if_new = settings.name
-    elif has_ability(sink, PublishesWindowIds):
+    elif is_folder:
         name = name_if_new = _NAME_PREFIX  # A folder takes only one stream.
     else:
         # A client of Spark Connect cannot resolve a path that does not exist yet.
@@ -69,9 +70,11 @@ def prepare_query(
     sinks = {target.find_sink_name(stream): sink}
     job = Job(name, sinks, transform=None, listeners=settings.listeners, retry=settings.retry)
     writer = QueryWriter(job, location, adopt, target, notes, name_if_new)
-    if is_table:
-        writer.ensure_table(batch, stream)
-    elif not is_connect(stream):  # There, the sink needs the server's files and network.
+    # On Spark Connect, a sink needs the server's files and network, unless its table has a name.
+    can_reach_target = is_table or not is_connect(stream)
+    if can_reach_target and (is_table or is_folder):
+        writer.ensure_target(batch, stream)
+    elif can_reach_target:
         writer.check_ledger(batch, stream)
     write_notes(checkpoint, stored, notes)
     return writer
@@ -157,8 +160,8 @@ class QueryWriter(StreamWriter):
                     raise
             self._job.close()
 
-    def ensure_table(self, batch: Batch, stream: DataFrame) -> None:
-        """Check the ledger, and create a missing table, so that another query can read it now."""
+    def ensure_target(self, batch: Batch, stream: DataFrame) -> None:
+        """Check the ledger, and create a missing target, which another query may read at once."""
         job = self._job
         with job.work_on(batch.id):
             job.open(batch.query_id, stream)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from windowed.jobs.checkpoint import NEW_QUERY
 from windowed.jobs.refusals import Standing, TakeoverInDoubt, confirmation_code, refusal_error
 
 if TYPE_CHECKING:
@@ -39,7 +40,11 @@ class Takeover:
         """
         standing = self.standing
         held = standing.held
-        if held is None or (standing.is_unused and held.log_id != standing.batch.query_id):
+        if held is None or held.log_id == NEW_QUERY:
+            return self._choose_without_entry(frame)
+        # If both the checkpoint and the target were deleted, no row can be repeated.
+        starts_over = standing.batch.id == 0 and not standing.target_exists
+        if held.log_id != standing.batch.query_id and (standing.is_unused or starts_over):
             return self._choose_without_entry(frame)
         if standing.refusal() is None:
             return None

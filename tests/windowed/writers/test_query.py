@@ -144,6 +144,14 @@ def test_an_unfinished_batch_needs_a_record_or_an_answer(query, batch_id, was_wr
     assert query.stored() == [1, 2, 3]
 
 
+def test_deleting_both_checkpoint_and_table_starts_over(query):
+    query.write(1)
+    shutil.rmtree(query.checkpoint)
+    query.ask("DROP TABLE out")
+    query.write(2)
+    assert query.stored() == [1, 2]
+
+
 def test_an_unfinished_batch_is_written_to_an_empty_table(query):
     query.plan(1)
     query.write(adopt="after 0")

@@ -93,6 +93,16 @@ def test_a_folder_refuses_a_new_checkpoint_at_the_start(query, make_writer, erro
     assert in_folder(query) == [1, 1, 2]
 
 
+def test_a_folder_exists_at_once_and_can_be_deleted_with_its_checkpoint(query):
+    run(query, to_folder(query))
+    query.spark.readStream.schema("n bigint").parquet(str(query.folder / "out"))
+    run(query, to_folder(query), 1)
+    shutil.rmtree(query.checkpoint)
+    shutil.rmtree(query.folder / "out")
+    run(query, to_folder(query), 2)
+    assert in_folder(query) == [1, 2]
+
+
 def test_a_query_that_still_runs_is_stopped_and_taken_over(query):
     query.trigger = {"processingTime": "0 seconds"}
     query.feed(1)
