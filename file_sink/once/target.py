@@ -59,6 +59,7 @@ class FolderTarget(WriteTarget):
 
     url: str
     arguments: Mapping[str, Any] = field(repr=False)
+    partition_by: list[str] = field(default_factory=list)
 
     @property
     def label(self) -> str:
@@ -77,6 +78,13 @@ class FolderTarget(WriteTarget):
         """Tell whether anything is at the path. For Spark, an empty folder counts too."""
         return self.build_sink().path_exists()
 
+    def adapt_frame(self, frame: DataFrame) -> DataFrame:
+        """Spell the partition columns as their folders will be named."""
+        if not self.partition_by:
+            return frame
+        names = _respell(frame.columns, self.partition_by)
+        return frame if names == frame.columns else frame.toDF(*names)
+
     def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
         """Return the newest batch in `_spark_metadata`. That log does not name its query."""
         return self.build_sink().find_last_logged_batch()
@@ -88,7 +96,10 @@ def translate_file_write(request: WriteRequest, frame: DataFrame) -> FolderTarge
     hadoop = HadoopSettings(spark, request.options)
     url = qualify_path(_require_path(request), hadoop)
     _refuse_settings(request, hadoop, url)
-    partition_by = _resolve_columns(request.partition_by, frame)
+    partition_by = list(request.partition_by)
+    if request.is_stream:
+        # Spark's file stream names its folders after the frame's columns.
+        partition_by = _respell(partition_by, frame.columns)
     marks_success = hadoop.get(_MARKS_SUCCESS).lower() != "false"
     arguments = {
         "format": request.format,
@@ -103,7 +114,7 @@ def translate_file_write(request: WriteRequest, frame: DataFrame) -> FolderTarge
     }
     if not request.sink_arguments.keys() & {"storage", "storage_options"}:
         arguments |= find_access_arguments(url, hadoop)
-    target = FolderTarget(url, {**arguments, **request.sink_arguments})
+    target = FolderTarget(url, {**arguments, **request.sink_arguments}, partition_by)
     target.build_sink()  # This checks the arguments before a query starts.
     return target
 
@@ -145,9 +156,9 @@ def _refuse_settings(request: WriteRequest, hadoop: HadoopSettings, url: str) ->
         hadoop.refuse(_NOT_IN_BUCKETS.get(request.format, {}), reason, remedy)
 
 
-def _resolve_columns(names: tuple[str, ...], frame: DataFrame) -> list[str]:
-    """Spell the names as the frame does. The sink refuses those that the frame lacks."""
-    spellings = {column.lower(): column for column in frame.columns} if names else {}
+def _respell(names: list[str], models: list[str]) -> list[str]:
+    """Give each name the letter case that it has in `models`, if it is there."""
+    spellings = {model.lower(): model for model in models}
     return [spellings.get(name.lower(), name) for name in names]
 
 

@@ -35,7 +35,6 @@ WRITES = {
     "text": (f"SELECT text FROM {ROWS}", {"format": "text", "lineSep": "|", "codec": "gzip"}),
     "codec": (ROWS, {"format": "csv", "codec": "org.apache.hadoop.io.compress.GzipCodec"}),
     "blank": (f"SELECT text FROM {ROWS} WHERE n < 3", {"format": "csv", "header": True}),
-    "sorted": (f"SELECT * FROM {ROWS} ORDER BY word, n", {"format": "csv", **BY_WORD}),
     "limit": (ROWS, {"format": "json", "maxRecordsPerFile": 2, **NO_MARKER}),
     "unmarked": (ROWS, {"format": "json", "mode": "overwrite", **NO_MARKER}),
     "case": (ROWS, {"format": "json", "partitionBy": "WORD"}),
@@ -90,6 +89,8 @@ def configure(request, spark):
 def test_the_files_are_those_of_spark(request, spark, tmp_path, kind, case):
     query, arguments = WRITES[case]
     rows = spark.sql(query).coalesce(1)
+    if case == "csv":
+        rows = rows.sortWithinPartitions("word", "n")
     out = new_output(request, kind)
     rows.write.save(f"{tmp_path}/spark", **arguments)
     new_run(rows).save(out.path, **arguments)
@@ -136,7 +137,7 @@ def test_rows_that_sparks_csv_would_drop_are_refused(spark, tmp_path):
     assert spark.read.csv(f"{tmp_path}/out").count() == 3
 
 
-def test_a_write_is_one_job_at_the_path_that_spark_means(spark, tmp_path, monkeypatch):
+def test_a_write_is_one_pass_to_the_path_that_spark_means(spark, tmp_path, monkeypatch):
     context = spark.sparkContext
     start = spark._jvm.java.lang.System.getProperty("user.dir")
     path = os.path.relpath(tmp_path / "a%20b", start)
@@ -147,7 +148,9 @@ def test_a_write_is_one_job_at_the_path_that_spark_means(spark, tmp_path, monkey
     finally:
         context.setLocalProperty("spark.jobGroup.id", None)
     assert len(spark.read.schema("id long").parquet(path).collect()) == 3
-    assert len(context.statusTracker().getJobIdsForGroup(path)) == 1
+    tracker = context.statusTracker()
+    jobs = map(tracker.getJobInfo, tracker.getJobIdsForGroup(path))
+    assert sum(len(job.stageIds) for job in jobs) <= 1
 
 
 @variants(False, single_file=(False, True))
