@@ -213,12 +213,11 @@ def _translate_google(hadoop: HadoopSettings) -> dict[str, object]:
     )
     hadoop.refuse(dict.fromkeys(unknown, ".+"), _OWN_CLIENT, _PASS_OPTIONS)
     key_file = "auth.service.account.json.keyfile"
-    login = hadoop.get("fs.gs.auth.type")
+    # The type COMPUTE_ENGINE is Hadoop's default, so it is no request for the machine's role.
     return {
         "base_url": hadoop.get("fs.gs.storage.root.url").rstrip("/"),
         "application_credentials": hadoop.get(f"google.cloud.{key_file}", f"fs.gs.{key_file}"),
-        "instance_credentials": login == "COMPUTE_ENGINE",
-        "skip_signature": login == "UNAUTHENTICATED",
+        "skip_signature": hadoop.get("fs.gs.auth.type") == "UNAUTHENTICATED",
     }
 
 

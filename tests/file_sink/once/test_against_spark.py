@@ -4,6 +4,7 @@ import gzip
 import os
 import re
 from pathlib import Path
+from types import SimpleNamespace
 from uuid import uuid4
 
 import pyarrow.orc
@@ -12,11 +13,13 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
+from file_sink.once.places import HadoopSettings, qualify_path
 from tests.file_sink.outputs import OnHdfs, new_output
 from tests.file_sink.readers import paths
 from tests.file_sink.variants import variants
 from windowed import once, write_once
 from windowed.testing.sink_story import frame
+from windowlog.spark import sessions
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 
@@ -151,6 +154,20 @@ def test_a_write_is_one_pass_to_the_path_that_spark_means(spark, tmp_path, monke
     tracker = context.statusTracker()
     jobs = map(tracker.getJobInfo, tracker.getJobIdsForGroup(path))
     assert sum(len(job.stageIds) for job in jobs) <= 1
+
+
+@pytest.mark.soak
+def test_a_session_without_a_jvm_tells_the_same_settings(spark, monkeypatch):
+    remote = SimpleNamespace(conf=spark.conf, sql=spark.sql)
+    for name in ("fs.defaultFS", "fs.s3a.connection.ssl.enabled", "fs.s3a.bucket.a-b.secret.key"):
+        expected = spark.sparkContext._jsc.hadoopConfiguration().get(name, "")
+        assert sessions.hadoop_setting_reader(remote)(name) == expected
+    folder = sessions.find_working_folder(spark)
+    monkeypatch.chdir("/")
+    monkeypatch.setattr(sessions, "is_connect", lambda _: True)
+    assert sessions.find_working_folder(remote) == folder
+    hadoop = HadoopSettings(remote, {"fs.defaultFS": "hdfs://nn"})
+    assert qualify_path("out", hadoop) == f"hdfs://nn/user/{spark.sparkContext.sparkUser()}/out"
 
 
 @variants(False, single_file=(False, True))

@@ -73,7 +73,10 @@ def test_a_path_is_completed_as_in_hadoop(path, default, label):
         ("s3a://shop/a", {**KEYS, PROVIDER: "a.EnvironmentVariableCredentialsProvider"}, {}),
         (
             "gs://shop/a",
-            {"google.cloud.auth.service.account.json.keyfile": "/key.json"},
+            {
+                "google.cloud.auth.service.account.json.keyfile": "/key.json",
+                "fs.gs.auth.type": "COMPUTE_ENGINE",
+            },
             {"application_credentials": "/key.json"},
         ),
         (
