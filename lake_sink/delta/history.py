@@ -21,7 +21,7 @@ def describe_commit(info: Mapping[str, Any], entry: Entry | None, key: str) -> C
         or parameters.get("outputMode") == "Complete"
     )
     if parameters.get("predicate") == "false":
-        removes_rows = False
+        removes_rows = False  # A sink has entered the table in a catalog.
     if entry is not None:
         # The history shows the kit's overwrite of groups as a merge or an append.
         overwrites = entry.held.identity.mode.startswith("overwrite")

@@ -88,7 +88,7 @@ class DeltaInSpark(SparkTable):
         if self.mode.name == "overwrite":
             return
         ledger.load()
-        if ledger.stored is None:
+        if ledger.number is None:
             reason = f"the catalog lacks it, but its folder {folder} has a Delta table"
             remedy = (
                 f"To write that table, run CREATE TABLE {self._name} USING delta LOCATION"
@@ -96,8 +96,8 @@ class DeltaInSpark(SparkTable):
             )
             raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy)
 
-    def _create(self, no_rows: DataFrame, entry: Entry) -> None:
-        stamp = Stamp(self.key, FIRST_NUMBER + 1, entry)
+    def _create(self, no_rows: DataFrame, entry: Entry | None) -> None:
+        stamp = Stamp(self.key, FIRST_NUMBER if entry is None else FIRST_NUMBER + 1, entry)
         writer = self._build_writer(no_rows, self.given_partitions, stamp)
         # Unlike CREATE TABLE, `save` accepts a folder that has a stream's checkpoint.
         if folder := self._path or self._writer.location:

@@ -28,7 +28,7 @@ from windowlog.errors import BadArgument
 from windowlog.redaction import redacted
 from windowlog.rows.modes import WriteMode
 from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import is_connect, session_setting
+from windowlog.spark.sessions import find_working_folder, hadoop_setting_reader, session_setting
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -64,6 +64,14 @@ _COLUMNS_REMEDY = (
 _ABSOLUTE = re.compile(r"/|[A-Za-z][\w+.-]*:/")
 
 
+class _TableOfStream(LakeWrite):
+    """The table of `toTable`, which must be in the catalog when the query starts."""
+
+    def exists(self, frame: DataFrame) -> bool:
+        """Do not count a table that only its folder has."""
+        return frame.sparkSession.catalog.tableExists(self.label)
+
+
 def translate_delta_write(request: WriteRequest, frame: DataFrame) -> LakeWrite:
     """Implement `TakesSparkWrites.translate_write`."""
     spark = frame.sparkSession
@@ -92,7 +100,8 @@ def translate_delta_write(request: WriteRequest, frame: DataFrame) -> LakeWrite:
         properties = {k: v for k, v in request.options.items() if k.lower().startswith("delta.")}
         place = {"path": path, "properties": properties}
     sink = DeltaSink(**build_sink_arguments(request, evolve=evolve, **place))
-    return LakeWrite(request.table or redacted(str(path)), with_writer_settings(sink, settings))
+    target_class = _TableOfStream if request.is_stream and request.table else LakeWrite
+    return target_class(request.table or redacted(str(path)), with_writer_settings(sink, settings))
 
 
 def _refuse_settings(request: WriteRequest, spark: Any) -> None:
@@ -151,13 +160,13 @@ def _resolve_path(spark: Any, path: str) -> str:
     """Return an absolute path, because Delta's SQL takes no other."""
     if _ABSOLUTE.match(path):
         return path.rstrip("/")
-    if is_connect(spark) or not spark.sql("SET fs.defaultFS").first().value.startswith("file:"):
+    if not (hadoop_setting_reader(spark)("fs.defaultFS") or "file:").startswith("file:"):
         raise NotHonoured(
             setting=f"the relative path {path!r}",
-            reason="Spark's working folder may differ from that of this program",
+            reason="the sink does not know the working folder in the session's file system",
             remedy="Pass an absolute path or a URL.",
         )
-    return os.path.abspath(path)
+    return os.path.normpath(os.path.join(find_working_folder(spark), path))
 
 
 def _resolve_location(spark: Any, table: str, path: str) -> str:

@@ -191,8 +191,9 @@ class IcebergInSpark(SparkTable):
             return replace(mode, scope=("Iceberg's partitions",))
         return super().limit_overwrite(mode, partitions)
 
-    def _create(self, no_rows: DataFrame, entry: Entry) -> None:
-        self._build_writer(no_rows, self.given_partitions, replace(entry, version=1)).create()
+    def _create(self, no_rows: DataFrame, entry: Entry | None) -> None:
+        first_entry = None if entry is None else replace(entry, version=1)
+        self._build_writer(no_rows, self.given_partitions, first_entry).create()
 
     def can_redefine(self, change: Change) -> bool:
         """Accept a batch job, in which an overwrite that has lost a race is repeated anyway.
@@ -212,12 +213,14 @@ class IcebergInSpark(SparkTable):
         entry = self.entry_for(held, self._metadata.nextSequenceNumber())
         self._build_writer(*self._with_new_definition(rows, change), entry).replace()
 
-    def _build_writer(self, rows: DataFrame, partitions: Sequence[Partition], entry: Entry) -> Any:
+    def _build_writer(
+        self, rows: DataFrame, partitions: Sequence[Partition], entry: Entry | None
+    ) -> Any:
         """Return a writer that commits the table's definition, its rows and the entry together."""
         writer = rows.writeTo(self._name).using("iceberg").options(**self._writer.options)
-        writer.tableProperty(self.key, entry.encode()).option(
-            _IN_SUMMARY + self.key, entry.encode()
-        )
+        if entry is not None:
+            writer.tableProperty(self.key, entry.encode())
+            writer.option(_IN_SUMMARY + self.key, entry.encode())
         if self._writer.location:
             writer.tableProperty("location", self._writer.location)
         if "comment" in self._writer.options:

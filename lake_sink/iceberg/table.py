@@ -378,6 +378,12 @@ class Iceberg(Table):
             for field in self._loaded.spec().fields
         ]
 
+    def has_given_partitions(self) -> bool:
+        """Ignore the order, because Iceberg adds a new field after those that stay."""
+        found = self.given_partitions if self.columns is None else self.partitions()
+        wanted = {str(field).lower() for field in self.given_partitions}
+        return {str(field).lower() for field in found} == wanted
+
     def limit_overwrite(self, mode: Mode, partitions: Sequence[Partition]) -> Mode:
         """Leave the partitions of a transform to Spark."""
         if any(partition.transform != "identity" for partition in partitions):

@@ -154,12 +154,11 @@ class SparkTable(Table):
         self.layout = self._types
 
     def create(self, columns: pyarrow.Schema) -> None:
-        """Create the table together with the entry, so that a retry knows it for its own."""
-        assert self.entry is not None, "adopt comes before prepare"
+        """Create the table together with any entry, so that a retry knows it for its own."""
         self._create(self._no_rows(columns), self.entry)
 
     @abstractmethod
-    def _create(self, no_rows: DataFrame, entry: Entry) -> None:
+    def _create(self, no_rows: DataFrame, entry: Entry | None) -> None:
         """Create the table with this frame's columns. Leave the rows of a rival's table alone."""
 
     def _no_rows(self, columns: pyarrow.Schema) -> Any:

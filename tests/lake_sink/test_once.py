@@ -14,6 +14,7 @@ from windowed import KitError, once
 from windowed.writers.formats import translate_write
 from windowed.writers.rules import forget_appends
 from windowlog.declarations.writes import NotHonoured, WriteRequest
+from windowlog.errors import ColumnBecomesText
 
 FIRST = "SELECT * FROM VALUES (1L, 'mon'), (2L, 'tue') t(id, day)"
 LATER = "SELECT 3L AS id, 'tue' AS day"
@@ -38,6 +39,7 @@ def list_partitions(lake):
     return {part for path in lake.live_files() for part in path.split("/") if "=" in part}
 
 
+@pytest.mark.spark
 def test_the_modes_follow_each_other(lake, save):
     save(FIRST, "errorifexists", partitionBy="day")
     save(LATER, "ignore")
@@ -55,6 +57,7 @@ def test_the_modes_follow_each_other(lake, save):
     assert lake.read().shape == (0, 1)
 
 
+@pytest.mark.spark
 def test_an_append_is_skipped_until_another_job_replaces_rows(lake, save):
     save(FIRST, "append", run=1)
     lake.append({"id": [3], "day": ["wed"]})
@@ -78,12 +81,14 @@ def test_an_append_is_skipped_until_another_job_replaces_rows(lake, save):
         ("iceberg", "isolation-level", "serializable"),
     ],
 )
+@pytest.mark.spark
 def test_an_option_is_refused_by_name(spark, tmp_path, kind, option, value):
     with pytest.raises(NotHonoured, match=option):
         once(spark.range(1)).option(option, value).save(tmp_path / "t", kind, "overwrite")
     assert not any(tmp_path.iterdir())
 
 
+@pytest.mark.spark
 def test_a_target_can_be_sent_to_spark_connect(spark):
     target = translate_write(WriteRequest("delta", "append", table="orders"), spark.range(1))
     assert pickle.loads(pickle.dumps(target)).build_sink().identity().target == "Delta table orders"
@@ -102,5 +107,6 @@ def test_a_whole_overwrite_brings_its_types_only_with_widen(lake):
     lake.write({"zip": [10001], "note": ["a"]}, mode="overwrite")
     with pytest.raises(KitError, match="zip"):
         lake.write({"zip": ["K1A"]}, mode="overwrite")
-    lake.write({"zip": ["K1A"]}, mode="overwrite", evolve="widen")
+    with pytest.warns(ColumnBecomesText):
+        lake.write({"zip": ["K1A"]}, mode="overwrite", evolve="widen")
     assert lake.rows() == [("K1A", None)]

@@ -8,6 +8,7 @@ from lake_sink import accumulate, upsert
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
 from windowed import Pipeline
 from windowed.testing import RowsInput
+from windowlog.errors import ColumnBecomesText
 
 
 def test_a_merge_as_in_sql_keeps_other_columns_and_older_rows_lose(lake):
@@ -87,9 +88,10 @@ def test_a_missing_table_is_created_also_after_a_failed_first_window(lake, tmp_p
 
 def test_a_whole_overwrite_brings_its_types_and_partitions(lake):
     lake.create("zip bigint, day string, note string")
-    lake.write(
-        {"zip": ["K1A"], "day": ["mon"]}, mode="overwrite", evolve="widen", partition_by="day"
-    )
+    with pytest.warns(ColumnBecomesText):
+        lake.write(
+            {"zip": ["K1A"], "day": ["mon"]}, mode="overwrite", evolve="widen", partition_by="day"
+        )
     assert lake.rows() == [("K1A", "mon", None)]
     assert "day=mon" in lake.sql("SELECT input_file_name() FROM {}")[0][0]
 
