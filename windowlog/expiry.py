@@ -11,7 +11,7 @@ from windowlog.errors import BadArgument
 
 # The stamp of a deleted key. It is before all times, so such a key counts as expired.
 DELETED = -1
-_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,18 +34,39 @@ class StateClock:
     expire_after_s: float | None = None
 
 
+def as_microseconds(moment: datetime) -> int:
+    """Return the microseconds since 1970."""
+    return (moment - EPOCH) // timedelta(microseconds=1)
+
+
 def advanced(
-    clock: StateClock | None, moment: datetime, expire_after_s: float | None
+    clock: StateClock | None,
+    moment: datetime,
+    expire_after_s: float | None,
+    read_until: datetime | None = None,
 ) -> StateClock | None:
-    """Return the clock of a window that was planned at `moment`. None: nothing ever expired."""
+    """Return the clock of a window that was planned at `moment`. None: nothing ever expired.
+
+    Rows are stamped with `moment`, but their age is taken at `read_until`, if the window has that.
+    """
     if clock is None and expire_after_s is None:
         return None
-    moment_us = (moment - _EPOCH) // timedelta(microseconds=1)
+    moment_us = as_microseconds(moment)
     clock = clock or StateClock(moment_us)
     now_us = max(clock.now_us, moment_us - clock.origin_us)
-    last_us = DELETED if expire_after_s is None else now_us - math.ceil(expire_after_s * 10**6)
+    read_us = now_us
+    if read_until is not None:
+        read_us = min(now_us, as_microseconds(read_until) - clock.origin_us)
+    last_us = DELETED if expire_after_s is None else read_us - math.ceil(expire_after_s * 10**6)
     expired_us = max(clock.expired_us, last_us)
     return replace(clock, now_us=now_us, expired_us=expired_us, expire_after_s=expire_after_s)
+
+
+def check_hold(hold_expiry: object) -> bool | None:
+    """Accept the argument `hold_expiry` of a state."""
+    if hold_expiry is None or isinstance(hold_expiry, bool):
+        return hold_expiry
+    raise BadArgument(argument="hold_expiry", value=hold_expiry, allowed="Pass True or False")
 
 
 def check_expiry(seconds: Any, key: tuple[str, ...]) -> float | None:

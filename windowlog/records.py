@@ -46,6 +46,7 @@ PAIRINGS = "pairings"
 ROWS = "rows"
 DECISIONS = "decisions"
 REDOS = "redos"
+EXPIRY = "expiry"
 
 # Twelve digits keep a listing in order for 10**12 windows: one each millisecond for thirty years.
 # More are accepted.

@@ -30,6 +30,7 @@ class Draft:
     run_id: str
     locations: Mapping[str, ResolvedLocation] = field(default_factory=dict)
     width: str = ""
+    read_until: datetime | None = None
 
 
 @known_arguments
@@ -45,6 +46,8 @@ class Window:
     `digest` that of its own stored bytes. `skips` are the permissions recorded beside it.
     `locations` says where the sinks' targets were, as far as that is known.
     `width` is "wide" if the log's windows may be as wide as a cluster.
+    `read_until` is set if a state holds its expiry: earlier windows have all data that arrived
+    before this time, and keys expire by it.
     """
 
     id: int
@@ -61,6 +64,7 @@ class Window:
         default_factory=dict, compare=False, repr=False
     )
     width: str = field(default="", compare=False, repr=False)
+    read_until: datetime | None = field(default=None, compare=False, repr=False)
 
     @property
     def positions(self) -> dict[str, Json]:
@@ -100,6 +104,8 @@ def to_json(draft: Draft, *, log_id: str, previous: str, planned_at: datetime) -
         body["locations"] = {name: place.to_json() for name, place in draft.locations.items()}
     if draft.width:
         body["width"] = draft.width
+    if draft.read_until is not None:
+        body["read_until"] = format_time(draft.read_until)
     return body
 
 
@@ -120,6 +126,7 @@ def from_json(body: Any, *, digest: str) -> Window:
             n: ResolvedLocation.from_json(place) for n, place in body.get("locations", {}).items()
         },
         width=body.get("width", ""),
+        read_until=parse_time(body["read_until"]) if "read_until" in body else None,
     )
 
 

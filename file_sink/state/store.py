@@ -17,7 +17,7 @@ from file_sink.state.checkpoints import StateFiles
 from file_sink.state.schema import Columns, key_of
 from windowlog.arguments import known_arguments
 from windowlog.contracts import Checkpoint, Staged, StateStore
-from windowlog.expiry import check_expiry
+from windowlog.expiry import check_expiry, check_hold
 
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
@@ -47,6 +47,8 @@ class FileState(StateStore):
         key: The columns that identify a row, for `state.get` and `state.change`. Default: none.
         expire_after_s: Drop a key that was not put for so many seconds, by the logged times of the
             windows. Requires `key`. Default: keys never expire.
+        hold_expiry: Whether a key stays until the data that arrived in its time has been read, as
+            after a pause. Default: True, except for a state that had expiry before version 0.5.0.
         compression: The Parquet codec. Default: Spark's default.
         storage: How the driver reaches HDFS, as for `FileSink`.
         storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
@@ -71,6 +73,7 @@ class FileState(StateStore):
         schema: str | StructType | pyarrow.Schema,
         key: str | Sequence[str] | None = None,
         expire_after_s: float | None = None,
+        hold_expiry: bool | None = None,
         compression: str | None = None,
         storage: Tree | str | None = None,
         storage_options: Mapping[str, object] | None = None,
@@ -79,6 +82,7 @@ class FileState(StateStore):
         self._columns = Columns(schema)
         self.key = key_of(key, self._columns)
         self.expire_after_s = check_expiry(expire_after_s, self.key)
+        self.hold_expiry = check_hold(hold_expiry)
         self._settings = self._columns.settings(compression)
         if isinstance(self._tree, ObjectTree):
             self._settings = replace(self._settings, max_records_per_file=OBJECT_ROWS_MAX)

@@ -102,6 +102,11 @@ class Keeper:
             warn(KitWarning(text))
 
     @property
+    def had_expiry(self) -> bool:
+        """Whether the state's last window ran with `expire_after_s`."""
+        return self._now.clock is not None and self._now.clock.expire_after_s is not None
+
+    @property
     def floor(self) -> int:
         """The oldest window that a later run may have to resume from.
 
@@ -120,7 +125,9 @@ class Keeper:
 
     def begin(self, window: Window) -> None:
         """Let the keys expire that are too old at the time of the next window. Idempotent."""
-        clock = advanced(self._now.clock, window.planned_at, self._store.expire_after_s)
+        clock = advanced(
+            self._now.clock, window.planned_at, self._store.expire_after_s, window.read_until
+        )
         if clock != self._now.clock:
             self._now = Layers(self._now.shape, self._now.layers, clock)
             if self._shown is not None:

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from windowed.engine import lifecycle
+from windowed.engine.expiry_hold import stored_read_until
 from windowed.engine.width import stored_mark
 from windowlog.contracts import RereadsData, has_ability
 from windowlog.errors import Fenced, tell
@@ -82,6 +83,7 @@ def record_move(
             run_id=run_id,
             locations=facts.log.window.locations if facts.log.window else {},
             width=stored_mark(facts),
+            read_until=stored_read_until(parts, facts),
         )
     )
     if reason is not None:

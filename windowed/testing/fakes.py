@@ -18,7 +18,7 @@ from windowed.testing.faults import Crash
 from windowlog.arguments import check_dimension, known_arguments
 from windowlog.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
 from windowlog.errors import BadArgument, Fenced, RecordNotFound
-from windowlog.expiry import check_expiry
+from windowlog.expiry import check_expiry, check_hold
 from windowlog.records import (
     STATES,
     CheckpointRecords,
@@ -420,6 +420,7 @@ class StorageState(StateStore):
         key: The columns that identify a row. Default: none.
         storage: Holds the records. Share one to simulate two drivers. Default: in memory.
         expire_after_s: As for `FileState`. Default: keys never expire.
+        hold_expiry: As for `FileState`. Default: keys stay until a backlog has been read.
 
     Raises:
         BadArgument: The schema is invalid, or `key` has an unknown or repeated column.
@@ -439,6 +440,7 @@ class StorageState(StateStore):
         key: Sequence[str] = (),
         storage: Storage | None = None,
         expire_after_s: float | None = None,
+        hold_expiry: bool | None = None,
     ) -> None:
         self.schema = parse_schema(schema)
         self.key = (key,) if isinstance(key, str) else tuple(key)
@@ -447,6 +449,7 @@ class StorageState(StateStore):
             allowed = f"Pass columns of the state, each at most once: {', '.join(names)}"
             raise BadArgument(argument="key", value=self.key, allowed=allowed)
         self.expire_after_s = check_expiry(expire_after_s, self.key)
+        self.hold_expiry = check_hold(hold_expiry)
         self._shape = Shape(self.schema.empty_table(), self.key)
         self.storage: Storage = storage if storage is not None else MemoryStorage()
         self._context: StateContext | None = None

@@ -86,11 +86,13 @@ class StateStore(Interface):
         keeps_changes: True for the kit's own stores, which stage and save a state in layers. Any
             other store gets whole states, and `state.get` reads all their rows.
         expire_after_s: How long a store that keeps changes has a key that is not put again.
+        hold_expiry: Whether such keys stay until a backlog is read. None leaves it to the log.
     """
 
     key: tuple[str, ...]
     keeps_changes: bool = False
     expire_after_s: float | None = None
+    hold_expiry: bool | None = None
 
     @required
     def describe(self) -> str:
