@@ -42,7 +42,7 @@ def test_a_user_is_new_again_after_an_hour(
         log=WindowLog.in_memory(),
         state=page.recent,
     )
-    for users in (["ann", "ann"], ["ann", "bob"], ["ann", "bob"]):
+    for users in (["ann", "ann"], ["ann", "bob"], ["ann", "bob"], ["ann", "bob"]):
         source.windows.append([(user,) for user in users])
         pipeline.run(spark, clock=clock)
         clock.advance(1800)

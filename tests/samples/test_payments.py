@@ -30,6 +30,7 @@ def test_an_id_is_stored_once_in_a_week(windowed_spark, windowed_duckdb, tmp_pat
         events.windows.append(window(*payments))
         pipeline.run(windowed_spark, clock=clock, progress=False)
         clock.advance(4 * 86_400)
+        pipeline.run(windowed_spark, clock=clock, progress=False)  # Nothing has arrived since.
     stored = windowed_duckdb.sql("SELECT id, amount FROM payments ORDER BY amount").fetchall()
     assert stored == [("a", 2), ("b", 4), ("a", 5)]
 

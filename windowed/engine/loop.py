@@ -40,6 +40,7 @@ from windowed.dimensions import Dimension, dimension_pieces, dimensions_of
 from windowed.engine import lifecycle, moves, owners, starting_over
 from windowed.engine.column_names import check_column_names
 from windowed.engine.decisions import TwoPhases
+from windowed.engine.expiry_hold import ExpiryHold, open_hold
 from windowed.engine.fencing import fencing
 from windowed.engine.keeper import Keeper
 from windowed.engine.keeper import logger as state_logger
@@ -135,6 +136,7 @@ class Loop:
     left_out: int = 0
     duplicates: int = 0
     keeper: Keeper | None = None
+    expiry: ExpiryHold | None = None
     account: Account = field(init=False)
     monitor: HealthMonitor = field(init=False)
     _positions: dict[str, Json] = field(default_factory=dict)
@@ -303,9 +305,15 @@ class Loop:
         if store is not None:
             with fencing(self.parts, facts.held_windows()):
                 self.keeper = Keeper(self.parts, store, facts, waiting)
+            had_expiry = self.keeper.had_expiry
+            self.expiry = open_hold(
+                self.parts, facts, self.clock, had_expiry=had_expiry, in_run=waiting is not None
+            )
 
     def entering(self, window: Window) -> Window:
         """Bring the state to the time of the next window, and return that window."""
+        if self.expiry is not None and not window.digest:  # A preview's window is not logged.
+            window = replace(window, read_until=self.expiry.read_until)
         if self.keeper is not None:
             self.keeper.begin(window)
         return window
@@ -338,7 +346,10 @@ class Loop:
 
     def bounds(self) -> dict[str, Bounds]:
         """Return what each input's source holds now."""
-        found = {name: source.bounds() for name, source in self.parts.inputs.items()}
+        if self.expiry is not None:
+            found = self.expiry.bounds()
+        else:
+            found = {name: source.bounds() for name, source in self.parts.inputs.items()}
         self.monitor.tracker.note_bounds()
         return found
 
@@ -424,10 +435,15 @@ class Loop:
                 with self.timing.step("log"):
                     self._create_ledgers()
             with self.timing.step("plan"):
-                plans[name] = inputs[name].plan(self._positions.get(name), bounds[name])
+                plans[name] = self._plan_input(name, bounds[name])
             if not knows_columns(inputs[name], plans[name]):
                 self._awaited_inputs.append(name)
         return plans
+
+    def _plan_input(self, name: str, bounds: Bounds) -> Plan:
+        if self.expiry is not None:
+            return self.expiry.plan(name, self._positions.get(name))
+        return self.parts.inputs[name].plan(self._positions.get(name), bounds)
 
     # Step 2: log
 
@@ -460,6 +476,7 @@ class Loop:
             run_id=self.run_id,
             locations=self._locations,
             width=self._width.mark,
+            read_until=self.expiry.read_until if self.expiry is not None else None,
         )
 
     def _create_ledgers(self) -> None:
@@ -705,6 +722,8 @@ class Loop:
     def idle(self) -> None:
         """Let the sinks release their locks before the run waits."""
         self.account.report_if_due()
+        if self.expiry is not None:
+            self.expiry.save_if_due()
         for sink in self.parts.sinks.values():
             sink.idle()
 
@@ -724,6 +743,8 @@ class Loop:
             for name, bounds in (self._bounds or {}).items()
         }
         lags = {name: lag for name, lag in found.items() if lag is not None}
+        if self.expiry is not None:
+            self.expiry.note_lags(lags)
         return self.monitor.tracker.note_lag(lags, is_idle=self._is_idle, unready=self._unready)
 
     def _label_jobs(self, subject: str) -> None:
@@ -826,6 +847,8 @@ def _opened(loop: Loop) -> Iterator[Loop]:
                 loop.checkpoint()
                 loop.release()
                 loop.purge()
+                if loop.expiry is not None:
+                    loop.expiry.finish()
     except BaseException as error:
         logger.warning("%s: run %s ended with %s", parts.pipeline, loop.run_id, error_name(error))
         try:

@@ -26,7 +26,9 @@ def as_dict(frame):
 class Job:
     def __init__(self, folder, spark=None, every=1, store=FileState, **options):
         self.folder, self.spark, self.every = folder, spark, every
-        self.store, self.options = store, options
+        self.store = store
+        # The dict goes by the windows' own times. tests/windowed/state/test_pauses.py has the hold.
+        self.options = {"hold_expiry": False, **options}
         self.clock, self.sink, self.log = ManualClock(), ListSink(), WindowLog.in_memory()
         self.source = RowsInput([], schema="id int")
         self.steps, self._orders = [], {}
