@@ -19,7 +19,7 @@ from windowlog.arguments import known_arguments
 from windowlog.spark.casts import quoted
 from windowlog.spark.versions import RAISED
 from windowlog.state.keys import TEMP, repeated_key, selected, with_keys, without_keys
-from windowlog.state.layers import overlaid
+from windowlog.state.layers import Shape, overlaid
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -255,6 +255,21 @@ class State:
     def unchanged(self) -> NextState:
         """Return an update that keeps the state as it is, without writing it again."""
         return NextState(after=self.window_id)
+
+    def _with_added_columns(self, recorded: Any) -> Frame:
+        """Give rows that an earlier run has recorded NULL in the columns that were added since."""
+        if set(self._like.schema.names) <= set(recorded.schema.names):
+            return recorded
+        if isinstance(recorded, pyarrow.Table):
+            return Shape(self._like, self.key).completed(recorded)
+        return recorded.unionByName(self._like.limit(0), allowMissingColumns=True)
+
+    def repeat(self, recorded: Mapping[str, Frame]) -> NextState:
+        """Return the update whose frames were recorded, under the names that `NextState` has."""
+        if "replacement" in recorded:
+            return self.replace(self._with_added_columns(recorded["replacement"]))
+        put = self._with_added_columns(recorded["put"]) if "put" in recorded else None
+        return self.change(put=put, delete=recorded.get("delete")) if recorded else self.unchanged()
 
     def check_own(self, following: NextState, what: str, gave: str) -> None:
         """Raise WrongOutputs if the update was derived from another window's state."""

@@ -153,6 +153,11 @@ class StateFiles:
         saved = self.records.find(checkpoint)
         if checkpoint.folder:
             self._columns.check_saved(saved.columns, self._context.spark)
+        added = [name for name in self._shape.names if name not in saved.columns]
+        # A run loads the checkpoint that it resumes from first, and an older one only for copies.
+        if added and not self._saved:
+            text = f"the state's stored rows have NULL in its new columns: {', '.join(added)}"
+            tell(f"{self._context.pipeline}: {text}", logger)
         self._saved |= {layer.folder: layer.files for layer in saved.all_layers()}
         return Layers(self._shape, list(map(self._layer, saved.all_layers())), saved.clock)
 
@@ -210,10 +215,9 @@ class StateFiles:
     def _rows(self, saved: SavedLayer) -> Frame:
         files = [layout.join_path(self._path, saved.folder, file.name) for file in saved.files]
         spark = self._context.spark
-        if spark is None:
-            return Spill(map(self._shape.as_frame, _read(self._tree, files))).table()
-        if isinstance(self._tree, ObjectTree):
-            return Spill(_read(self._tree, files)).table()
+        if spark is None or isinstance(self._tree, ObjectTree):
+            tables = map(self._shape.completed, _read(self._tree, files))
+            return Spill(map(self._shape.as_frame, tables) if spark is None else tables).table()
         reader = spark.read.schema(self._shape.struct(is_stamped=saved.is_stamped))
         paths = (_escape_glob(self._tree.spark_path(file)) for file in files)
         return reader.options(**_READING).parquet(*paths)

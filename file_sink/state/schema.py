@@ -16,6 +16,7 @@ from windowlog.errors import BadArgument
 from windowlog.rows.schema import as_arrow
 from windowlog.spark.sessions import session_setting
 from windowlog.spark.versions import parse_with_spark, to_arrow, to_dataframe
+from windowlog.state.layers import without_added_columns
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -118,22 +119,25 @@ class Columns:
         schema = self._arrow(spark)
         return None if schema is None else _type_names({one.name: one.type for one in schema})
 
+    def _match(self, saved: Mapping[str, str], spark: SparkSession | None) -> bool:
+        schema = self._arrow(spark)
+        columns = self.recorded(spark)
+        if schema is None or columns is None:
+            return False
+        return without_added_columns(columns, saved, schema) == _type_names(saved)
+
     def differ(self, saved: Mapping[str, str], spark: SparkSession | None) -> bool:
-        """Tell whether a checkpoint is known to have other columns."""
-        wanted, found = self.recorded(spark), _type_names(saved)
-        if wanted is None:
+        """Tell whether a checkpoint is known to have other columns, apart from added ones."""
+        if self.recorded(spark) is None or self._match(saved, spark):
             return False
         if self._known is None and isinstance(self._given, str):
             # To the job's session, `timestamp` may have meant timestamp_ntz.
-            return found not in (
-                wanted,
-                Columns(_TIMESTAMP.sub("timestamp_ntz", self._given)).recorded(None),
-            )
-        return wanted != found
+            return not Columns(_TIMESTAMP.sub("timestamp_ntz", self._given))._match(saved, None)
+        return True
 
     def check_saved(self, saved: Mapping[str, str], spark: SparkSession | None) -> None:
         """Refuse to load timestamps without a zone as ones with a zone, which `differ` allows."""
-        if self.recorded(spark) != _type_names(saved) and not self.differ(saved, spark):
+        if not self._match(saved, spark) and not self.differ(saved, spark):
             allowed = "The state's timestamps have no time zone. Declare them as timestamp_ntz"
             raise BadArgument(argument="schema", value=self._given, allowed=allowed)
 

@@ -44,6 +44,7 @@ class FileState(StateStore):
             path as Spark sees it, such as `hdfs://namenode:8020/state`, or a URL such as
             `s3://bucket/state`.
         schema: The columns, as DDL such as "word string, n long", a StructType or a pyarrow.Schema.
+            A column that you add later is NULL in the stored rows.
         key: The columns that identify a row, for `state.get` and `state.change`. Default: none.
         expire_after_s: Drop a key that was not put for so many seconds, by the logged times of the
             windows. Requires `key`. Default: keys never expire.

@@ -335,7 +335,4 @@ def _update(
 ) -> NextState:
     if recorded is None:
         raise _Unfit("They were recorded when the pipeline had no state.")
-    parts = {part: frame(number) for part, number in recorded.items()}
-    if "replacement" in parts:
-        return state.replace(parts["replacement"])
-    return state.change(**parts) if parts else state.unchanged()
+    return state.repeat({part: frame(number) for part, number in recorded.items()})

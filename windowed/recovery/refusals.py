@@ -599,7 +599,7 @@ class StateLost(Refused):
         assert state is not None, "the condition requires a state"
         reasons = [checkpoint.problem for checkpoint in state.checkpoints]
         if any("has other columns" in reason or "has another key" in reason for reason in reasons):
-            yield "Change schema= and key= of state= back", ""
+            yield "Change schema= and key= of state= back. Only nullable columns can be added", ""
         yield (
             f"Restore {state.where} from a backup, move it back, or correct the path in state=",
             "",

@@ -28,8 +28,9 @@ from windowlog.records import (
     removable_names,
 )
 from windowlog.rows.schema import as_arrow
+from windowlog.spark.batches import collected
 from windowlog.spark.versions import to_arrow, to_dataframe
-from windowlog.state.layers import STAMP, Layer, Layers, Shape, with_state
+from windowlog.state.layers import STAMP, Layer, Layers, Shape, with_state, without_added_columns
 from windowlog.storage.memory import MemoryStorage
 from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
 from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
@@ -413,7 +414,7 @@ class ListSink(Sink, StartsOver):
 
 @known_arguments
 class StorageState(StateStore):
-    """A state store for tests without Spark. It keeps each layer as one Arrow record.
+    """A state store for tests, with or without Spark. It keeps each layer as one Arrow record.
 
     Args:
         schema: DDL such as "word string, n bigint", a StructType or a pyarrow.Schema.
@@ -459,8 +460,11 @@ class StorageState(StateStore):
         return self.storage.describe()
 
     def open(self, context: StateContext) -> None:
-        """Begin a run."""
+        """Begin a run. If it has a session, the state's frames are DataFrames."""
         self._context = context
+        empty = self.schema.empty_table()
+        frame = empty if context.spark is None else to_dataframe(context.spark, empty)
+        self._shape = Shape(frame, self.key)
 
     def checkpoints(self) -> tuple[Checkpoint, ...]:
         """Return all checkpoints after checking their rows."""
@@ -471,7 +475,7 @@ class StorageState(StateStore):
         return tuple(found)
 
     def _problem(self, saved: Saved) -> str:
-        if saved.columns != self._columns():
+        if saved.columns != without_added_columns(self._columns(), saved.columns, self.schema):
             return f"has other columns: {dict(saved.columns)}"
         if wrong := saved.other_key(self.key):
             return wrong
@@ -497,20 +501,20 @@ class StorageState(StateStore):
         return Layers(self._shape, layers, saved.clock)
 
     def _layer(self, folder: str, origin: str) -> Layer:
-        rows = _table(self._read(folder))
+        rows = self._shape.completed(_table(self._read(folder)))
         is_stamped = STAMP in rows.column_names
         return Layer(self._shape, lambda: rows, len(rows), is_stamped, folder, origin)
 
     def stage(self, window_id: int, frame: Frame) -> Staged:
         """Write the rows as one record and read them back."""
-        assert isinstance(frame, pyarrow.Table), "StorageState works only without Spark"
-        if not frame.num_rows:
+        rows = collected(frame)
+        if not rows.num_rows:
             return Layers(self._shape)
         context = self._opened()
         folder = folder_name(context.log_id, window_id, context.run_id)
         sink = pyarrow.BufferOutputStream()
-        with pyarrow.ipc.new_stream(sink, frame.schema) as writer:
-            writer.write_table(frame)
+        with pyarrow.ipc.new_stream(sink, rows.schema) as writer:
+            writer.write_table(rows)
         storage, name = self._locate(folder)
         storage.create(name, sink.getvalue().to_pybytes())
         return Layers(self._shape, [self._layer(folder, folder)])

@@ -150,7 +150,7 @@ def _digest(*values: object) -> str:
 
 def _file_name(layer: Layer) -> str:
     """Another pyarrow may spell a key differently. Raise the number if this module does."""
-    return f"{_digest(1, pyarrow.__version__, layer.origin)}.sqlite"
+    return f"{_digest(1, pyarrow.__version__, layer.origin, layer.shape.names)}.sqlite"
 
 
 def _seed(layer: Layer, count: int) -> int:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property, reduce
 from typing import TYPE_CHECKING, Any
@@ -103,11 +103,18 @@ class Shape:
         return rows.selectExpr(*map(quoted, self.names), f"{stamp}L AS {STAMP}")
 
     def _stamped_table(self, rows: pyarrow.Table, stamp: int) -> pyarrow.Table:
-        for field in self.schema:
-            if field.name not in rows.column_names:
-                value = pyarrow.scalar(stamp if field.name == STAMP else None, field.type)
-                rows = rows.append_column(field, pyarrow.repeat(value, len(rows)))
-        return rows.select(self.schema.names).cast(self.schema)
+        if STAMP not in rows.column_names:
+            rows = rows.append_column(STAMP, pyarrow.repeat(stamp, len(rows)))
+        return self.completed(rows).cast(self.schema)
+
+    def completed(self, rows: pyarrow.Table) -> pyarrow.Table:
+        """Return the rows with the state's columns in their order, and NULL in those they lack."""
+        for name in self.names:
+            if name not in rows.column_names:
+                field = self.schema.field(name)
+                nulls = pyarrow.repeat(pyarrow.scalar(None, field.type), len(rows))
+                rows = rows.append_column(field, nulls)
+        return rows.select([*self.names, STAMP] if STAMP in rows.column_names else self.names)
 
     def as_frame(self, rows: Any) -> Any:
         """Return rows, with or without stamps, as the kind of frame that the run works on."""
@@ -118,6 +125,14 @@ class Shape:
             return as_frame(self.spark, rows, self.struct(is_stamped=is_stamped))
         schema = self.schema if is_stamped else self.empty.schema
         return rows.select(schema.names).cast(schema)
+
+
+def without_added_columns(
+    columns: Mapping[str, str], saved: Collection[str], schema: pyarrow.Schema
+) -> dict[str, str]:
+    """Return the columns that a checkpoint must have. It may lack those that can be NULL."""
+    required = {field.name for field in schema if not field.nullable}
+    return {name: kind for name, kind in columns.items() if name in saved or name in required}
 
 
 def _survives_arrow(kind: Any) -> bool:
