@@ -2,13 +2,15 @@
 
 import sqlite3
 from contextlib import closing, suppress
+from uuid import uuid4
 
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from connectors import FileInput, TableInput
+from connectors import FileInput, KafkaInput, RabbitInput, TableInput
 from file_sink import FileState
+from tests.connectors.kafka.broker import Broker
 from tests.windowed.worlds import RUNNING, command
 from windowed import BadArgument, KitWarning, Pipeline, Plan, WindowLog, windows
 from windowed.testing import ListSink, ManualClock, RowsInput, StorageState
@@ -35,7 +37,9 @@ class Payments:
         keys = sorted(state.frame["id"].to_pylist())
         assert self.keys_by_window.setdefault(window.id, keys) == keys, "a replay must agree"
         self.during_window()
-        new = events.select(["id"]).join(state.get(events), "id", join_type="left anti")
+        ids = events.select(["value" if "value" in events.column_names else "id"])
+        ids = ids.rename_columns(["id"])
+        new = ids.join(state.get(ids), "id", join_type="left anti")
         return new, state.change(put=new)
 
     def pipeline(self):
@@ -126,8 +130,37 @@ def table(tmp_path):
         yield source, lambda ids: database.executemany("INSERT INTO events (id) VALUES (?)", ids)
 
 
+@pytest.fixture
+def topic(kafka):
+    with closing(Broker(kafka.bootstrap)) as broker:
+        name = broker.create()
+        source = KafkaInput(kafka.bootstrap, name, value="utf8", max_records_per_window=1)
+        yield source, lambda ids: broker.send(name, *map(str.encode, ids))
+
+
+@pytest.fixture
+def queue(rabbitmq):
+    name = rabbitmq.create_queue("classic", None)
+    source = RabbitInput(rabbitmq.url, queue=name, value="utf8", max_records_per_window=1)
+    return source, lambda ids: rabbitmq.publish(name, [(uuid4().hex, one) for one in ids])
+
+
+@pytest.mark.parametrize("kind", ["files", "table"])
+def test_keys_outlast_a_slow_backlog_with_a_kill_and_then_expire(request, kind):
+    check_backlog_with_a_kill(*request.getfixturevalue(kind))
+
+
+@pytest.mark.slow
+def test_the_backlog_of_a_topic(topic):
+    check_backlog_with_a_kill(*topic)
+
+
+@pytest.mark.slow
+def test_the_backlog_of_a_queue(queue):
+    check_backlog_with_a_kill(*queue)
+
+
 def check_backlog_with_a_kill(source, arrive):
-    """The inputs with servers have this check in their own tests."""
     job = Payments(source)
     arrive("a")
     job.run()
@@ -147,11 +180,6 @@ def check_backlog_with_a_kill(source, arrive):
         assert job.stored == "abcde"
     job.run()
     assert job.stored == "abcdea"
-
-
-@pytest.mark.parametrize("kind", ["files", "table"])
-def test_keys_outlast_a_slow_backlog_with_a_kill_and_then_expire(request, kind):
-    check_backlog_with_a_kill(*request.getfixturevalue(kind))
 
 
 def test_keys_outlast_an_outage_within_a_run():
