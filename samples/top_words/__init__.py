@@ -1,0 +1,1 @@
+"""The top words for each minute of event time."""
