@@ -16,6 +16,7 @@ from windowed.errors import Refused
 from windowed.jobs.batch import RunResult, write_once
 from windowed.jobs.checking import check
 from windowed.jobs.stream import exactly_once
+from windowed.notebooks import run_command
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, WindowMetrics
 from windowed.spark.session import local_session
@@ -94,6 +95,7 @@ __all__ = [  # noqa: RUF022 (sorted as by `sorted`)
     "forever",
     "local_session",
     "once",
+    "run_command",
     "to_arrow",
     "to_dataframe",
     "windows",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -18,6 +19,7 @@ from windowed.checking import PipelineCheck
 from windowed.components import Parts, close_quietly
 from windowed.copying import Copy
 from windowed.engine import lifecycle, starting_over
+from windowed.engine.background import start_in_place_of_earlier
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
 from windowed.engine.run import OwnRun, Run, Until, drained
@@ -43,6 +45,7 @@ from windowlog.findings import Findings
 from windowlog.log import WindowLog
 from windowlog.ownership.protection import Protection
 from windowlog.retry import DEFAULT_POLICY, RetryPolicy
+from windowlog.suggestions import IN_THIS_PROCESS
 from windowlog.window import Window
 
 if TYPE_CHECKING:
@@ -61,29 +64,44 @@ LOCATED = "located_"
 _NO_VARIABLE = (
     f"{PIPELINE}: this pipeline is not a variable of a module, so commands cannot find it. Replace"
     " the placeholder with the call that builds it, such as \"jobs.counts:build('in')\", or set"
-    " Pipeline(..., locator=\"jobs.counts:build('in')\")."
+    " Pipeline(..., locator=\"jobs.counts:build('in')\"). In Python, windowed.run_command takes"
+    " the Pipeline object instead."
 )
-_NO_FILE = (
-    f"{PIPELINE}: this program is not in a file, so commands cannot import its pipeline. Save it as"
-    " a file and run that file."
-)
+# Interactive shells keep their last results in variables such as `_` and `_12`.
+_LAST_RESULT = re.compile(r"_+\d*")
+
+
+def _variables_of(pipeline: Pipeline, module: object) -> Iterator[str]:
+    for name, value in list(getattr(module, "__dict__", {}).items()):
+        if value is pipeline and name.isidentifier() and not _LAST_RESULT.fullmatch(name):
+            yield name
+
+
+def locator_in_process(pipeline: Pipeline) -> str:
+    """Return the locator for Python calls, with the main module's name for the pipeline."""
+    return IN_THIS_PROCESS + next(_variables_of(pipeline, sys.modules.get("__main__")), "pipeline")
 
 
 def _find_locator(pipeline: Pipeline) -> tuple[str, str]:
     """Search all modules for a variable that holds `pipeline`. Return its locator and a note."""
-    without_file = False
+    without_file = hasattr(sys, "ps1")  # Python's own shell and IPython set this prompt.
     for module in list(sys.modules.values()):
-        for name, value in list(getattr(module, "__dict__", {}).items()):
-            if value is pipeline and name.isidentifier():
-                importable = _import_name(module)
-                if importable is not None:
-                    return f"{importable}:{name}", folder_note()
-                without_file = True
-    return PIPELINE, _NO_FILE if without_file else _NO_VARIABLE
+        for name in _variables_of(pipeline, module):
+            importable = _import_name(module)
+            if importable is not None:
+                return f"{importable}:{name}", locator_note(importable)
+            without_file = True
+    if not without_file:
+        return PIPELINE, _NO_VARIABLE
+    locator = locator_in_process(pipeline)
+    return locator, locator_note(locator)
 
 
-def folder_note() -> str:
+def locator_note(locator: str) -> str:
     """Say where to run a suggested command, since a pipeline's paths may be relative."""
+    if locator.startswith(IN_THIS_PROCESS):
+        name = locator.removeprefix(IN_THIS_PROCESS)
+        return f"Make these calls after `import windowed`. `{name}` is your Pipeline object."
     return f"Run these commands in {Path.cwd()}: relative paths start there."
 
 
@@ -172,7 +190,7 @@ class Pipeline:
 
     Each record takes effect exactly once in each sink, wherever the driver is killed. The
     constructor only checks its arguments: it creates no files and opens no connections. One object
-    does one thing at a time; a second run or preview meanwhile raises InUse.
+    does one thing at a time; a second `run` or `preview` meanwhile raises InUse.
 
     Args:
         name: The pipeline's key in the log and in ledgers. Never change it.
@@ -291,7 +309,7 @@ class Pipeline:
             store=self.state,
             checkpoint_every=self.checkpoint_every,
             lock=self._in_use,
-            locator_note=folder_note() if self._locator else "",
+            locator_note=locator_note(self._locator) if self._locator else "",
             find_locator=lambda: _find_locator(self),
             deterministic=self.deterministic,
             protection=self.protection,
@@ -346,10 +364,13 @@ class Pipeline:
         """Run in a background thread and return the Run, to `stop` or `wait` for.
 
         `spark`, `until`, `trigger`, `listeners` and `clock` are as in `run`, but `progress` is off
-        by default. `Run.wait` raises the error that ended the run.
+        by default. An error that ends the run is printed, and `Run.wait` raises it.
+
+        If this process has started a run on the same log before, as when a notebook's cell runs
+        again, that run is stopped first. The call then waits for the end of its current window.
         """
         run = self._run(spark, until, trigger, listeners, progress, clock)
-        run.start()
+        start_in_place_of_earlier(run, self.name, self.log)
         return run
 
     def _run(

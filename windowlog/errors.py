@@ -51,10 +51,9 @@ from typing import Any, ClassVar, Self, TypeAlias
 
 from windowlog.caller import caller, words
 from windowlog.redaction import as_argument, in_message, redacted
+from windowlog.suggestions import PIPELINE as PIPELINE
+from windowlog.suggestions import fill_in_pipeline
 from windowlog.words import Fix
-
-# The placeholder in suggested commands until the pipeline's import path is known.
-PIPELINE = "MODULE:PIPELINE"
 
 # (when to choose it, the command or "" for a manual step)
 Choice: TypeAlias = tuple[str, str]
@@ -145,7 +144,7 @@ class KitError(Exception):
         if self._called is None:
             locator = redacted(locator)
             self._called = locator, note
-            text = str(self.args[0]).replace(PIPELINE, shlex.quote(locator))
+            text = fill_in_pipeline(str(self.args[0]), locator)
             commands = any(command for _, command in self.choices)
             self.args = (f"{text}\n{note}" if note and commands else text,)
 
@@ -520,7 +519,7 @@ def warn(warning: KitWarning, *, logged: str | None = None) -> None:
     """
     called, frame = caller(), sys._getframe(1)
     if called.locator and PIPELINE in (text := str(warning)):
-        warning.args = (text.replace(PIPELINE, shlex.quote(redacted(called.locator()))),)
+        warning.args = (fill_in_pipeline(text, redacted(called.locator())),)
     if called.warned:
         called.warned(warning)
     if called.collects:

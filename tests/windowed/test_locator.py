@@ -92,11 +92,12 @@ def test_a_pipeline_made_in_a_function_says_how_to_name_it(folder: Path) -> None
 
 @pytest.mark.slow
 @pytest.mark.parametrize("words", [("-",), ("-c", AS_VARIABLE)])
-def test_a_program_in_no_file_says_so(folder: Path, words: tuple[str, ...]) -> None:
+def test_a_program_in_no_file_gets_python_calls(folder: Path, words: tuple[str, ...]) -> None:
     """Typed, piped or in a notebook: there is nothing that a command could import."""
     lines = _said(folder, *words, stdin=AS_VARIABLE)
     assert not any("<stdin>" in line or "<string>" in line for line in lines)
-    assert lines[-1].startswith("MODULE:PIPELINE: this program is not in a file")
+    assert """      windowed.run_command(pipeline, "reset lines --to 'a b.txt@end'")""" in lines
+    assert lines[-1].startswith("Make these calls after `import windowed`.")
 
 
 @pytest.mark.parametrize("kind", [KitError, Refused])

@@ -12,6 +12,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
+from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from pathlib import Path
 from types import ModuleType
@@ -24,7 +25,7 @@ from windowed import errors
 from windowed.components import close_quietly
 from windowed.engine import lifecycle, moves
 from windowed.own_packages import SAVED_JOB_HEADER, describe_name_clash, importing_own_packages
-from windowed.pipeline import LOCATED, Pipeline, folder_note
+from windowed.pipeline import LOCATED, Pipeline, locator_in_process, locator_note
 from windowed.progress import count_text
 from windowed.recovery.refusals import command_line
 from windowed.recovery.table import TABLE
@@ -35,6 +36,7 @@ from windowed.validation import only_looked_at
 from windowlog.access.urls import redacted
 from windowlog.errors import KitError, RecordingLost
 from windowlog.redaction import in_message
+from windowlog.suggestions import IN_THIS_PROCESS, spell_command
 from windowlog.values import Plan
 
 if TYPE_CHECKING:
@@ -107,7 +109,7 @@ def carry_out(proposal: Proposal, words: Sequence[str], *, apply: bool) -> None:
         _print_list(
             "Dry run, nothing was changed. With --apply:", [*proposal.lines, *proposal.advice]
         )
-        command = shlex.join(["python", "-m", "windowed", *words, "--apply"])
+        command = spell_command(words[0], words[1], *words[2:], "--apply")
         typer.echo(f"To apply this, run:\n  {command}")
     if apply and proposal.apply is not None:
         # Not the command line: the locator's arguments may contain a password.
@@ -122,8 +124,9 @@ def _print_list(title: str, lines: Sequence[str]) -> None:
 
 def refuse(words: Sequence[str], reason: str, remedy: str) -> ChoiceRefused:
     """Build the error for a command that is invalid, or would lose or duplicate records."""
+    typed = [word for word in words if not word.startswith(IN_THIS_PROCESS)]
     return ChoiceRefused(
-        command=shlex.join(map(redacted, words)), reason=reason, remedy=remedy, looked=""
+        command=shlex.join(map(redacted, typed)), reason=reason, remedy=remedy, looked=""
     )
 
 
@@ -148,6 +151,20 @@ def windows_text(first: int, last: int) -> str:
 
 # ----------------------------------------------------------------------------
 # Loading a pipeline
+
+_given_pipeline: ContextVar[Pipeline | None] = ContextVar("given_pipeline", default=None)
+
+
+@contextmanager
+def locating_object(pipeline: Pipeline) -> Iterator[str]:
+    """Yield a locator by which this thread's commands find an object that they cannot import."""
+    token = _given_pipeline.set(pipeline)
+    own_locator = pipeline._locator
+    try:
+        yield locator_in_process(pipeline)
+    finally:
+        pipeline._locator = own_locator
+        _given_pipeline.reset(token)
 
 
 def locate(locator: str) -> Pipeline:
@@ -184,6 +201,9 @@ def resolve_copy_name(locator: str) -> str:
 
 
 def _find(locator: str) -> tuple[Pipeline, ModuleType]:
+    if locator.startswith(IN_THIS_PROCESS) and (given := _given_pipeline.get()) is not None:
+        # A notebook's variables `trigger` and `listeners` may be meant for something else.
+        return given, ModuleType("notebook")
     place, colon, words = resolve_copy_name(locator).partition(":")
     if not colon and place.endswith(".py"):
         with only_looked_at():
@@ -372,7 +392,9 @@ def exclusive_parts(locator: str, loaded: Pipeline | None = None) -> Iterator[Pa
     """Load a pipeline, reserve its parts for this command, and close them at the end."""
     pipeline = loaded or locate(locator)
     is_copy = pipeline.transform is None
-    parts = replace(pipeline.parts, locator=locator, locator_note=folder_note(), is_copy=is_copy)
+    parts = replace(
+        pipeline.parts, locator=locator, locator_note=locator_note(locator), is_copy=is_copy
+    )
     with parts.exclusively():
         try:
             yield parts

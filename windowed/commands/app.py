@@ -14,9 +14,11 @@ from typing import Annotated, Any
 import typer
 
 from windowed import commands
+from windowed.commands._common import locating_object
 from windowed.commands._only_copy import PipelineCommand
 from windowed.commands._service import error_text
 from windowed.own_packages import importing_own_packages
+from windowed.pipeline import Pipeline
 from windowed.version import report
 from windowlog.caller import words
 from windowlog.discovery import module_names
@@ -109,6 +111,16 @@ def main(arguments: Sequence[str] | None = None, program: str = "python -m windo
     finally:
         warnings.formatwarning = usual_format
     return 1
+
+
+def run_on_object(pipeline: Pipeline, verb: str, arguments: Sequence[str]) -> int:
+    """Like `main` for a pipeline of this process, except that errors are raised."""
+    try:
+        with locating_object(pipeline) as locator:
+            _run(args=[verb, locator, *arguments], prog_name="windowed")
+    except SystemExit as ended:
+        return ended.code if isinstance(ended.code, int) else 0
+    return 0
 
 
 def _warning_text(message: Warning | str, category: type[Warning], *_: Any, **__: Any) -> str:

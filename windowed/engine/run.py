@@ -7,6 +7,7 @@ import logging
 import math
 import signal
 import threading
+import traceback
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
@@ -31,7 +32,8 @@ from windowed.state import Made, NextState, State, check_next
 from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
 from windowlog.arguments import known_arguments
 from windowlog.contracts import WatchesSource, has_ability
-from windowlog.errors import BadArgument, ExecutorLost, Fenced, KitError
+from windowlog.errors import BadArgument, ExecutorLost, Fenced, KitError, tell
+from windowlog.redaction import in_message
 from windowlog.spark.versions import store_twice_from_now
 from windowlog.waits import Stopped, Waits
 
@@ -197,13 +199,23 @@ class Run:
         """
         assert self._thread is not None, "start() comes first"
         with self._signals(), interrupting(self._thread, self._ended):
-            # Poll, because the kernel may deliver a signal to any thread and Python handles it only
-            # when this one wakes. Avoid `join`: once interrupted, it treats the thread as ended.
-            while not self._ended.wait(SIGNAL_POLL_S):
-                pass
+            self.wait_for_end()
         if self._error is not None:
             raise self._error
         return self.progress
+
+    def wait_for_end(self) -> None:
+        """Wait like `wait`, but leave signals and the run's error alone."""
+        # Poll, because the kernel may deliver a signal to any thread and Python handles it only
+        # when this one wakes. Avoid `join`: once interrupted, it treats the thread as ended.
+        while not self._ended.wait(SIGNAL_POLL_S):
+            pass
+
+    def runs_in_another_thread(self) -> bool:
+        """Tell whether there is an end to wait for. After a fork, the thread is gone."""
+        if self._thread is None or self._thread is threading.current_thread():
+            return False
+        return self._thread.is_alive() and not self._ended.is_set()
 
     def execute(self) -> Summary:
         """Run in the calling thread and return the summary."""
@@ -216,8 +228,18 @@ class Run:
             self._work()
         except BaseException as error:  # noqa: BLE001 (handed to `wait`, whatever it is)
             self._error = error
+            if isinstance(error, Exception):
+                self._print_failure(error)
         finally:
             self._ended.set()
+
+    def _print_failure(self, error: Exception) -> None:
+        """Nobody may ever call `wait`. Log files do not get this text, which can quote rows."""
+        details = str(error)
+        if not isinstance(error, KitError):
+            # A transform's author needs the line that failed.
+            details = str(in_message("".join(traceback.format_exception(error)))).rstrip()
+        tell(f"{self.progress.pipeline}: the run in the background has failed.\n{details}")
 
     def _work(self) -> None:
         try:

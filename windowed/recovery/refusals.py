@@ -7,7 +7,6 @@ The tests run every command that a refusal prints, and check the rows that it le
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -30,6 +29,7 @@ from windowlog.contracts.asking import first_free_window, propose_clearing
 from windowlog.errors import Choice, KitError
 from windowlog.sink_place import SinkPlace
 from windowlog.stored_modes import stored_mode
+from windowlog.suggestions import spell_command
 
 if TYPE_CHECKING:
     from windowed.components import Parts
@@ -767,8 +767,8 @@ def _choice_after_published_windows(problem: Problem, name: str) -> Choice | Non
 
 
 def command_line(parts: Parts, verb: str, *arguments: str) -> str:
-    """Return a command line for this pipeline, quoted for a shell."""
-    return shlex.join(["python", "-m", "windowed", verb, redacted(parts.locator), *arguments])
+    """Return a command for this pipeline, quoted for a shell or as a Python call."""
+    return spell_command(verb, redacted(parts.locator), *arguments)
 
 
 def continue_command(parts: Parts, facts: Facts, name: str, window_id: int) -> str:
