@@ -94,6 +94,7 @@ nav:
       - Commands: commands.md
       - Checking a job: check.md
       - Running: running.md
+      - Notebooks: notebooks.md
       - Running as a service: service.md
       - Deploying: deploy.md
       - Monitoring: monitoring.md
