@@ -17,6 +17,7 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
+from windowed.dimensions import dimensions_of
 from windowlog.codec import format_time, parse_time
 from windowlog.contracts import StateStore
 from windowlog.errors import KitWarning, RecordTorn, tell, warn
@@ -131,8 +132,12 @@ class ExpiryHold:
 
     @property
     def read_until(self) -> datetime:
-        """The time before which all data of all inputs is in logged windows."""
-        return min(reading.read_until for reading in self._readings.values())
+        """The time before which all data is in logged windows. A dimension has no backlog."""
+        dimensions = dimensions_of(self._parts.inputs)
+        return min(
+            (one.read_until for name, one in self._readings.items() if name not in dimensions),
+            default=self._clock.now(),
+        )
 
     # Planning
 

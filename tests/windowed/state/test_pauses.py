@@ -309,3 +309,21 @@ def test_expiry_that_is_added_to_a_state_is_held():
 def test_hold_expiry_is_a_boolean():
     with pytest.raises(BadArgument, match="hold_expiry='no'"):
         FileState("state", schema="id string", key="id", hold_expiry="no")
+
+
+def test_a_dimension_has_no_backlog_to_wait_for():
+    job = Payments()
+    rates = RowsInput([[(1,)]], schema="rate int", dimension=True)
+    pipeline = Pipeline(
+        "payments",
+        inputs={"events": job.source, "rates": rates},
+        transform=lambda events, rates, state, window: job.drop_repeats(events, state, window),
+        sinks={"out": job.sink},
+        log=job.log,
+        state=job.pipeline().state,
+    )
+    for ids in "aaba":
+        job.arrive(ids)
+        job.clock.advance(2 * HOUR_S)
+        pipeline.run(clock=job.clock, progress=False)
+    assert job.stored == "aba"
