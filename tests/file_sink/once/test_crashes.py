@@ -68,7 +68,7 @@ def test_any_mode_can_follow_a_dead_write_of_any_other(request, kind, dying, fol
         write(out, "append", 0, "ad")
         before = out.rows()
         try:
-            write(out, dying, 1, "ab", Fuse(at))
+            write(out, dying, 1, "ab", Fuse(at).call)
             return False
         except Crash:
             pass
@@ -163,7 +163,7 @@ def test_each_batch_is_listed_once_despite_a_crash(tmp_path, monkeypatch, step):
     def dies(at):
         out, log = Local(tmp_path), MemoryStorage()
         with suppress(Crash):
-            stream(out, log, 3, Fuse(at))
+            stream(out, log, 3, Fuse(at).call)
             return False
         stream(out, log, 3)
         assert read_listed(out, "1.compact", "2") == [0, 1, 2]
