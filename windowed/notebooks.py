@@ -28,7 +28,7 @@ def run_command(pipeline: Pipeline, command: str) -> int:
         >>> from windowed.testing import ListSink, RowsInput
         >>> words = RowsInput([[("to",)]], schema="word string")
         >>> pipeline = Pipeline("copy", inputs={"w": words}, sinks={"out": ListSink()}, log="log")
-        >>> status = run_command(pipeline, "reset w --to end")  # doctest: +ELLIPSIS
+        >>> status = run_command(pipeline, "adopt w --from end")  # doctest: +ELLIPSIS
         Dry run, nothing was changed...
     """
     # Jobs do not pay for importing the command line.
