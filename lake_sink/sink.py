@@ -221,7 +221,7 @@ class LakeSink(
         run = self._opened()
         return run.either_way(run.has_rows)
 
-    def make_receipt(self) -> str:
+    def make_receipt(self, run: str) -> str:
         """Return the number of the newest commit before the window's own."""
         return str(self._opened().loaded().commit_number())
 

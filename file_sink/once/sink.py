@@ -76,7 +76,7 @@ class OnceSink(FileSink, TracesRows):
         """Tell whether readers find any file in the folder."""
         return any(visible_files(self._tree, self._places().path))
 
-    def make_receipt(self) -> str:
+    def make_receipt(self, run: str) -> str:
         """Return the number of staged files with rows."""
         assert isinstance(self._run, _BatchWrite), "only batch writes have receipts"
         return str(self._run.file_count)
@@ -108,6 +108,8 @@ class _BatchWrite(SinkRun):
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
         if not self._settings.overwrites:
             self._warn_of_unrecorded_appends(window.id)
+        if self._reads.outdated and not self._reads.may_be_read_by(frame):
+            self._reads.outdated.clear()
         staged, columns = super()._write(window, frame)
         self.file_count = len(staged.files) if staged.rows else 0
         if not (staged.files or self._settings.overwrites):

@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import logging
+import re
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
+
+from windowlog.spark.batches import list_read_paths
 
 logger = logging.getLogger(__name__)
 
@@ -19,6 +23,15 @@ class OwnReads:
 
     path: str
     outdated: set[str] = field(default_factory=set)
+
+    def may_be_read_by(self, frame: Any) -> bool:
+        """Return False only if the frame's plan shows that all of its rows come from elsewhere."""
+        paths = list_read_paths(frame)
+        if paths is None:
+            return True
+        own = Path(re.sub(r"^\w+://[^/]*/?", "/", self.path)).resolve()
+        others = (Path(path or "/").resolve() for path in paths)
+        return any(own.is_relative_to(other) or other.is_relative_to(own) for other in others)
 
     def refresh(self, spark: Any) -> None:
         """Renew the cached frames of the folder, as Spark's writer does.

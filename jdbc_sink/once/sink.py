@@ -3,22 +3,28 @@
 from __future__ import annotations
 
 import hashlib
+import json
 import re
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from jdbc_sink.errors import DatabaseUnusable
+from jdbc_sink.generic.database import Generic
 from jdbc_sink.ledger import Ledger
+from jdbc_sink.once.samples import Sample, find_sample, sample_driver_rows, sample_server_rows
 from jdbc_sink.owners import may_hide_rows
-from jdbc_sink.rows import ONLY
+from jdbc_sink.rows import ONLY, as_table
 from jdbc_sink.sink import JdbcSink
 from jdbc_sink.takeover import find_jvm_zone
+from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.table import NewTable
 from windowlog.access.sql.databases.names import fold
 from windowlog.access.sql.databases.postgresql.catalog import ask_about_table, table_query
 from windowlog.contracts import Presence, TracesRows
 from windowlog.declarations.writes import NotHonoured
+from windowlog.rows.changes import BadChanges
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -39,7 +45,7 @@ class OnceSink(JdbcSink, TracesRows):
 
     new_table = NewTable()
     _has_exact_names = True
-    _receipt = ""
+    _mark = ""
 
     def open(self, context: SinkContext) -> None:
         """Begin a run. A server's JDBC driver would write local times in the JVM's zone."""
@@ -47,7 +53,7 @@ class OnceSink(JdbcSink, TracesRows):
         if is_jdbc and not self._database.in_file and context.spark is not None:
             context = replace(context, time_zone=find_jvm_zone(context.spark) or context.time_zone)
         self._tables.new_table = self.new_table
-        self._receipt = ""
+        self._mark = ""
         super().open(context)
 
     def _takes_turns(self, context: SinkContext) -> bool:
@@ -91,9 +97,7 @@ class OnceSink(JdbcSink, TracesRows):
                 return False
             if table.has_rows(connection):
                 return True
-            is_view = self._database.catalog.is_view(connection, table.name)
-            may_route = self._database.checks.may_route_rows(connection, table.name)
-            return None if is_view or may_route or may_hide_rows(connection, table) else False
+            return False if self._shows_all_rows(connection) else None
 
         if self._connections.missing:
             return False
@@ -101,13 +105,19 @@ class OnceSink(JdbcSink, TracesRows):
             return self._connections.run(read, reads=True)
         return None
 
+    def _shows_all_rows(self, connection: Connection) -> bool:
+        table = self._tables.target_of(None)
+        is_view = self._database.catalog.is_view(connection, table.name)
+        may_route = self._database.checks.may_route_rows(connection, table.name)
+        return not (is_view or may_route or may_hide_rows(connection, table))
+
     def prepare(self, schema: Schema) -> None:
-        """Also read the receipt, because `stage` may leave the connection in a transaction."""
+        """Also read the table's mark, because `stage` may leave the connection in a transaction."""
         if self.new_table.replaces_any_table and self._database.dialect == "postgresql":
             self._connections.run(self._refuse_heirs, reads=True)
         super().prepare(schema)
-        if not self._receipt:
-            self._receipt = self._connections.run(self._read_receipt, reads=True)
+        if not self._mark:
+            self._mark = self._connections.run(self._read_mark, reads=True)
 
     def _refuse_heirs(self, connection: Connection) -> None:
         """A DELETE reaches the tables that inherit from this one, and Spark's TRUNCATE does not."""
@@ -119,16 +129,44 @@ class OnceSink(JdbcSink, TracesRows):
                 remedy="If they should be emptied, pass mode(jdbc_sink.overwrite()).",
             )
 
-    def make_receipt(self) -> str:
-        """Return a digest that changes when another program replaces the table or its rows."""
-        return self._receipt
+    def make_receipt(self, run: str) -> str:
+        """Return the table's mark and a sample of the staged rows."""
+        return json.dumps([self._mark, *self._take_sample(run)], separators=(",", ":"))
+
+    def _take_sample(self, run: str) -> Sample:
+        assert self._staged is not None, "stage() comes first"
+        rows = self._staged.rows[ONLY]
+        table = self._tables.ready.writers[ONLY].target
+        is_plain_append = table.mode.name == "append" and table.mode.on_conflict == "fail"
+        stores_each_row = is_plain_append and self._letters is None
+        if not (rows.num_rows and stores_each_row) or isinstance(self._database, Generic):
+            return Sample(row_count=rows.num_rows)
+        if isinstance(rows, ServerRows):
+            read = partial(sample_server_rows, table=table, rows=rows, run=run)
+            return self._connections.run(read, reads=True)
+        return sample_driver_rows(table, as_table(rows), run)
 
     def check_receipt(self, window_id: int, receipt: str) -> Presence:
-        """Compare the receipt with the one that a write would get now."""
-        is_same = self._connections.run(self._read_receipt, reads=True) == receipt
-        return Presence.PRESENT if is_same else Presence.UNKNOWN
+        """Compare the table's mark, and look for the sample."""
+        mark, *fields = json.loads(receipt)
+        sample = Sample(*fields)
+        if self._connections.run(self._read_mark, reads=True) != mark:
+            return Presence.UNKNOWN
+        if not sample.row_count:
+            return Presence.PRESENT
 
-    def _read_receipt(self, connection: Connection) -> str:
+        def search(connection: Connection) -> Presence:
+            if not self._shows_all_rows(connection):
+                return Presence.UNCHECKED
+            return find_sample(connection, self._tables.target_of(None), sample)
+
+        # The user may lack the right to read, and others may have stored values of any type.
+        with suppress(DatabaseUnusable, BadChanges):
+            return self._connections.run(search, reads=True)
+        return Presence.UNCHECKED
+
+    def _read_mark(self, connection: Connection) -> str:
+        """Return a digest that changes when another program replaces the table or its rows."""
         target = self._opened().owners.survey_in(connection, [ONLY])[ONLY]
         facts = sorted(f"{job.key} {job.progress}" for job in target.others if job.claim.replaces)
         table = self._tables.target_of(None).name

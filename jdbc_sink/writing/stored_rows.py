@@ -62,7 +62,9 @@ class StoredRows:
         def keep(pieces: _Pieces) -> None:
             with closing(pieces):
                 for piece in pieces:
-                    kept.add(self._unpadded(pyarrow.table([*map(_typed, piece, both)], both.names)))
+                    kept.add(
+                        self._unpadded(pyarrow.table([*map(cast_fetched, piece, both)], both.names))
+                    )
 
         if isinstance(database, Generic):
             table = database.loader.table(self.target.name)
@@ -202,7 +204,7 @@ def _join(terms: Terms, key: Sequence[str]) -> str:
     return f"(SELECT * FROM {terms.source}) s JOIN {terms.table} t ON {same}"
 
 
-def _typed(values: Any, field: pyarrow.Field) -> Any:
+def cast_fetched(values: Any, field: pyarrow.Field) -> Any:
     """Return what the driver gave in the field's type, or raise BadChanges."""
     try:
         if not isinstance(values, pyarrow.Array):

@@ -67,9 +67,9 @@ class TargetLedger:
             return False
         return self.sink.has_rows() if has_ability(self.sink, TracesRows) else None
 
-    def make_receipt(self) -> str:
+    def make_receipt(self, run: str) -> str:
         """Return what the sink needs to look for the staged rows later."""
-        return self.sink.make_receipt() if has_ability(self.sink, TracesRows) else ""
+        return self.sink.make_receipt(run) if has_ability(self.sink, TracesRows) else ""
 
     def find_rows(self, run: WrittenRun) -> Presence:
         """Ask the sink whether a run's rows are still there."""

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
 
 _UNKNOWN_OVERWRITE = "a later overwrite may have replaced some of them"
 _FINDINGS = {
-    Presence.PARTLY: "some of their files are gone",
-    Presence.GONE: "some or all of their files are gone",
+    Presence.PARTLY: "some or all of them were deleted or changed",
+    Presence.GONE: "some or all of them are gone",
     Presence.UNKNOWN: "another writer may have replaced them since",
 }
 
@@ -35,11 +35,13 @@ class Loss:
         is_total: None of the rows is there.
         replaced_rows: The rows of the partitions that were overwritten, if others are left.
         doubt: Why further rows may be gone, as a clause of a message.
+        is_unchecked: The sink may have missed a delete.
     """
 
     is_total: bool = False
     replaced_rows: Frame | None = None
     doubt: str | None = None
+    is_unchecked: bool = False
 
 
 def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarrow.Schema) -> Loss:
@@ -50,7 +52,8 @@ def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarro
     if not ever_replaced:
         presence = ledger.find_rows(run)
         is_total = presence is Presence.GONE and run.complete_at == run.window_id
-        return Loss(is_total=is_total, doubt=doubt or _FINDINGS.get(presence))
+        doubt = doubt or _FINDINGS.get(presence)
+        return Loss(is_total=is_total, doubt=doubt, is_unchecked=presence is Presence.UNCHECKED)
     partitions = Partitions.find(rows, schema, history.partition_columns)
     if partitions is None:
         return Loss(doubt=_UNKNOWN_OVERWRITE)
@@ -61,13 +64,17 @@ def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarro
         return Loss(is_total=True)
     if partitions.columns != history.partition_columns or _have_similar_keys(keys - lost, replaced):
         doubt = _UNKNOWN_OVERWRITE
-    # The receipt covers only the run's first window, whose files our own overwrites have reduced.
+    # The receipt covers only the run's first window, whose rows our own overwrites have reduced.
     presence = ledger.find_rows(run)
     is_explained = bool(keys & ever_replaced) and presence is Presence.PARTLY
     is_explained |= keys <= ever_replaced and presence is Presence.GONE
     if not is_explained:
         doubt = doubt or _FINDINGS.get(presence)
-    return Loss(replaced_rows=partitions.select_rows(lost) if lost else None, doubt=doubt)
+    return Loss(
+        replaced_rows=partitions.select_rows(lost) if lost else None,
+        doubt=doubt,
+        is_unchecked=not doubt and presence is not Presence.PRESENT,
+    )
 
 
 class Partitions:

@@ -113,6 +113,7 @@ class _Rules(Rules):
         self._schema = arrow_schema(self._rows, job.name)
         # Neither a name nor a run can contain a tab.
         self._key = None if run is None else f"{settings.name}\t{run}"
+        self._run = run or ""
         self._run_text = f"run {run} of {settings.name}"
         self._ledger_id = ""
         self._has_begun_creation = False
@@ -162,7 +163,7 @@ class _Rules(Rules):
         if self._key is None:
             is_unfinished = self._mode == "errorifexists"
             return replace(history, creation="committed") if is_unfinished else history
-        run = write.completes or WrittenRun(window_id, ledger.make_receipt(), window_id)
+        run = write.completes or WrittenRun(window_id, ledger.make_receipt(self._run), window_id)
         return history.add_run(self._key, run._replace(complete_at=window_id))
 
     def finish_write(self, ledger: TargetLedger) -> None:
@@ -222,13 +223,23 @@ class _Rules(Rules):
         if history.list_replaced_after(run.window_id):
             self._caches.enter_context(cached([self._rows]))
         loss = find_loss(ledger, run, self._rows, self._schema)
-        if loss.is_total or (loss.doubt and self._ask_whether_gone(run, loss.doubt)):
+        answer = f"write-{self._make_token(run)}"
+        is_gone = loss.is_total or self._settings.adopt == answer
+        if loss.doubt and not is_gone:
+            self._require_skip_answer(run, loss.doubt)
+        if is_gone:
             self._tell_of_lost_rows()
             return Write(self._rows, self._schema, history)
         if not self._may_skip():
             raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
         if loss.replaced_rows is None:
-            tell(f"Skipped {self._label}: {self._run_text} was written before.", logger)
+            text = f"Skipped {self._label}: {self._run_text} was written before."
+            if loss.is_unchecked:
+                text += (
+                    " Rows that were deleted since do not come back."
+                    f' To write all of its rows again, pass adopt="{answer}" to once.'
+                )
+            tell(text, logger)
             return None
         text = (
             f"Skipped a part of {self._run_text}, which was written to {self._label} before."
@@ -237,15 +248,15 @@ class _Rules(Rules):
         tell(text, logger)
         return Write(loss.replaced_rows, self._schema, history, completes=run)
 
-    def _ask_whether_gone(self, run: WrittenRun, finding: str) -> bool:
-        """Return the user's answer, or raise AppendInDoubt.
-
-        An answer names one commit of one run, so it does not apply to others if it is left in.
-        """
+    def _make_token(self, run: WrittenRun) -> str:
+        """An answer names one commit of one run, so it applies to no other if it is left in."""
         commit = f"{self._ledger_id} {self._key} {run.window_id}"
-        token = hashlib.sha256(commit.encode()).hexdigest()[:8]
-        if self._settings.adopt in (f"write-{token}", f"skip-{token}"):
-            return self._settings.adopt == f"write-{token}"
+        return hashlib.sha256(commit.encode()).hexdigest()[:8]
+
+    def _require_skip_answer(self, run: WrittenRun, finding: str) -> None:
+        token = self._make_token(run)
+        if self._settings.adopt == f"skip-{token}":
+            return
         choices = (
             "If your program overwrites the target with Spark's writer, use once for that too",
             f'If all of the run\'s rows are gone, pass adopt="write-{token}" to once',

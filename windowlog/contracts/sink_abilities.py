@@ -186,12 +186,14 @@ class Presence(Enum):
 
     Attributes:
         PRESENT: Nothing shows that another program has removed any of them.
-        PARTLY: Some of the window's files are there, and others are not.
+        UNCHECKED: The same, but the sink may have missed a delete.
+        PARTLY: Rows of the window were deleted or changed, and others may be there.
         GONE: None of the rows is there, not even in a copy that another program has made.
         UNKNOWN: Another program has replaced or rewritten data, and may have kept the rows.
     """
 
     PRESENT = "present"
+    UNCHECKED = "unchecked"
     PARTLY = "partly"
     GONE = "gone"
     UNKNOWN = "unknown"
@@ -205,10 +207,10 @@ class TracesRows(Ability):
         """Tell cheaply whether the target has anyone's rows. None means that it cannot tell."""
 
     @required
-    def make_receipt(self) -> str:
+    def make_receipt(self, run: str) -> str:
         """Return a few characters for `check_receipt`. It is called between `stage` and `hold`.
 
-        The ledger keeps a receipt for each run, so avoid random text, which does not compress.
+        The ledger keeps a receipt for each run, so limit random text, which does not compress.
         """
 
     @required

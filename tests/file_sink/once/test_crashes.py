@@ -5,6 +5,7 @@ import os
 import shutil
 from contextlib import suppress
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -19,10 +20,11 @@ from file_sink.errors import (
 from file_sink.once import stream_log
 from file_sink.once.sink import OnceSink
 from file_sink.once.target import FolderTarget
+from file_sink.publishing.overwriting import Exchanging, Overwriting
 from tests.file_sink.outputs import Local, new_output
 from tests.file_sink.publishing.test_crashes import each
 from tests.file_sink.variants import variants
-from windowed import Pipeline
+from windowed import Pipeline, once
 from windowed.testing import RowsInput
 from windowed.testing.faults import Crash, Fuse
 from windowed.testing.sink_story import frame
@@ -204,3 +206,23 @@ def test_a_batch_that_another_query_has_listed_stops_the_stream(tmp_path):
     out.put("_spark_metadata/1", b"v1")
     with pytest.raises(RowsLost, match="another query"):
         stream(out, log, 2)
+
+
+@pytest.mark.slow
+def test_a_half_replaced_folder_stops_only_frames_that_may_read_it(spark, tmp_path, monkeypatch):
+    own, other = f"{tmp_path}/my out", f"{tmp_path}/my out 2"
+    for path in (own, other):
+        once(spark.range(1)).mode("overwrite").json(path)
+    monkeypatch.setattr(Overwriting, "unfinished", lambda *_, **__: [""])
+    read = spark.read.schema("id long").json
+
+    def overwrite_after_crash(rows):
+        with patch.object(Exchanging, "replace", side_effect=Crash), pytest.raises(Crash):
+            once(spark.range(1)).mode("overwrite").json(own)
+        once(rows).mode("overwrite").json(own)
+
+    for rows in (read(own).limit(0), read(own).localCheckpoint()):
+        with pytest.raises(FolderNotReplaced, match="unfinished"):
+            overwrite_after_crash(rows)
+    overwrite_after_crash(read(other).union(spark.range(1)))
+    assert read(own).count() == 2
