@@ -34,6 +34,7 @@ ALLOWED = {
     "lake_sink/iceberg/spark.py": 1,
     "windowed/jobs/checkpoint.py": 1,
     "windowed/writers/formats.py": 1,
+    "windowlog/spark/sessions.py": 1,
 }
 
 
