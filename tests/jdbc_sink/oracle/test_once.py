@@ -238,8 +238,9 @@ def test_a_refusal_names_its_option(spark, options):
 
 
 def test_the_sink_can_be_sent_to_spark_connect(spark):
-    target = translate(spark, dbtable='shop.Sales."T"', tableComment="Orders", password="not-shown")
+    hidden = uuid4().hex
+    target = translate(spark, dbtable='shop.Sales."T"', tableComment="Orders", password=hidden)
     sink = pickle.loads(pickle.dumps(target.build_sink()))
     assert sink.identity().target == "table sales.T"
     assert sink.new_table.comment == "Orders"
-    assert "not-shown" not in repr(target)
+    assert hidden not in repr(target)
