@@ -49,6 +49,7 @@ def find_spark_names(
     catalog = database.catalog
 
     def exists(table: TableName) -> bool:
+        """Tell whether a table or view has exactly this name."""
         return catalog.is_table(connection, table) or catalog.is_view(connection, table)
 
     names = {}
