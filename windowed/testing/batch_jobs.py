@@ -71,7 +71,8 @@ def run_job(
         ...     database.sql("FROM orders").fetchall()
         [(7,)]
     """
-    if not callable(job):
+    given: object = job
+    if not callable(given):
         allowed = "Pass a function, such as lambda: main(spark). Calling it yourself really writes"
         raise BadArgument(argument="job", value=job, allowed=allowed)
     if crash_after is not None:
