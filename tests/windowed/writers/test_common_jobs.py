@@ -1,0 +1,116 @@
+"""Common shapes of jobs in which a retry of `once` could lose or repeat rows."""
+
+import re
+
+import pyarrow
+import pytest
+
+from file_sink.errors import FolderUnsuitable
+from file_sink.once.sink import OnceSink
+from tests.windowed.jobs.targets import query
+from tests.windowed.writers.places import DAYS, WHOLE, Folder, make_place
+from tests.windowed.writers.test_rules import Killed, find_answer, kill
+from windowed import once
+from windowed.errors import AppendInDoubt
+from windowed.writers.rules import forget_appends
+from windowlog.declarations.writes import NotHonoured
+
+
+@pytest.fixture
+def folder(request):
+    return make_place("files", request)
+
+
+def test_iceberg_does_not_replace_all_rows_for_a_condition(spark):
+    with pytest.raises(NotHonoured, match="replaceWhere"):
+        once(spark.range(1)).saveAsTable("orders", "iceberg", "overwrite", replaceWhere="id = 0")
+
+
+class Partition(Folder):
+    def build_sink(self, mode):
+        return OnceSink(f"file://{self.path}", mode=mode)
+
+
+@pytest.mark.filterwarnings("ignore:.*does not record")
+def test_an_append_to_a_partition_is_not_mistaken_for_one_to_its_parent(folder):
+    partition = Partition(folder.path, "day=1")
+    partition.write(WHOLE, pyarrow.table({"n": [10]}))
+    partition.append(pyarrow.table({"n": [11]}))
+    folder.write(DAYS, [12])
+    folder.append([13])
+    forget_appends()
+    partition.append(pyarrow.table({"n": [11]}))
+    assert folder.read() == [11, 12, 13]
+
+
+@pytest.mark.parametrize("kind", ["files", "sqlite"])
+def test_a_job_that_creates_by_overwriting_does_not_append_in_its_retry(kind, request):
+    place = make_place(kind, request)
+    place.write(WHOLE, [10], "eu", "mon")
+    place.append([20], run="tue")
+    place.append([10], adopt=find_answer(place, [10], "skip"))
+    assert place.read() == [10, 20]
+    place.append([11], adopt=find_answer(place, [11], "write"))
+    forget_appends()
+    place.append([11])
+    assert place.read() == [10, 11, 20]
+
+
+def test_an_overwrite_and_an_append_may_share_their_run(folder):
+    for _ in range(2):
+        forget_appends()
+        folder.write(WHOLE, [10], "eu", "mon")
+        folder.append([11])
+        assert folder.read() == [10, 11]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["append", "overwrite"])
+def test_a_frame_that_missed_an_interrupted_append_is_read_again(spark, folder, mode):
+    def die_after_commit(sink):
+        sink.hold = lambda window: kill(OnceSink.hold(sink, window))
+
+    def run_job():
+        rows = spark.read.parquet(str(folder.path))
+        if mode == "append":
+            rows = spark.sql("SELECT 11L AS n, 1 AS day").join(rows, "n", "left_anti")
+        once(rows, "eu", run="wed").parquet(folder.path, mode, "day")
+
+    folder.name = "files"
+    folder.append([10])
+    with pytest.raises(Killed):
+        folder.append([11], run="tue", spy=die_after_commit)
+    try:
+        run_job()
+    except FolderUnsuitable:
+        run_job()
+    assert folder.read() == [10, 11]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("scope", ["static", "dynamic"])
+def test_an_append_is_not_written_again_after_a_compaction(spark, folder, scope):
+    folder.name = "files"
+    folder.append([10])
+    rows = spark.read.parquet(str(folder.path))
+    once(rows).option("partitionOverwriteMode", scope).parquet(folder.path, "overwrite", "day")
+    folder.append([10], adopt=find_answer(folder, [10], "skip"))
+    assert folder.read() == [10]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("kind", "day_type"), [("sqlite", "string"), ("duckdb", "date")])
+def test_a_day_that_the_job_has_deleted_is_not_skipped(spark, request, kind, day_type):
+    def load(n, **settings):
+        forget_appends()
+        rows = spark.sql(f"SELECT {day_type}('2026-07-0{n}') AS day, {n} AS n")
+        once(rows, "eu", run=f"2026-07-0{n}", **settings).jdbc(place.home, "t", "append")
+
+    place = make_place(kind, request)
+    for n in (1, 2, 1):
+        load(n)
+    query(place.home, "DELETE FROM t WHERE day = '2026-07-01'")
+    with pytest.raises(AppendInDoubt, match="day = 2026-07-01") as refusal:
+        load(1)
+    load(1, adopt=re.search('adopt="(write-.*?)"', str(refusal.value))[1])
+    assert place.read() == [1, 2]
