@@ -26,6 +26,10 @@ if TYPE_CHECKING:
 _BRANCH = ("the sink writes only the branch main", "Remove it, or keep Spark's writer.")
 _OWN_COMMIT = ("the sink makes the commit itself", "Remove it, or keep Spark's writer.")
 _REFUSED_OPTIONS = {
+    "replaceWhere": (
+        "Iceberg ignores it, so an overwrite would delete the other rows too",
+        "Remove it. To replace only some rows, use mode(overwrite(by=COLUMNS)).",
+    ),
     "branch": _BRANCH,
     "tag": _BRANCH,
     "isolation-level": _OWN_COMMIT,
