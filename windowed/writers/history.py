@@ -55,6 +55,7 @@ class History:
         unknown_at: The last window that replaced rows which `replaced` does not describe.
         creation: How far an unfinished call of the mode `errorifexists` or `ignore` has come.
         creator: The name and run of such a call that has created the target.
+        first_overwrite: The name and run of an overwrite that found the target without rows.
         turn: It is set by a call that has lost a race.
     """
 
@@ -65,11 +66,12 @@ class History:
     unknown_at: int = 0
     creation: Literal["begun", "committed"] | None = None
     creator: str | None = None
+    first_overwrite: str | None = None
     turn: Turn | None = None
 
     def forget_runs(self) -> History:
         """Return the history of a target that has lost all rows."""
-        return replace(self, runs={}, replaced={}, partition_columns={}, unknown_at=0)
+        return replace(self, runs={}, replaced={}, partition_columns={}, unknown_at=0, first_overwrite=None)
 
     def add_run(self, key: str, run: WrittenRun) -> History:
         """Return the history with this append."""
@@ -118,6 +120,7 @@ class History:
             unknown_at=stored["unknown_at"],
             creation=stored["creation"],
             creator=stored["creator"],
+            first_overwrite=stored["first_overwrite"],
             turn=Turn(*stored["turn"]) if stored["turn"] else None,
         )
 

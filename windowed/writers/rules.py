@@ -13,7 +13,7 @@ import hashlib
 import logging
 import re
 import threading
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -47,6 +47,8 @@ _REPEATED_CHOICES = (
 
 # The ledger's id and the run's key, for each call with a run that has returned in this process.
 _finished_runs: set[tuple[str, str]] = set()
+# The same for the overwrites that were given a name and a run.
+_finished_overwrites: set[tuple[str, str]] = set()
 # Threads take turns at a target, so that each one sees what the others have finished.
 _target_locks: WeakValueDictionary[str, threading.RLock] = WeakValueDictionary()
 _target_locks_lock = threading.Lock()
@@ -55,6 +57,7 @@ _target_locks_lock = threading.Lock()
 def forget_appends() -> None:
     """Make this process look new, so that a test's repeated append counts as a retry."""
     _finished_runs.clear()
+    _finished_overwrites.clear()
 
 
 def write_batch(
@@ -89,6 +92,14 @@ def _choose_run(mode: str, settings: OnceSettings, label: str) -> str | None:
     return run
 
 
+def _build_overwrite_key(mode: str, settings: OnceSettings) -> str | None:
+    """Return the key that an overwrite would have as an append, if any."""
+    if mode == "overwrite" and settings.name is not None:
+        with suppress(BadArgument):
+            return f"{settings.name}\t{parse_run(settings.run)}"
+    return None
+
+
 class _Rules(Rules):
     """The decisions of one call. Each attempt makes them anew, from what the ledger says."""
 
@@ -115,6 +126,8 @@ class _Rules(Rules):
         self._key = None if run is None else f"{settings.name}\t{run}"
         self._run = run or ""
         self._run_text = f"run {run} of {settings.name}"
+        self._overwrite_key = _build_overwrite_key(mode, settings)
+        self._is_first_overwrite = False
         self._ledger_id = ""
         self._has_begun_creation = False
 
@@ -136,7 +149,10 @@ class _Rules(Rules):
         """Implement `Rules.plan_write`."""
         history = ledger.history
         # Every write asks, because its own rows would hide the loss from the next one.
-        if history.runs and ledger.has_rows() is False:
+        needs_answer = bool(history.runs or history.first_overwrite or self._overwrite_key)
+        is_empty = needs_answer and ledger.has_rows() is False
+        self._is_first_overwrite = is_empty and self._overwrite_key is not None
+        if is_empty:
             if self._key in history.runs and self._mode not in _CREATING_MODES:
                 self._tell_of_lost_rows()
             history = history.forget_runs()
@@ -144,6 +160,9 @@ class _Rules(Rules):
             write = self._plan_creation(ledger, history)
         elif self._key is not None and self._key in history.runs:
             write = self._plan_repeated_append(ledger, history, history.runs[self._key])
+        elif self._repeats_first_overwrite(history):
+            tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
+            write = None
         else:
             write = Write(self._rows, self._schema, history)
         if write is not None:
@@ -158,6 +177,8 @@ class _Rules(Rules):
             history = history.forget_runs()
         elif mode.by and history.runs:
             history = self._record_partitions(history, mode, window_id)
+        if self._is_first_overwrite:
+            history = replace(history, first_overwrite=self._overwrite_key)
         if self._mode in _CREATING_MODES:
             history = replace(history, creator=self._key)
         if self._key is None:
@@ -181,6 +202,8 @@ class _Rules(Rules):
         """Note that the call has succeeded. A skip counts, or a retry could drop a second frame."""
         if self._key is not None and self._mode != "ignore":
             _finished_runs.add((self._ledger_id, self._key))
+        if self._overwrite_key is not None:
+            _finished_overwrites.add((self._ledger_id, self._overwrite_key))
 
     def _may_skip(self) -> bool:
         is_repeated = (self._ledger_id, self._key) in _finished_runs
@@ -223,10 +246,10 @@ class _Rules(Rules):
         if history.list_replaced_after(run.window_id):
             self._caches.enter_context(cached([self._rows]))
         loss = find_loss(ledger, run, self._rows, self._schema)
-        answer = f"write-{self._make_token(run)}"
+        answer = f"write-{self._make_token(run.window_id)}"
         is_gone = loss.is_total or self._settings.adopt == answer
         if loss.doubt and not is_gone:
-            self._require_skip_answer(run, loss.doubt)
+            self._require_skip_answer(run.window_id, loss.doubt)
         if is_gone:
             self._tell_of_lost_rows()
             return Write(self._rows, self._schema, history)
@@ -248,13 +271,23 @@ class _Rules(Rules):
         tell(text, logger)
         return Write(loss.replaced_rows, self._schema, history, completes=run)
 
-    def _make_token(self, run: WrittenRun) -> str:
+    def _repeats_first_overwrite(self, history: History) -> bool:
+        """Many jobs overwrite a missing target and append to an existing one, also in a retry."""
+        if self._key is None or self._key != history.first_overwrite or self._mode == "upsert":
+            return False
+        is_second_write = (self._ledger_id, self._key) in _finished_overwrites
+        if is_second_write or self._settings.adopt == f"write-{self._make_token(0)}":
+            return False
+        self._require_skip_answer(0, "by an overwrite, which may have had other rows")
+        return True
+
+    def _make_token(self, window_id: int) -> str:
         """An answer names one commit of one run, so it applies to no other if it is left in."""
-        commit = f"{self._ledger_id} {self._key} {run.window_id}"
+        commit = f"{self._ledger_id} {self._key} {window_id}"
         return hashlib.sha256(commit.encode()).hexdigest()[:8]
 
-    def _require_skip_answer(self, run: WrittenRun, finding: str) -> None:
-        token = self._make_token(run)
+    def _require_skip_answer(self, window_id: int, finding: str) -> None:
+        token = self._make_token(window_id)
         if self._settings.adopt == f"skip-{token}":
             return
         choices = (
