@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from file_sink.errors import ReadersMayDiffer, RowsLost
+from file_sink.errors import FolderUnsuitable, ReadersMayDiffer, RowsLost
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.tree import walk
@@ -22,6 +22,7 @@ from file_sink.runs.windows import SinkRun
 from file_sink.sink import FileSink
 from windowlog.contracts import Presence, TracesRows
 from windowlog.errors import RecordNotFound, tell, warn
+from windowlog.spark.reads import reads_folder
 
 if TYPE_CHECKING:
     from file_sink.manifests import Manifest, Staged
@@ -106,6 +107,14 @@ class _BatchWrite(SinkRun):
         """Accept any change of mode. `prepare` checks whether the folder suits the new one."""
 
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        if self._reads.missed_write and reads_folder(frame, self._reads.path):
+            raise FolderUnsuitable(
+                sink=self._context.sink,
+                path=self._places.path,
+                reason="the frame was read from there while an earlier write was unfinished, so"
+                " writing it could lose or repeat rows",
+                remedy="That write is finished now. Run the job again, including its reads.",
+            )
         if not self._settings.overwrites:
             self._warn_of_unrecorded_appends(window.id)
         if self._reads.outdated and not self._reads.may_be_read_by(frame):
@@ -149,6 +158,9 @@ class _BatchWrite(SinkRun):
         # Otherwise the folder was deleted after that commit, and its rows went with it.
 
     def _finish_earlier_write(self, manifest: Manifest) -> None:
+        # A retried overwrite may start from the rows before its first attempt.
+        if manifest.staged.overwrite is None or not self._settings.overwrites:
+            self._reads.missed_write |= bool(manifest.staged.files)
         if manifest.staged.overwrite is not None:
             self._reads.outdated.update(self._overwriting.unfinished(manifest, if_begun=True))
         try:

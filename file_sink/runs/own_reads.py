@@ -19,10 +19,12 @@ class OwnReads:
 
     `path` is spelled as Spark reads it. `outdated` has the partitions, or "" for the whole
     folder, in which the call found an overwrite unfinished. Its frame was made before that.
+    `missed_write` tells whether a call of `once` has published files that its frame may lack.
     """
 
     path: str
     outdated: set[str] = field(default_factory=set)
+    missed_write: bool = False
 
     def may_be_read_by(self, frame: Any) -> bool:
         """Return False only if the frame's plan shows that all of its rows come from elsewhere."""
