@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Any
 from lake_sink.sink import LakeSink
 from windowlog.arguments import check_choice
 from windowlog.contracts import SinkContext
+from windowlog.contracts.asking import written_folders
 from windowlog.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowlog.rows.modes import WriteMode, append, overwrite
+from windowlog.spark.reads import reads_folder, reads_table
 from windowlog.spark.sessions import session_setting
 
 if TYPE_CHECKING:
@@ -45,6 +47,12 @@ class LakeWrite(WriteTarget):
         """Tell whether the table exists, with or without rows."""
         with self._observing(frame) as sink:
             return sink.target().exists
+
+    def is_read_by(self, frame: DataFrame) -> bool:
+        """Look for the table in the frame's plan."""
+        if folders := written_folders(self._sink):
+            return reads_folder(frame, folders[0])
+        return reads_folder(frame, self._label) or reads_table(frame, self._label)
 
     def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
         """Look in the table's history, as far as it is kept."""

@@ -14,6 +14,7 @@ from windowlog.access.buckets.object_store import is_object_url
 from windowlog.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode, overwrite
+from windowlog.spark.reads import reads_folder
 from windowlog.spark.sessions import session_setting
 
 if TYPE_CHECKING:
@@ -84,6 +85,10 @@ class FolderTarget(WriteTarget):
             return frame
         names = _respell(frame.columns, self.partition_by)
         return frame if names == frame.columns else frame.toDF(*names)
+
+    def is_read_by(self, frame: DataFrame) -> bool:
+        """Look for the folder in the frame's plan."""
+        return reads_folder(frame, self.url)
 
     def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
         """Return the newest batch in `_spark_metadata`. That log does not name its query."""

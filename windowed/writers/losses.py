@@ -51,7 +51,7 @@ def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarro
     ever_replaced = history.list_replaced_after(run.window_id)
     if not ever_replaced:
         presence = ledger.find_rows(run)
-        is_total = presence is Presence.GONE and run.complete_at == run.window_id
+        is_total = presence is Presence.GONE and run.complete_at == run.window_id and not doubt
         doubt = doubt or _FINDINGS.get(presence)
         return Loss(is_total=is_total, doubt=doubt, is_unchecked=presence is Presence.UNCHECKED)
     partitions = Partitions.find(rows, schema, history.partition_columns)

@@ -120,6 +120,7 @@ class _Rules(Rules):
         self._caches = caches
         self._label = target.label
         self._target_exists = partial(target.exists, frame)
+        self._reads_target = partial(target.is_read_by, frame)
         self._rows = target.adapt_frame(frame)
         self._schema = arrow_schema(self._rows, job.name)
         # Neither a name nor a run can contain a tab.
@@ -173,7 +174,10 @@ class _Rules(Rules):
         """Implement `Rules.record_write`."""
         history = replace(write.history, creation=None)
         mode = ledger.sink.mode_of_table(None)
-        if mode.replaces_all:
+        if self._mode == "overwrite" and history.runs and self._reads_target():
+            # A compaction keeps the rows of earlier appends, and a filter may remove them.
+            history = replace(history, unknown_at=window_id)
+        elif mode.replaces_all:
             history = history.forget_runs()
         elif mode.by and history.runs:
             history = self._record_partitions(history, mode, window_id)

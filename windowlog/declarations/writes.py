@@ -97,6 +97,10 @@ class WriteTarget(ABC):
         """Return the rows for the sink, given the frame or a micro-batch. Do not connect."""
         return frame
 
+    def is_read_by(self, frame: DataFrame) -> bool:
+        """Tell whether the frame is known to read the target, so an overwrite may keep rows."""
+        return False
+
     def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
         """Return the last batch of a query that Spark's own sink has committed to the target.
 

@@ -5,6 +5,9 @@ from uuid import uuid4
 
 import pytest
 
+from windowed import once
+from windowed.errors import AppendInDoubt
+from windowed.writers.rules import forget_appends
 from tests.windowed.writers.programs import search
 
 
@@ -38,3 +41,14 @@ class LakeTables:
 def test_programs_that_write_lake_tables(session, tmp_path, table_format, prefix):
     place = LakeTables(session, table_format, prefix or f"{tmp_path}/")
     search(session, place, examples=10, random_seed=str(prefix))
+
+
+def test_an_append_is_not_written_again_after_a_compaction(lake):
+    def append():
+        forget_appends()
+        once(lake.frame("SELECT 1 AS id"), "eu", run=1).saveAsTable(lake.name, lake.format, "append")
+
+    append()
+    once(lake.spark.table(lake.name)).insertInto(lake.name, overwrite=True)
+    with pytest.raises(AppendInDoubt):
+        append()
