@@ -45,6 +45,7 @@ WITH_FALLBACK = (
     Path("windowed/spark/session.py"),
     Path("windowlog/spark/sessions.py"),
     Path("windowlog/spark/batches.py"),
+    Path("windowlog/spark/reads.py"),
     Path("windowlog/spark/versions.py"),
 )
 

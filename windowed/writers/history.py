@@ -71,7 +71,9 @@ class History:
 
     def forget_runs(self) -> History:
         """Return the history of a target that has lost all rows."""
-        return replace(self, runs={}, replaced={}, partition_columns={}, unknown_at=0, first_overwrite=None)
+        return replace(
+            self, runs={}, replaced={}, partition_columns={}, unknown_at=0, first_overwrite=None
+        )
 
     def add_run(self, key: str, run: WrittenRun) -> History:
         """Return the history with this append."""

@@ -5,10 +5,10 @@ from uuid import uuid4
 
 import pytest
 
+from tests.windowed.writers.programs import search
 from windowed import once
 from windowed.errors import AppendInDoubt
 from windowed.writers.rules import forget_appends
-from tests.windowed.writers.programs import search
 
 
 class LakeTables:
@@ -46,7 +46,9 @@ def test_programs_that_write_lake_tables(session, tmp_path, table_format, prefix
 def test_an_append_is_not_written_again_after_a_compaction(lake):
     def append():
         forget_appends()
-        once(lake.frame("SELECT 1 AS id"), "eu", run=1).saveAsTable(lake.name, lake.format, "append")
+        once(lake.frame("SELECT 1 AS id"), "eu", run=1).saveAsTable(
+            lake.name, lake.format, "append"
+        )
 
     append()
     once(lake.spark.table(lake.name)).insertInto(lake.name, overwrite=True)

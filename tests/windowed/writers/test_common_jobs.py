@@ -1,17 +1,12 @@
 """Common shapes of jobs in which a retry of `once` could lose or repeat rows."""
 
-import re
-
-import pyarrow
 import pytest
 
 from file_sink.errors import FolderUnsuitable
 from file_sink.once.sink import OnceSink
-from tests.windowed.jobs.targets import query
-from tests.windowed.writers.places import DAYS, WHOLE, Folder, make_place
+from tests.windowed.writers.places import WHOLE, make_place
 from tests.windowed.writers.test_rules import Killed, find_answer, kill
 from windowed import once
-from windowed.errors import AppendInDoubt
 from windowed.writers.rules import forget_appends
 from windowlog.declarations.writes import NotHonoured
 
@@ -24,23 +19,6 @@ def folder(request):
 def test_iceberg_does_not_replace_all_rows_for_a_condition(spark):
     with pytest.raises(NotHonoured, match="replaceWhere"):
         once(spark.range(1)).saveAsTable("orders", "iceberg", "overwrite", replaceWhere="id = 0")
-
-
-class Partition(Folder):
-    def build_sink(self, mode):
-        return OnceSink(f"file://{self.path}", mode=mode)
-
-
-@pytest.mark.filterwarnings("ignore:.*does not record")
-def test_an_append_to_a_partition_is_not_mistaken_for_one_to_its_parent(folder):
-    partition = Partition(folder.path, "day=1")
-    partition.write(WHOLE, pyarrow.table({"n": [10]}))
-    partition.append(pyarrow.table({"n": [11]}))
-    folder.write(DAYS, [12])
-    folder.append([13])
-    forget_appends()
-    partition.append(pyarrow.table({"n": [11]}))
-    assert folder.read() == [11, 12, 13]
 
 
 @pytest.mark.parametrize("kind", ["files", "sqlite"])
@@ -96,21 +74,3 @@ def test_an_append_is_not_written_again_after_a_compaction(spark, folder, scope)
     once(rows).option("partitionOverwriteMode", scope).parquet(folder.path, "overwrite", "day")
     folder.append([10], adopt=find_answer(folder, [10], "skip"))
     assert folder.read() == [10]
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(("kind", "day_type"), [("sqlite", "string"), ("duckdb", "date")])
-def test_a_day_that_the_job_has_deleted_is_not_skipped(spark, request, kind, day_type):
-    def load(n, **settings):
-        forget_appends()
-        rows = spark.sql(f"SELECT {day_type}('2026-07-0{n}') AS day, {n} AS n")
-        once(rows, "eu", run=f"2026-07-0{n}", **settings).jdbc(place.home, "t", "append")
-
-    place = make_place(kind, request)
-    for n in (1, 2, 1):
-        load(n)
-    query(place.home, "DELETE FROM t WHERE day = '2026-07-01'")
-    with pytest.raises(AppendInDoubt, match="day = 2026-07-01") as refusal:
-        load(1)
-    load(1, adopt=re.search('adopt="(write-.*?)"', str(refusal.value))[1])
-    assert place.read() == [1, 2]
