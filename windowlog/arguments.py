@@ -115,6 +115,8 @@ def _unknown(called: str, argument: str, known: list[str]) -> UnknownArgument:
         remedy = f"Did you mean {nearest[0]}=?"
     else:
         remedy = f"Remove it. Supported arguments: {', '.join(names) or 'none'}."
+    if "sink_arguments" in names:
+        remedy += f" If it is meant for the sink, pass sink_arguments={{{argument!r}: …}}."
     meant = "".join(nearest)
     return UnknownArgument(called=called, argument=argument, remedy=remedy, nearest=meant)
 

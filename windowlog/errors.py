@@ -104,6 +104,7 @@ class KitError(Exception):
         choices = [(str(in_message(why)), str(in_message(command))) for why, command in choices]
         if not words().has_commands:
             choices = [(why, "" if PIPELINE in command else command) for why, command in choices]
+        choices = [(words().reword(why), command) for why, command in choices]
         self.choices = tuple(choices)
         self._called: tuple[str, str] | None = None
         # The template is cut, and not the message, because a value may have a full stop.
@@ -575,6 +576,7 @@ def tell(
         level: Its level in the log.
         logged: The text for log files, if the line quotes rows.
     """
+    text = words().reword(text)
     if logger is not None:
         _log(logger, level, text, logged)
         if is_on_terminal(logger, level):

@@ -6,7 +6,7 @@ Neither has a log to replay, or the commands. The user of `copy` knows flags.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from string import Formatter
 from typing import Any
@@ -36,6 +36,8 @@ class Words:
 
     has_commands = True
     has_flags = False
+    # The last step of each message, for what a template cannot foresee.
+    reword: Callable[[str], str] = str
 
     window = "window"
     windows = "windows"
@@ -86,7 +88,8 @@ class Words:
 
     def fill(self, template: str, values: Mapping[str, object]) -> str:
         """Fill a template with these terms and with values, which are inserted as they are."""
-        return _Filler(self, values.get("sink")).vformat(template, (), {"words": self, **values})
+        text = _Filler(self, values.get("sink")).vformat(template, (), {"words": self, **values})
+        return self.reword(text)
 
 
 class _Filler(Formatter):

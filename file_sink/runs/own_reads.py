@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from windowlog.spark.batches import list_read_paths
+from windowlog.spark.reads import list_read_paths
 
 logger = logging.getLogger(__name__)
 

@@ -131,6 +131,8 @@ class OnceSink(JdbcSink, TracesRows):
 
     def make_receipt(self, run: str) -> str:
         """Return the table's mark and a sample of the staged rows."""
+        if self.mode_of_table(None).replaces_all:
+            return ""  # The commit may create the table again, which changes its mark.
         return json.dumps([self._mark, *self._take_sample(run)], separators=(",", ":"))
 
     def _take_sample(self, run: str) -> Sample:
@@ -148,6 +150,8 @@ class OnceSink(JdbcSink, TracesRows):
 
     def check_receipt(self, window_id: int, receipt: str) -> Presence:
         """Compare the table's mark, and look for the sample."""
+        if not receipt:
+            return Presence.UNCHECKED
         mark, *fields = json.loads(receipt)
         sample = Sample(*fields)
         if self._connections.run(self._read_mark, reads=True) != mark:

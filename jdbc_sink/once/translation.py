@@ -18,6 +18,7 @@ from windowlog.access.sql.server_options import option_names
 from windowlog.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode
+from windowlog.spark.reads import find_reads
 from windowlog.templates import is_template
 
 if TYPE_CHECKING:
@@ -59,6 +60,23 @@ class TableTarget(WriteTarget):
         """Look for a table or view, with or without rows."""
         with closing(self.build_sink()) as sink:
             return sink.has_table()
+
+    def is_read_by(self, frame: DataFrame) -> bool:
+        """Look for a JDBC read from the same address that names the table, also in a query."""
+        address = _find_address(str(self.arguments["database"]))
+        database = re.escape(address.rpartition("/")[2])
+        default_schema = rf"(?:(?:public|main|dbo|{database})\.)*"
+        table = re.escape(re.sub(f"^{default_schema}", "", self.arguments["table"]))
+        mention = re.compile(rf"(?i)(?:^\s*|\b(?:from|join)\s+){default_schema}{table}(?![\w.$])")
+        return any(
+            _find_address(url) == address and mention.search(re.sub(r'["`\[\]]', "", text))
+            for url, text in find_reads(frame).jdbc
+        )
+
+
+def _find_address(url: str) -> str:
+    """Return a URL without its scheme, login and parameters."""
+    return url.partition("?")[0].rpartition("//")[2].rpartition("@")[2]
 
 
 def translate_write(request: WriteRequest, frame: DataFrame) -> TableTarget:

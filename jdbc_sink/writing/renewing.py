@@ -64,9 +64,15 @@ def plan_renewal(
     )
     if is_same and not _is_always_renewed(connection, target):
         return target
-    if not is_same:
+    is_bare = target.database.ddl.is_bare(connection, target.name)
+    if not (is_same and is_bare):
         listed = ", ".join(f"{column.name} {column.type}" for column in wanted)
         renewed.changes.append(f"it is created again as ({listed})")
+    if not is_bare:
+        renewed.changes.append(
+            "as with Spark's writer, any indexes, grants, defaults and constraints (also NOT NULL)"
+            ' go with the old table, whereas option("truncate", True) keeps them'
+        )
     renewed.stored.clear()
     for column in wanted:
         renewed.reload.columns[fold(column.name)] = column

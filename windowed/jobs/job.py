@@ -108,6 +108,10 @@ class Job:
     def __reduce__(self) -> tuple[object, ...]:
         return Job, self._arguments
 
+    def reword(self, text: str) -> str:
+        """Return a message as this job's user should read it."""
+        return text
+
     def make_outputs(self, frame: Frame, window: Window) -> dict[str, Output]:
         """Apply the transform, if there is one, and return each sink's output."""
 
@@ -139,6 +143,7 @@ class Job:
         listener = Listeners(self.listeners).for_pipeline(self.name)
         with self.lock_sinks(), self.retry.applied(), calling(warned=listener.warnings.append):
             self.words = job_words(batch_or_run, has_transform=self.transform is not None)
+            self.words.reword = self.reword
             try:
                 with calling(words=self.words), explaining_worker_errors():
                     yield listener

@@ -227,6 +227,11 @@ class ListedRun:
             tell(f"{self._context.pipeline}: {finding}, so this run creates it again", logger)
         return window_id
 
+    def is_recorded_in(self, job_entry: Held) -> bool:
+        """Tell whether the job with this entry has written the run, in whichever mode."""
+        self._job_entry = job_entry
+        return self._look_up_run() is not None
+
     def _look_up_run(self) -> int | None:
         """Return the window id under which the job's entry lists the run, or None."""
         window_id: int | None = _notes_of(self._job_entry)["runs"].get(self._run)

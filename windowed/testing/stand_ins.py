@@ -271,3 +271,6 @@ class _TableTarget(WriteTarget):
 
     def adapt_frame(self, frame: DataFrame) -> DataFrame:
         return self.real.adapt_frame(frame)
+
+    def is_read_by(self, frame: DataFrame) -> bool:
+        return self.real.is_read_by(frame)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from datetime import date
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, NoReturn
 
 from windowed import validation
 from windowed.spark.frames import type_name
@@ -31,6 +31,16 @@ class OnceWriter(OnceBatchWriter, OnceStreamWriter):
         >>> def write_days(writer: OnceWriter) -> None:
         ...     writer.mode("overwrite").partitionBy("day").parquet("orders")
     """
+
+    @property
+    def write(self) -> NoReturn:
+        """Raise AttributeError, because this is already the writer."""
+        raise AttributeError(
+            "once(frame) takes the place of frame.write and frame.writeStream. Remove .write or"
+            ' .writeStream, as in once(frame).format("parquet").'
+        )
+
+    writeStream = write  # noqa: N815 (the name is Spark's)
 
 
 @known_arguments

@@ -56,6 +56,9 @@ class History:
         creation: How far an unfinished call of the mode `errorifexists` or `ignore` has come.
         creator: The name and run of such a call that has created the target.
         first_overwrite: The name and run of an overwrite that found the target without rows.
+        overwrites: The window of each overwrite with a name and a run that may still have effect.
+        overwrite_receipt: The sink's receipt for the last of them.
+        reset_at: The last window that may have undone such an overwrite, or a run of `write_once`.
         turn: It is set by a call that has lost a race.
     """
 
@@ -67,12 +70,21 @@ class History:
     creation: Literal["begun", "committed"] | None = None
     creator: str | None = None
     first_overwrite: str | None = None
+    overwrites: Mapping[str, int] = field(default_factory=dict)
+    overwrite_receipt: str = ""
+    reset_at: int = 0
     turn: Turn | None = None
 
     def forget_runs(self) -> History:
         """Return the history of a target that has lost all rows."""
         return replace(
-            self, runs={}, replaced={}, partition_columns={}, unknown_at=0, first_overwrite=None
+            self,
+            runs={},
+            replaced={},
+            partition_columns={},
+            unknown_at=0,
+            first_overwrite=None,
+            overwrites={},
         )
 
     def add_run(self, key: str, run: WrittenRun) -> History:
@@ -102,6 +114,7 @@ class History:
             "format": _FORMAT,
             "runs": _pack_rows((key, *run) for key, run in self.runs.items()),
             "replaced": _pack_rows(self.replaced.items()),
+            "overwrites": _pack_rows(self.overwrites.items()),
             "turn": list(self.turn) if self.turn else None,
         }
 
@@ -123,6 +136,9 @@ class History:
             creation=stored["creation"],
             creator=stored["creator"],
             first_overwrite=stored["first_overwrite"],
+            overwrites={key: int(last_id) for key, last_id in _unpack_rows(stored["overwrites"])},
+            overwrite_receipt=stored["overwrite_receipt"],
+            reset_at=stored["reset_at"],
             turn=Turn(*stored["turn"]) if stored["turn"] else None,
         )
 

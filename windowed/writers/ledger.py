@@ -10,14 +10,15 @@ import logging
 import random
 import secrets
 import time
-from contextlib import suppress
+from contextlib import closing, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from windowed.jobs.runs import BATCH_JOB, batch_log_id
+from windowed.jobs.runs import BATCH_JOB, ListedRun, SeparateRun, batch_log_id
 from windowed.writers.history import History
 from windowlog.contracts import Presence, PublishesWindowIds, TracesRows, has_ability
+from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import tell
 from windowlog.values import Plan
 from windowlog.waiting import pause
@@ -27,7 +28,8 @@ from windowlog.wiring import Held
 if TYPE_CHECKING:
     from windowed.jobs.job import Job
     from windowed.writers.history import WrittenRun
-    from windowlog.contracts import Frame
+    from windowlog.contracts import Frame, Sink
+    from windowlog.ownership.claims import Writer
 
 logger = logging.getLogger(__name__)
 
@@ -66,6 +68,31 @@ class TargetLedger:
         if not self.sink.target().may_have_rows:
             return False
         return self.sink.has_rows() if has_ability(self.sink, TracesRows) else None
+
+    def find_former_job(self) -> tuple[Writer, bool] | None:
+        """Return the `write_once` job of this name, and whether any job has deleted its rows."""
+        targets = self.sink.survey_targets() if has_ability(self.sink, KnowsOwners) else ()
+        for target in targets:
+            claims = [target.claim, *(writer.claim for writer in target.others)]
+            for writer in target.others:
+                if writer.held.log_id == batch_log_id(self._job.name):
+                    is_deleted = any(claim and writer.key in claim.deleted for claim in claims)
+                    return writer, is_deleted or bool(writer.claim.replaces)
+        return None
+
+    def has_former_run(self, writer: Writer, run: str, new_sink: Sink) -> bool:
+        """Tell whether that job has written the run. `new_sink` is opened under its name."""
+        context = replace(
+            self._context,
+            pipeline=writer.pipeline,
+            sink=writer.sink,
+            log_id=writer.held.log_id,
+            observes=True,
+        )
+        run_class = SeparateRun if new_sink.keeps_runs else ListedRun
+        self.sink.idle()
+        with closing(new_sink):
+            return run_class(new_sink, context, run).is_recorded_in(writer.held)
 
     def make_receipt(self, run: str) -> str:
         """Return what the sink needs to look for the staged rows later."""

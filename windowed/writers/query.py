@@ -17,6 +17,7 @@ from windowed.jobs.job import Job
 from windowed.jobs.ledgers import move_ledger, parse_adopt, read_standing
 from windowed.jobs.stream import StreamWriter
 from windowed.spark.frames import known_schema, session_of
+from windowed.writers.job import OnceJob
 from windowed.writers.notes import Notes, read_notes, write_notes
 from windowed.writers.takeover import Takeover, can_repeat_rows
 from windowlog.contracts import PublishesWindowIds, has_ability
@@ -68,7 +69,7 @@ def prepare_query(
         notes = replace(notes, name=name)
 
     sinks = {target.find_sink_name(stream): sink}
-    job = Job(name, sinks, transform=None, listeners=settings.listeners, retry=settings.retry)
+    job = OnceJob(name, sinks, settings, target.label)
     writer = QueryWriter(job, location, adopt, target, notes, name_if_new)
     # On Spark Connect, a sink needs the server's files and network, unless its table has a name.
     can_reach_target = is_table or not is_connect(stream)

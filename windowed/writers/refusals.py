@@ -6,7 +6,7 @@ from windowlog.errors import KitError
 
 
 class AppendRepeated(KitError):
-    """An earlier call in this process has appended {run} to {target}. This call may have other
+    """An earlier call in this process has written {run} to {target}. This call may have other
     rows, so it does not count as a retry. Nothing was written."""
 
     code = "WD69"

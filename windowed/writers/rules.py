@@ -1,6 +1,7 @@
 """Decides whether a batch write of `once` is new or a retry, and which of its rows are missing.
 
     an overwrite, or an upsert without a run   always writes
+    an overwrite that reads its target         writes once for each name and run
     an append, or another mode with a run      writes the rows that the target lacks of that run
     errorifexists and ignore                   write a missing target, or finish their own attempt
 
@@ -15,7 +16,7 @@ import re
 import threading
 from contextlib import ExitStack, suppress
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
@@ -24,9 +25,11 @@ from windowed.jobs.job import Job
 from windowed.spark.frames import arrow_schema, cached
 from windowed.writers.committing import BatchCommit, Rules, Write
 from windowed.writers.history import History, WrittenRun
+from windowed.writers.job import OnceJob
 from windowed.writers.ledger import TargetLedger
 from windowed.writers.losses import Partitions, find_loss
 from windowed.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, build_target_exists
+from windowlog.contracts import Presence
 from windowlog.errors import BadArgument, KitError, tell
 from windowlog.rows.modes import WriteMode
 
@@ -34,6 +37,7 @@ if TYPE_CHECKING:
     from windowed.writers.settings import OnceSettings
     from windowlog.contracts import Frame
     from windowlog.declarations.writes import WriteRequest, WriteTarget
+    from windowlog.ownership.claims import Writer
 
 logger = logging.getLogger(__name__)
 
@@ -49,6 +53,8 @@ _REPEATED_CHOICES = (
 _finished_runs: set[tuple[str, str]] = set()
 # The same for the overwrites that were given a name and a run.
 _finished_overwrites: set[tuple[str, str]] = set()
+# The targets for which this process has said that a retry would repeat an overwrite.
+_warned_targets: set[str] = set()
 # Threads take turns at a target, so that each one sees what the others have finished.
 _target_locks: WeakValueDictionary[str, threading.RLock] = WeakValueDictionary()
 _target_locks_lock = threading.Lock()
@@ -58,6 +64,7 @@ def forget_appends() -> None:
     """Make this process look new, so that a test's repeated append counts as a retry."""
     _finished_runs.clear()
     _finished_overwrites.clear()
+    _warned_targets.clear()
 
 
 def write_batch(
@@ -72,7 +79,7 @@ def write_batch(
         allowed = "Remove it, or pass the value that an error of this write gives"
         raise BadArgument(argument="adopt", value=settings.adopt, allowed=allowed)
     sinks = {target.find_sink_name(frame): target.build_sink()}
-    job = Job(settings.name or "once", sinks, None, settings.listeners, settings.retry)
+    job = OnceJob(settings.name or "once", sinks, settings, target.label)
     with _target_locks_lock:
         lock = _target_locks.setdefault(target.label, threading.RLock())
     with lock, ExitStack() as caches:
@@ -120,13 +127,15 @@ class _Rules(Rules):
         self._caches = caches
         self._label = target.label
         self._target_exists = partial(target.exists, frame)
-        self._reads_target = partial(target.is_read_by, frame)
+        self._reads_target = cache(partial(target.is_read_by, frame))
+        self._build_sink = target.build_sink
+        self._is_rewrite = False
         self._rows = target.adapt_frame(frame)
         self._schema = arrow_schema(self._rows, job.name)
         # Neither a name nor a run can contain a tab.
         self._key = None if run is None else f"{settings.name}\t{run}"
         self._run = run or ""
-        self._run_text = f"run {run} of {settings.name}"
+        self._run_text = f"run {run or settings.run} of {settings.name}"
         self._overwrite_key = _build_overwrite_key(mode, settings)
         self._is_first_overwrite = False
         self._ledger_id = ""
@@ -149,21 +158,26 @@ class _Rules(Rules):
     def plan_write(self, ledger: TargetLedger) -> Write | None:
         """Implement `Rules.plan_write`."""
         history = ledger.history
+        former_job = ledger.find_former_job() if self._key else None
         # Every write asks, because its own rows would hide the loss from the next one.
-        needs_answer = bool(history.runs or history.first_overwrite or self._overwrite_key)
+        needs_answer = bool(history.runs or history.overwrites or self._overwrite_key or former_job)
         is_empty = needs_answer and ledger.has_rows() is False
         self._is_first_overwrite = is_empty and self._overwrite_key is not None
         if is_empty:
             if self._key in history.runs and self._mode not in _CREATING_MODES:
                 self._tell_of_lost_rows()
-            history = history.forget_runs()
+            history = replace(history.forget_runs(), reset_at=max(history.reset_at, 1))
         if self._mode in _CREATING_MODES:
             write = self._plan_creation(ledger, history)
+        elif self._mode == "overwrite":
+            write = self._plan_overwrite(ledger, history)
         elif self._key is not None and self._key in history.runs:
             write = self._plan_repeated_append(ledger, history, history.runs[self._key])
         elif self._repeats_first_overwrite(history):
             tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
             write = None
+        elif former_job and not is_empty:
+            write = self._plan_after_write_once(ledger, history, *former_job)
         else:
             write = Write(self._rows, self._schema, history)
         if write is not None:
@@ -174,15 +188,15 @@ class _Rules(Rules):
         """Implement `Rules.record_write`."""
         history = replace(write.history, creation=None)
         mode = ledger.sink.mode_of_table(None)
-        if self._mode == "overwrite" and history.runs and self._reads_target():
+        if self._is_rewrite:
             # A compaction keeps the rows of earlier appends, and a filter may remove them.
             history = replace(history, unknown_at=window_id)
         elif mode.replaces_all:
             history = history.forget_runs()
         elif mode.by and history.runs:
             history = self._record_partitions(history, mode, window_id)
-        if self._is_first_overwrite:
-            history = replace(history, first_overwrite=self._overwrite_key)
+        if self._mode == "overwrite":
+            history = self._record_overwrite(ledger, history, window_id)
         if self._mode in _CREATING_MODES:
             history = replace(history, creator=self._key)
         if self._key is None:
@@ -211,7 +225,48 @@ class _Rules(Rules):
 
     def _may_skip(self) -> bool:
         is_repeated = (self._ledger_id, self._key) in _finished_runs
+        is_repeated |= (self._ledger_id, self._overwrite_key) in _finished_overwrites
         return not is_repeated or self._settings.if_repeated == "skip"
+
+    # ------------------------------------------------------------------------
+    # Overwrites
+
+    def _plan_overwrite(self, ledger: TargetLedger, history: History) -> Write | None:
+        """A frame that reads the target already has the effect of an earlier attempt."""
+        self._is_rewrite = ledger.sink.target().may_have_rows and self._reads_target()
+        key = self._overwrite_key
+        if self._is_rewrite and key is None:
+            self._warn_of_rewrite()
+        if not self._is_rewrite or key is None or key not in history.overwrites:
+            return Write(self._rows, self._schema, history)
+        refuse_micro_batch(str(self._settings.run), "once")
+        window_id = history.overwrites[key]
+        last_id = max(history.overwrites.values())
+        presence = ledger.find_rows(WrittenRun(last_id, history.overwrite_receipt, last_id))
+        is_intact = presence in (Presence.PRESENT, Presence.UNCHECKED)
+        is_in_doubt = history.reset_at > window_id or not is_intact
+        return self._skip_unless_answered(history, window_id, is_in_doubt=is_in_doubt)
+
+    def _warn_of_rewrite(self) -> None:
+        if self._label not in _warned_targets:
+            _warned_targets.add(self._label)
+            text = (
+                f"The overwrite of {self._label} reads that target, so a retry would apply its"
+                " change again. If that would repeat rows, as a union does, pass a name and a run,"
+                ' as in once(frame, "orders_eu", run=day).'
+            )
+            tell(text, logger, logging.WARNING)
+
+    def _record_overwrite(self, ledger: TargetLedger, history: History, window_id: int) -> History:
+        key = self._overwrite_key
+        if not self._is_rewrite or key is None or key in history.overwrites:
+            history = replace(history, reset_at=window_id)
+        if key is None:
+            return history
+        if self._is_first_overwrite:
+            history = replace(history, first_overwrite=key)
+        overwrites = {**history.overwrites, key: window_id}
+        return replace(history, overwrites=overwrites, overwrite_receipt=ledger.make_receipt(""))
 
     # ------------------------------------------------------------------------
     # errorifexists and ignore
@@ -274,6 +329,37 @@ class _Rules(Rules):
         )
         tell(text, logger)
         return Write(loss.replaced_rows, self._schema, history, completes=run)
+
+    def _plan_after_write_once(
+        self, ledger: TargetLedger, history: History, writer: Writer, has_lost_rows: bool
+    ) -> Write | None:
+        if not ledger.has_former_run(writer, self._run, self._build_sink()):
+            return Write(self._rows, self._schema, history)
+        if ledger.entry is None:
+            # An answer names the ledger, so its id must be the same in the next call.
+            self._ledger_id = writer.held.digest
+            history = replace(history, ledger_id=self._ledger_id)
+        return self._skip_unless_answered(
+            history, 0, is_in_doubt=has_lost_rows or history.reset_at > 0
+        )
+
+    def _skip_unless_answered(
+        self, history: History, window_id: int, *, is_in_doubt: bool
+    ) -> Write | None:
+        """Decide on a recorded run whose own rows cannot be looked for."""
+        answer = f"write-{self._make_token(window_id)}"
+        if self._settings.adopt == answer:
+            return Write(self._rows, self._schema, history)
+        if is_in_doubt:
+            self._require_skip_answer(window_id, "rows have been replaced or deleted since")
+        if not self._may_skip():
+            raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
+        text = (
+            f"Skipped {self._label}: {self._run_text} was written before."
+            f' If that was undone since, pass adopt="{answer}" to once.'
+        )
+        tell(text, logger)
+        return None
 
     def _repeats_first_overwrite(self, history: History) -> bool:
         """Many jobs overwrite a missing target and append to an existing one, also in a retry."""

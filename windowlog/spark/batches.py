@@ -88,30 +88,6 @@ def is_summary(frame: Any) -> bool:
     return True
 
 
-def list_read_paths(frame: Any) -> list[str] | None:
-    """Return the paths that a frame reads, without scheme and host, or None if its plan hides any.
-
-    Rows from a checkpoint, an RDD or `createDataFrame` may have come from anywhere.
-    """
-    if not is_classic(frame):
-        return None
-    plan = frame._jdf.queryExecution().analyzed()
-    if plan.subqueriesAll().nonEmpty():
-        return None
-    paths = []
-    leaves = plan.collectLeaves()
-    for leaf in map(leaves.apply, range(leaves.size())):
-        kind = leaf.nodeName()
-        if kind == "LogicalRelation":
-            kind = leaf.relation().getClass().getSimpleName()
-        if kind == "HadoopFsRelation":
-            roots = leaf.relation().location().rootPaths()
-            paths += [roots.apply(index).toUri().getPath() for index in range(roots.size())]
-        elif kind not in ("CTERelationRef", "JDBCRelation", "OneRowRelation", "Range"):
-            return None
-    return paths
-
-
 def collected(frame: Any, schema: pyarrow.Schema | None = None) -> pyarrow.Table:
     """Return the rows of a DataFrame or table. Beyond the budget, they are mapped from a file.
 

@@ -12,6 +12,7 @@ from tests.jdbc_sink.runs import on
 from windowed import KitError, once
 from windowed.writers.formats import translate_write
 from windowed.writers.refusals import AppendInDoubt, TargetExists
+from windowed.writers.rules import forget_appends
 from windowlog.declarations.writes import NotHonoured, WriteRequest
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
@@ -109,6 +110,23 @@ def test_a_frame_may_read_its_own_target(twins):
     texts = twins.load("t").selectExpr("concat('no. ', id) AS id")
     once(texts).save(format="jdbc", mode="overwrite", **twins.options("t"))
     assert twins.ask("SELECT * FROM t ORDER BY id") == [("no. 0",), ("no. 1",), ("no. 2",)]
+
+
+@only_postgresql
+def test_a_retried_union_with_the_target_is_skipped(twins, capsys):
+    twins.ask("CREATE TABLE t (id int NOT NULL)")
+    twins.ask("CREATE TABLE t2 AS SELECT 5 AS id")
+
+    def add_row(source):
+        forget_appends()
+        rows = twins.load(source).union(twins.spark.sql("SELECT 1"))
+        once(rows, "job", run=1).save(format="jdbc", mode="overwrite", **twins.options("t"))
+        return twins.ask("SELECT * FROM t ORDER BY id")
+
+    for source in ("t", "Public.T", '(SELECT * FROM "t") old'):
+        assert add_row(source) == [(1,)]
+    assert "any indexes, grants" in capsys.readouterr().err
+    assert add_row("t2") == [(1,), (5,)]
 
 
 @only_postgresql

@@ -126,3 +126,33 @@ def test_the_modes_of_once_keep_their_meaning(spark, tmp_path, target_format):
     with pytest.raises(BadArgument, match="real checkpoint"):
         run_job(lambda: once(stream).start(tmp_path / "out", checkpointLocation=tmp_path / "state"))
     assert not list(tmp_path.iterdir())
+
+
+WITH_SPARK_FRAMES = """
+from pyspark.sql import SparkSession
+from windowed import once
+from windowed.testing import run_job
+
+spark = SparkSession.builder.master("local[1]").getOrCreate()
+rows = spark.createDataFrame([(7,)], "id long").selectExpr("id", "now() AS seen")
+database = run_batches(exactly_once("job", sinks=sinks), [rows], repeat=[0])
+assert [len(database.table(name)) for name in sinks] == [1] * len(sinks)
+
+def job():
+    once(rows, "job", run=1).jdbc("jdbc:postgresql://127.0.0.1:1/shop", "a", "append")
+    once(rows, "job", run=1).parquet("b", "overwrite")
+    once(rows, "job", run=1).save("c", "delta", "append")
+
+database = run_job(job, crash_after=1)
+assert [len(database.table(name)) for name in "abc"] == [1] * 3
+"""
+
+
+@pytest.mark.soak
+def test_spark_frames_need_neither_pandas_nor_numpy(tmp_path, monkeypatch):
+    for name in ("pandas", "numpy"):  # Spark's workers must lack them too.
+        (tmp_path / f"{name}.py").write_text(f"raise ModuleNotFoundError(name={name!r})")
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=":")
+    subprocess.run(
+        [sys.executable, "-c", WITHOUT_EXTRAS + WITH_SPARK_FRAMES], check=True, cwd=tmp_path
+    )

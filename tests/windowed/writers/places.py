@@ -31,7 +31,8 @@ class Target(WriteTarget):
         return self._label
 
     def build_sink(self):
-        return self._sink
+        sink, self._sink = self._sink, None
+        return sink or self._place.build_sink("append")
 
     def find_sink_name(self, frame):
         return self._place.name.replace(".", "_")

@@ -1,12 +1,16 @@
 """Common shapes of jobs in which a retry of `once` could lose or repeat rows."""
 
+import re
+
+import pyarrow
 import pytest
 
 from file_sink.errors import FolderUnsuitable
 from file_sink.once.sink import OnceSink
-from tests.windowed.writers.places import WHOLE, make_place
-from tests.windowed.writers.test_rules import Killed, find_answer, kill
-from windowed import once
+from tests.windowed.writers.places import DAYS, WHOLE, Target, make_place
+from tests.windowed.writers.test_rules import KINDS, Killed, find_answer, kill
+from windowed import once, write_once
+from windowed.errors import AppendInDoubt, AppendRepeated
 from windowed.writers.rules import forget_appends
 from windowlog.declarations.writes import NotHonoured
 
@@ -74,3 +78,44 @@ def test_an_append_is_not_written_again_after_a_compaction(spark, folder, scope)
     once(rows).option("partitionOverwriteMode", scope).parquet(folder.path, "overwrite", "day")
     folder.append([10], adopt=find_answer(folder, [10], "skip"))
     assert folder.read() == [10]
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_an_overwrite_that_reads_its_target_applies_once(kind, request, monkeypatch, capsys):
+    def add_row(row, run, **settings):
+        forget_appends()
+        place.write(WHOLE, [*place.read(), row], "eu", run, **settings)
+
+    place = make_place(kind, request)
+    place.write(WHOLE, [10], "eu", "mon")
+    monkeypatch.setattr(Target, "is_read_by", lambda *_: True)
+    for row, run in [(10, "mon"), (20, "tue"), (20, "tue"), (10, "mon")]:
+        add_row(row, run)
+    assert place.read() == [10, 20]
+    with pytest.raises(AppendRepeated):
+        place.write(WHOLE, [30], "eu", "mon")
+
+    place.write(DAYS, [21])
+    place.write(DAYS, [21])
+    assert capsys.readouterr().err.count("pass a name and a run") == 1
+    with pytest.raises(AppendInDoubt) as refusal:
+        add_row(20, "tue")
+    for _ in range(2):
+        add_row(20, "tue", adopt=re.search(r"write-\w+", str(refusal.value))[0])
+    assert place.read() == [10, 20, 21]
+
+
+@pytest.mark.parametrize("kind", KINDS[1:])
+def test_the_runs_of_write_once_count_as_written(kind, request, capsys):
+    place = make_place(kind, request)
+    for run, row in {"sun": 9, "mon": 10}.items():
+        rows = pyarrow.table({"day": [row // 10], "n": [row]})
+        write_once(rows, "eu", run=run, sinks={"out": place.build_sink("append")})
+    place.append([9], run="sun")
+    place.append([8], run="sun", adopt=re.search(r"write-\w+", capsys.readouterr().err)[0])
+    place.append([20], run="tue")
+    place.append([10])
+    assert place.read() == [8, 9, 10, 20]
+    place.write(DAYS, [11])
+    place.append([10], adopt=find_answer(place, [10], "write"))
+    assert place.read() == [8, 9, 10, 11, 20]
