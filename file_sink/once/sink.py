@@ -13,7 +13,7 @@ from file_sink.errors import FolderUnsuitable, ReadersMayDiffer, RowsLost
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.tree import walk
-from file_sink.layout import FILES, append_window, join_path, published_file
+from file_sink.layout import FILES, append_window, join_path, overwrite_window, published_file
 from file_sink.once.stream_log import StreamLog
 from file_sink.publishing.existing_files import newest_window, visible_files
 from file_sink.publishing.overwriting import SUCCESS, mark_success
@@ -85,7 +85,7 @@ class OnceSink(FileSink, TracesRows):
     def check_receipt(self, window_id: int, receipt: str) -> Presence:
         """Count the window's files. Another program's file may be a compaction of missing ones."""
         names = list(visible_files(self._tree, self._places().path))
-        count = sum(append_window(name) == window_id for name in names)
+        count = sum(window_id in (append_window(name), overwrite_window(name)) for name in names)
         if count >= int(receipt):
             return Presence.PRESENT
         if count:
