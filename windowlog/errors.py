@@ -519,6 +519,8 @@ def warn(warning: KitWarning, *, logged: str | None = None) -> None:
         logged: The text for log files, if the warning quotes rows.
     """
     called, frame = caller(), sys._getframe(1)
+    if (reworded := words().reword(str(warning))) != str(warning):
+        warning.args = (reworded,)
     if called.locator and PIPELINE in (text := str(warning)):
         warning.args = (fill_in_pipeline(text, redacted(called.locator())),)
     if called.warned:

@@ -129,6 +129,7 @@ def test_the_modes_of_once_keep_their_meaning(spark, tmp_path, target_format):
 
 
 WITH_SPARK_FRAMES = """
+del sys.modules["pandas"]  # pyarrow would take None for the module.
 from pyspark.sql import SparkSession
 from windowed import once
 from windowed.testing import run_job
