@@ -14,20 +14,25 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.tree import walk
 from file_sink.layout import FILES, append_window, join_path, overwrite_window, published_file
+from file_sink.once.fitting import find_columns_to_fit
 from file_sink.once.stream_log import StreamLog
+from file_sink.publishing.columns import FolderColumns
 from file_sink.publishing.existing_files import newest_window, visible_files
 from file_sink.publishing.overwriting import SUCCESS, mark_success
 from file_sink.runs.own_reads import OwnReads
 from file_sink.runs.windows import SinkRun
+from file_sink.settings import ANY, FAIL
 from file_sink.sink import FileSink
 from windowlog.contracts import Presence, TracesRows
 from windowlog.errors import RecordNotFound, tell, warn
 from windowlog.spark.reads import reads_folder
 
 if TYPE_CHECKING:
+    import pyarrow
+
     from file_sink.manifests import Manifest, Staged
-    from file_sink.publishing.columns import FolderColumns
     from windowlog.contracts import Frame, SinkContext
+    from windowlog.values import Json
     from windowlog.window import Window
     from windowlog.wiring import Held
 
@@ -52,7 +57,7 @@ class OnceSink(FileSink, TracesRows):
     def _choose_run(self, context: SinkContext) -> Callable[..., SinkRun]:
         if self._settings.spark_writer == "batch":
             return _BatchWrite
-        return SinkRun if self._settings.overwrites else partial(_StreamWrite, self._stream_log())
+        return _OnceRun if self._settings.overwrites else partial(_StreamWrite, self._stream_log())
 
     def _stream_log(self) -> StreamLog:
         return StreamLog(self._tree, self._places().path, self._url)
@@ -94,7 +99,21 @@ class OnceSink(FileSink, TracesRows):
         return Presence.GONE if are_all_own else Presence.UNKNOWN
 
 
-class _BatchWrite(SinkRun):
+class _OnceRun(SinkRun):
+    """Fits appends to the folder's files. Like Spark's writer, it takes no options from them."""
+
+    def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
+        settings = self._settings
+        columns = None
+        if schema and settings.evolve != ANY and not settings.overwrites:
+            path = self._places.path
+            columns = find_columns_to_fit(self._tree, path, settings, self._context.sink, schema)
+        if settings.evolve == FAIL:
+            columns = super()._find_columns(recorded, schema).schema or columns
+        return FolderColumns(columns)
+
+
+class _BatchWrite(_OnceRun):
     """One batch write. The write before it may have had any mode, and may be unpublished.
 
     Programs delete, move and refill such folders between their writes. So the names of appended
@@ -187,7 +206,7 @@ class _BatchWrite(SinkRun):
             mark_success(self._tree, self._places.path)
 
 
-class _StreamWrite(SinkRun):
+class _StreamWrite(_OnceRun):
     """A stream that appends, and lists its files in `_spark_metadata` as Spark's file sink does."""
 
     def __init__(self, log: StreamLog, *others: Any) -> None:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from file_sink.once.places import HadoopSettings, find_access_arguments, qualify_path
 from file_sink.once.sink import OnceSink
-from file_sink.settings import ANY, OVERWRITE_MODE
+from file_sink.settings import OVERWRITE_MODE
 from windowlog.access.buckets.object_store import is_object_url
 from windowlog.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument
@@ -113,7 +113,6 @@ def translate_file_write(request: WriteRequest, frame: DataFrame) -> FolderTarge
         "options": _select_writer_options(request, url),
         "compression": _find_codec(request),
         "max_records_per_file": _find_row_limit(request),
-        "evolve": ANY,
         "is_stream": request.is_stream,
         "marks_success": marks_success,
     }

@@ -84,21 +84,6 @@ def find_columns(
 
     `recorded` is None in manifests from before columns were recorded. `given` is the next frame's.
     """
-    if not settings.spark_writer:
-        return _find_sinks_columns(tree, path, settings, recorded, given)
-    # Spark's writer takes no options from the files that are there.
-    if settings.evolve != ANY:
-        return replace(_find_sinks_columns(tree, path, settings, recorded, given), options={})
-    is_compared = settings.format in COUNTED and not settings.overwrites
-    name = next(data_files(tree, path, settings), None) if is_compared else None
-    if name is None:
-        return FolderColumns()
-    return FolderColumns(foreign=inspect_file(tree, join_path(path, name), settings).schema)
-
-
-def _find_sinks_columns(
-    tree: Tree, path: str, settings: Settings, recorded: Json, given: pyarrow.Schema
-) -> FolderColumns:
     known = FolderColumns.from_json(recorded) if recorded else FolderColumns()
     names = _sample(tree, path, settings)
     if not names:
@@ -278,7 +263,8 @@ class Conforming:
         if settings.layout == WINDOWS and not empty:
             frame, schema = self._free_window_column(frame, schema, published)
         frame, schema = self._for_spark(frame, schema, published)
-        if empty or settings.format == "text" or settings.evolve == ANY:
+        is_like_spark = settings.spark_writer and published is None and settings.evolve != FAIL
+        if empty or is_like_spark or settings.format == "text" or settings.evolve == ANY:
             yield frame, None
             return
         if published is not None and (settings.format != "json" or settings.evolve == FAIL):
@@ -308,7 +294,7 @@ class Conforming:
 
     def compare(self, schema: pyarrow.Schema, foreign: pyarrow.Schema | None) -> None:
         """Warn of columns that have another type in the files of another program."""
-        if self._settings.evolve == ANY and not self._settings.spark_writer:
+        if self._settings.evolve == ANY:
             return
         theirs = {each.name.lower(): normalized(each.type) for each in foreign or ()}
         for name, given in _kinds(schema).items():
@@ -399,7 +385,7 @@ class Conforming:
             clashes = name.lower() in map(str.lower, published or ())
             if (adds and not waits and not clashes) or name in self._settings.sort_by:
                 kinds[name] = self._stored_type(name, kind)
-                if published and self._settings.evolve == WARN:
+                if (published or self._settings.spark_writer) and self._settings.evolve == WARN:
                     self._warn(_ADDED.format(name=name, **self._advice()))
             elif waits and not published:
                 self._warn(_WAITS.format(name=name))

@@ -1,5 +1,6 @@
 """`once` leaves the folder that Spark's own writer leaves."""
 
+import ast
 import gzip
 import os
 import re
@@ -12,7 +13,7 @@ import pyarrow.parquet
 import pytest
 
 from file_sink import FileSink
-from file_sink.errors import FrameUnsuitable, ReadersMayDiffer
+from file_sink.errors import FolderUnsuitable, FrameUnsuitable, ReadersMayDiffer
 from file_sink.once.places import HadoopSettings, qualify_path
 from tests.file_sink.outputs import OnHdfs, new_output
 from tests.file_sink.readers import paths
@@ -124,11 +125,71 @@ def test_once_and_sparks_writer_can_take_turns(spark, tmp_path, configure):
         assert describe(tmp_path / "once") == describe(tmp_path / "spark")
 
 
+def advised(rows, message):
+    """Return a writer with the first arguments that the message prints."""
+    printed = re.search(r"sink_arguments=(\{.*?\})", str(message))[1]
+    return once(rows, "job", run=uuid4().hex, sink_arguments=ast.literal_eval(printed))
+
+
+@variants(("parquet", "2.5D"), kind=("parquet", "orc"), value=("2.5D", "'x'", "now()"))
+def test_another_type_is_converted_or_refused_before_the_commit(spark, tmp_path, kind, value):
+    out = f"{tmp_path}/out"
+    old, fitting = ("'1'", "'2'") if value == "now()" else ("1", "2D")
+    spark.sql(f"SELECT {old} AS n").write.save(out, kind)
+    unfit = spark.sql(f"SELECT {value} AS n")
+    with pytest.raises(FrameUnsuitable, match="column n is") as stop:
+        once(unfit, "job", run=1).save(out, kind, "append")
+    with pytest.warns(ReadersMayDiffer, match="column m is new") as caught:
+        once(spark.sql(f"SELECT 0 m, {fitting} N"), "job", run=1).save(out, kind, "append")
+    advised(spark.sql(f"SELECT 0 k, {old} n"), caught[0].message).save(out, kind, "append")
+    assert sorted(int(row.n) for row in spark.read.load(out, kind).collect()) == [1, 1, 2]
+    advised(unfit, stop.value).save(out, kind, "append")
+    assert spark.read.load(out, kind).count() == 4
+
+
 @pytest.mark.soak
-def test_a_type_that_breaks_readers_is_told(spark, tmp_path):
-    spark.sql("SELECT 1 AS n").write.parquet(f"{tmp_path}/out")
-    with pytest.warns(ReadersMayDiffer, match="column n is string"):
-        new_run(spark.sql("SELECT 'x' AS n")).parquet(f"{tmp_path}/out", "append")
+@pytest.mark.parametrize("kind", ["parquet", "orc"])
+def test_the_same_types_always_fit(spark, tmp_path, kind):
+    values = """1Y, 1S, 1F, 1.5, true, X'00', current_date(), now(), localtimestamp(),
+        INTERVAL 1 DAY, array(now()), map('a', array(1)), struct(1 AS a), CAST('a' AS char(2))"""
+    if kind == "parquet" and spark.version >= "4":
+        values += """, parse_json('{"a": 1}')"""
+    rows = spark.sql("SELECT 1").selectExpr(f"inline(array(struct({values})))")
+    rows.write.save(f"{tmp_path}/out", kind)
+    new_run(rows).save(f"{tmp_path}/out", kind, "append")
+    assert len(spark.read.load(f"{tmp_path}/out", kind).collect()) == 2
+
+
+@pytest.mark.soak
+def test_a_stream_keeps_the_types_of_its_folder(spark, tmp_path):
+    (tmp_path / "in").mkdir()
+    for kind, numbers in {"int": [1], "long": [2, 3]}.items():
+        for n in numbers:
+            (tmp_path / f"in/{n}.csv").write_text(f"{n}\n")
+        rows = spark.readStream.option("maxFilesPerTrigger", 1).csv(f"{tmp_path}/in", f"n {kind}")
+        writer = (rows.writeStream if kind == "int" else once(rows)).trigger(availableNow=True)
+        writer.start(f"{tmp_path}/out", checkpointLocation=f"{tmp_path}/done").awaitTermination()
+    found = spark.read.parquet(f"{tmp_path}/out", mergeSchema=True)
+    assert sorted(found.collect()) == [(1,), (2,), (3,)]
+
+
+def test_an_append_that_would_spoil_a_csv_folder_is_refused(spark, tmp_path):
+    out = f"{tmp_path}/out"
+    rows = spark.sql("SELECT 'p' AS promo, 1 AS id, 2 AS qty")
+    rows.drop("promo").write.csv(out, header=True)
+    for finding, arguments in {
+        "has the header id,qty": {"format": "csv", "header": True},
+        "another header or none": {"format": "csv", "header": True, "sep": ";"},
+        "Pass header=True": {"format": "csv"},
+        "is csv": {"format": "parquet"},
+    }.items():
+        with pytest.raises(FolderUnsuitable, match=finding) as stop:
+            once(rows, "job", run=1).save(out, mode="append", **arguments)
+    with pytest.warns(ReadersMayDiffer, match="column promo is new"):
+        once(rows.select("id", "qty", "promo"), "job", run=1).csv(out, "append", header=True)
+    assert spark.read.csv(out, "id int, qty int", header=True).collect() == [(1, 2)] * 2
+    advised(rows, stop.value).parquet(out, "append")
+    assert list(Path(out).glob("*.parquet"))
 
 
 @pytest.mark.soak
