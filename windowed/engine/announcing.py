@@ -40,6 +40,11 @@ def keeps_history(parts: Parts) -> bool:
     return any(mode.name == "history" for sink in parts.sinks.values() for mode in modes_of(sink))
 
 
+def only_appends(parts: Parts) -> bool:
+    """Tell whether no sink ever replaces a row."""
+    return {mode.name for sink in parts.sinks.values() for mode in modes_of(sink)} == {"append"}
+
+
 def news_for(
     parts: Parts, window: Window, sinks: Mapping[str, Sink]
 ) -> Iterator[tuple[str, SinkNews]]:

@@ -245,6 +245,7 @@ class InputContext:
         follows_migrations: `follows_migrations(frame)` is True if a `Migration` of that frame needs
             no new copy, because no transform comes between and all of its sinks follow it.
         keeps_history: True if some sink has the mode `history`.
+        only_appends: True if every sink has the mode `append`, so that no row is replaced.
         needs_idle_frames: False in a copy that names its tables after the frames. Frames without
             rows then cost time and are not needed, and neither are their columns.
         replays_exactly: False if no window is read again once a sink holds it, as with one sink and
@@ -274,6 +275,7 @@ class InputContext:
     )
     follows_migrations: Callable[[str], bool] = field(default=lambda _: False, kw_only=True)
     keeps_history: bool = field(default=False, kw_only=True)
+    only_appends: bool = field(default=False, kw_only=True)
     needs_idle_frames: bool = field(default=True, kw_only=True)
     replays_exactly: bool = field(default=True, kw_only=True)
     loads_on_demand: bool = field(default=False, kw_only=True)
