@@ -305,8 +305,8 @@ class _Load:
             text = f"read again, for rows that the changed files would replace: {named(shared)}"
             tell(f"Input {name}: {text}", logger)
         if removed:
-            text = f"no longer in the folder, so their rows are replaced: {named(sorted(removed))}"
-            tell(f"Input {name}: {text}", logger)
+            text = "no longer in the folder, so if the sink overwrites, their rows are replaced"
+            tell(f"Input {name}: {text}: {named(sorted(removed))}", logger)
         paths, left = [*ranges, *found.unchanged], sorted(found.unchanged.keys() - ranges.keys())
         if left and not self.by and any(len(_PARTITION.findall(path)) != 1 for path in paths):
             text = (

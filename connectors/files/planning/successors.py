@@ -36,7 +36,7 @@ from connectors.files.filesystems.file_table import FileTable
 from connectors.files.planning.index import FileRange, Index, printable
 from connectors.files.settings import Settings
 from windowlog.caller import words
-from windowlog.errors import tell
+from windowlog.errors import pipeline_command, tell
 
 if TYPE_CHECKING:
     from windowlog.contracts import InputContext
@@ -262,16 +262,22 @@ class Successors:
 
     def _report(self, path: str, finding: str) -> None:
         text = f"{finding}. All rows of the new files are read"
-        if self._settings.follows_changes:
+        only_appends = self._context is not None and self._context.only_appends
+        lacks_overwrite = self._settings.scope == "changed" and only_appends
+        if self._settings.follows_changes and not lacks_overwrite:
             tell(f"Input {self._notices.name}: {text}.", logger)
             return
+        remedy = 'on_change="reread" and upsert, or scope="all" and overwrite'
+        start_over = pipeline_command("start-over", "--apply")
         if words().has_flags:
             remedy = "--key, --replace-by or --replace"
-        else:
-            remedy = 'on_change="reread" and upsert, or scope="all" and overwrite'
+            start_over = "add --start-over --apply for one run."
+        elif lacks_overwrite:
+            remedy = "mode=overwrite(by=…) to the sink"
         text += (
-            ", so they count twice unless this job replaces the earlier rows. To replace them,"
-            f" pass {remedy}. See docs/chains.md."
+            ", so they count twice unless this job replaces the earlier rows (see docs/chains.md)."
+            f" To replace them, pass {remedy}. Then start over, which deletes all rows of the"
+            f" target and loads the files that are there now: {start_over}"
         )
         self._notices.give(RowsMayRepeat, path, text)
 

@@ -156,7 +156,7 @@ def test_no_row_comes_again_without_a_word(
         if known_files <= files or options.get("scope") == "all":
             assert (result.warned, result.told) == (False, False)
         elif known_ids.intersection(result.ids):
-            assert result.told if {"scope", "on_change"} & set(options) else result.warned
+            assert result.told if "on_change" in options else result.warned
         known_ids.update(result.ids)
         known_files = files
         assert {2 * job.day, 2 * job.day + 1} <= known_ids
@@ -254,3 +254,39 @@ def test_a_copy_stops_before_it_appends_a_window_again(tmp_path, monkeypatch, ki
         assert main(["start-over", "second:pipeline", "--apply"]) == 0
     pipeline.run(None, progress=False)
     assert stored_ids(tmp_path) == [2, 3, 4, 5, 6, 7]
+
+
+@pytest.mark.parametrize(
+    ("advice", "options", "mode"),
+    [
+        ('on_change="reread" and upsert', {"on_change": "reread"}, upsert("id")),
+        ('scope="all" and overwrite', {"scope": "all"}, overwrite()),
+        ("mode=overwrite", {"scope": "changed", "by": ["day"]}, overwrite(by=["day"])),
+    ],
+)
+def test_the_warnings_advice_removes_repeated_rows(tmp_path, monkeypatch, advice, options, mode):
+    def build(mode, options):
+        return Pipeline(
+            "p",
+            inputs={"rows": FileInput(job.path, format="parquet", quiet_s=0, **options)},
+            transform=lambda rows: rows,
+            sinks={"db": JdbcSink(f"sqlite:///{tmp_path}/db", table="t", mode=mode)},
+            log=tmp_path / "log",
+            locator="second:pipeline",
+        )
+
+    job = Runs(tmp_path / "out", mode=overwrite(by=["day"]))
+    job.add()
+    job.add()
+    appending = build("append", options if mode.by else {})
+    appending.run(None, progress=False)
+    job.rewrite()
+    with pytest.warns(RowsMayRepeat, match=advice) as caught:
+        appending.run(None, progress=False)
+    corrected = build(mode, options)
+    monkeypatch.setitem(sys.modules, "second", SimpleNamespace(pipeline=corrected))
+    assert main(shlex.split(str(caught[0].message).partition(" -m windowed ")[2])) == 0
+    for _ in range(2):
+        corrected.run(None, progress=False)
+        assert stored_ids(tmp_path) == [2, 3, 4, 5]
+        job.rewrite()
