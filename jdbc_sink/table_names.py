@@ -52,7 +52,7 @@ def find_spark_names(
         """Tell whether a table or view has exactly this name."""
         return catalog.is_table(connection, table) or catalog.is_view(connection, table)
 
-    names = {}
+    names: dict[str, str] = {}
     for given in tables:
         parts = parse_sql_name(str(given), connection.dialect.name)
         found = TableName.parse(".".join(parts))

@@ -28,6 +28,7 @@ ALLOWED = {
     "lake_sink/tasks.py": 1,
     "windowlog/spark/tasks.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.
+    "lake_sink/delta/paths.py": 1,
     "lake_sink/delta/sink.py": 1,
     "lake_sink/delta/spark.py": 2,
     "lake_sink/delta/spark_ledger.py": 3,

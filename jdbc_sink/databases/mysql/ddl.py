@@ -65,7 +65,7 @@ class MySqlDdl(Ddl):
     def can_renew(self, connection: Connection, table: TableName) -> bool:
         """Look for foreign keys to the table, and for the rights that a spare table needs."""
         schema = self._catalog.schema_of(connection, table)
-        rights = set()
+        rights: set[str] = set()
         for grant in execute(connection, "SHOW GRANTS").scalars().all():
             if match := _SCHEMA_GRANT.match(grant):
                 names = schema, match["schema"] or "%"
