@@ -23,7 +23,7 @@ from file_sink.writing.measuring import Measurer
 from file_sink.writing.uploading import Upload
 from windowlog import records
 from windowlog.access.threads import ThreadPool
-from windowlog.errors import KitError
+from windowlog.errors import KitError, RecordNotFound
 from windowlog.records import STATES
 from windowlog.storage.local import explain_os_error
 from windowlog.width import DRIVER_WINDOW_BYTES
@@ -272,7 +272,7 @@ class Staging:
         self, frame: DataFrame, name: str, input_bytes: int | None, defaults: Mapping[str, str]
     ) -> int:
         try:
-            return writers.write_frame(
+            rows = writers.write_frame(
                 frame,
                 self._tree.spark_path(self._places.spark(name)),
                 self._settings.with_defaults(defaults),
@@ -283,6 +283,17 @@ class Staging:
             raise FrameUnsuitable(
                 sink=self._sink, path=self._places.path, findings=error
             ) from error
+        return self._count_by_footers(self._places.spark(name)) if rows is None else rows
+
+    def _count_by_footers(self, folder: str) -> int:
+        if self._tree.kind(folder) is None:
+            # Spark creates it even without rows, so this must not pass for an empty frame.
+            raise RecordNotFound(name=folder, where=self._places.staging)
+        return sum(
+            self._rows(folder, path) or 0
+            for path, _ in walk(self._tree, folder)
+            if path.rpartition("/")[2].startswith("part-") and not path.startswith("_temporary/")
+        )
 
     def _collect(self, name: str, rows: int, window_id: int) -> Staged:
         """Move Spark's finished files to a folder that orphaned executors do not know."""

@@ -28,7 +28,8 @@ from windowlog.rows.pieces import map_slices, slices
 from windowlog.rows.row_numbers import sorted_by
 from windowlog.spark.casts import quoted
 from windowlog.spark.sessions import session_setting
-from windowlog.spark.versions import for_file_writer, scala_module, try_cast
+from windowlog.spark.tasks import is_cluster
+from windowlog.spark.versions import for_file_writer, is_classic, scala_module, try_cast
 from windowlog.words import Fix
 
 if TYPE_CHECKING:
@@ -545,14 +546,20 @@ def arranged(
 
 def write_frame(
     frame: DataFrame, folder: str, settings: Settings, input_bytes: int | None, sink: str
-) -> int:
+) -> int | None:
     """Write a DataFrame into the new Spark path `folder`, and return Spark's own row count.
 
-    `input_bytes` is the size of the window's plans, or None if it is unknown.
+    `input_bytes` is the size of the window's plans, or None if it is unknown. The result is None
+    where the files' footers are enough.
     """
     frame = arranged(frame, settings, input_bytes)
     settings = settings.with_defaults(default_options(frame, folder, settings))
     frame = for_file_writer(frame, settings.options)
+    if settings.spark_writer and settings.format == "parquet" and _is_on_own_disk(frame, folder):
+        # Spark counts row by row, outside its generated code. That count reveals executors that
+        # write to another disk, which a local session cannot have.
+        _run_writer(frame, folder, settings, sink, "error")
+        return None
     counts = _save(frame, folder, settings, sink, "error")
     if counts.get("blanks") and settings.option("quoteall") is None:
         # Spark cannot quote single values, so write this window again with quotes around all.
@@ -560,6 +567,10 @@ def write_frame(
     if changed := counts.get("changed"):
         raise ValuesLost(f"ORC would change the value {changed}, which format='parquet' keeps")
     return int(counts["rows"])
+
+
+def _is_on_own_disk(frame: DataFrame, folder: str) -> bool:
+    return folder.startswith("file:") and is_classic(frame) and not is_cluster(frame.sparkSession)
 
 
 def _save(
@@ -577,8 +588,16 @@ def _save(
         sums.append(F.count_if(is_blank_line(only, settings)).alias("blanks"))
     if settings.format == "orc":
         sums.append(_changed_in_orc(frame, settings).alias("changed"))
-    counted = frame.observe(observation, *sums)
-    writer = counted.write.format(settings.format).options(**settings.options, **options)
+    _run_writer(frame.observe(observation, *sums), folder, settings, sink, mode, **options)
+    if only is not None:
+        refuse_blank_rows(int(observation.get["left_out"]), only)
+    return observation.get
+
+
+def _run_writer(
+    frame: DataFrame, folder: str, settings: Settings, sink: str, mode: str, **options: str
+) -> None:
+    writer = frame.write.format(settings.format).options(**settings.options, **options)
     if settings.compression:
         writer = writer.option("compression", settings.compression)
     if settings.max_records_per_file:
@@ -590,9 +609,6 @@ def _save(
     except Exception as error:
         _explain(error, folder, settings, sink)
         raise
-    if only is not None:
-        refuse_blank_rows(int(observation.get["left_out"]), only)
-    return observation.get
 
 
 def _explain(error: Exception, folder: str, settings: Settings, sink: str) -> None:
