@@ -1,0 +1,1 @@
+"""The inputs for Delta Lake and Apache Iceberg tables."""
