@@ -8,12 +8,15 @@ from windowlog import _numpy_check  # noqa: F401
 # isort: split
 from connectors.files import FileInput
 from connectors.kafka import KafkaInput, KafkaSink
+from connectors.lake import DeltaInput, IcebergInput
 from connectors.rabbit import RabbitInput
 from connectors.table import ChangeInput, TableInput, find_tables
 
 __all__ = [
     "ChangeInput",
+    "DeltaInput",
     "FileInput",
+    "IcebergInput",
     "KafkaInput",
     "KafkaSink",
     "RabbitInput",

@@ -4,14 +4,20 @@ KitError
 ├── LakeUnavailable  LI1  the table's storage or catalog does not answer
 ├── LakeUnreadable   LI2  the table is missing, damaged or forbidden, or has an unknown feature
 ├── RowsChanged      LI3  an input of appends has met an update or a delete
-└── VersionsLost     LI4  the table no longer has the versions that come next
+├── VersionsLost     LI4  the table no longer has the versions that come next
+└── WindowLost       LI5  a logged window can neither be read again nor be taken back
 
 The other classes are warnings.
 """
 
 from __future__ import annotations
 
-from windowlog.errors import KitError, KitWarning
+from collections.abc import Sequence
+
+from connectors.lake.table import Commit
+from windowlog.errors import KitError, KitWarning, pipeline_command
+from windowlog.values import Plan
+from windowlog.words import Fix
 
 
 class LakeUnavailable(KitError):
@@ -30,7 +36,7 @@ class LakeUnreadable(KitError):
 
 class RowsChanged(KitError):
     """Input {input} reads only appended rows, but version {version} of {table} ({operation}) has
-    updated or deleted {rows}. All earlier versions were read. {remedy}"""
+    updated or deleted {rows}. All earlier versions were read."""
 
     code = "LI3"
 
@@ -42,9 +48,75 @@ class VersionsLost(KitError):
     code = "LI4"
 
 
+class WindowLost(KitError):
+    """Input {input} cannot read window {window_id} from {table} again, because {reason}. The
+    position has not moved."""
+
+    code = "LI5"
+
+
 class CopiedAgain(KitWarning):
     """The changes of a table would not keep its mirror equal, so its rows are copied once more."""
 
 
 class MigrationFollowed(KitWarning):
     """A column of the table was added, dropped, renamed or widened. No copy is needed."""
+
+
+def rows_changed(name: str, table: str, commit: Commit, count: int, key: Sequence[str]) -> KitError:
+    """Return the stop at an update or delete. `key` is the table's own, if it declares one."""
+    key = list(key) or ["KEY"]
+    ignoring = "ignore deletes, and append updated rows once more"
+    choices = [
+        (
+            f"To keep the target equal to the table, pass key={key}, give the sink"
+            " mode='apply_changes', and start over"
+        ),
+        (
+            "To replace the target after each change, pass scope='all', give the sink"
+            " mode='overwrite', and start over"
+        ),
+        f"To {ignoring}, pass on_change='ignore'",
+    ]
+    return RowsChanged(
+        input=name,
+        table=table,
+        version=commit.version.number,
+        operation=commit.operation,
+        rows=f"{count:,} row{'' if count == 1 else 's'}",
+        choices=[(choice, "") for choice in choices],
+    ).fixed_by(
+        Fix("apply updates and deletes", {"key": key}, {"mode": "apply_changes"}),
+        Fix("replace the target after each change", {"scope": "all"}, {"mode": "overwrite"}),
+        Fix(ignoring, {"on_change": "ignore"}),
+    )
+
+
+def versions_lost(name: str, table: str, reason: str) -> KitError:
+    """Return the stop of appends after a restore or a clean-up, or in another table."""
+    choices = [
+        (
+            "Empty the target, and read the table as it is now",
+            pipeline_command("start-over").strip(),
+        ),
+        (
+            "Keep the target's rows, and add all rows of the table, which may repeat some",
+            pipeline_command("reset", name, "--to", "beginning"),
+        ),
+        (
+            "Give up the unread rows, and go on with the next commit",
+            pipeline_command("reset", name, "--to", "end"),
+        ),
+    ]
+    return VersionsLost(input=name, table=table, reason=reason, choices=choices)
+
+
+def window_lost(name: str, table: str, reason: str, window_id: int, plan: Plan) -> KitError:
+    """Return the stop of a replay whose files are gone."""
+    parts = [word for part in plan.parts for word in ("--part", part.id)]
+    skip = pipeline_command("skip", str(window_id), name, *parts, "--reason", "its files are gone")
+    choices = [
+        ("Restore the table's files from a backup, and run again", ""),
+        ("Give up the window's rows in the sinks that lack them", skip),
+    ]
+    return WindowLost(input=name, table=table, reason=reason, window_id=window_id, choices=choices)

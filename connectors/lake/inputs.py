@@ -27,6 +27,7 @@ class DeltaInput(LakeInput):
 
     Args:
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
+        table: In place of `path`, the table's name in the Spark session's catalogs.
         scope: What is read. "new" (default) is the table as it is, and then its appended rows.
             "changes" also has updates and deletes, for `apply_changes()` or `history()`. "all" is
             the whole table whenever it has changed, in one window, for `overwrite`.
@@ -55,13 +56,14 @@ class DeltaInput(LakeInput):
 
     Example:
         >>> DeltaInput("lake/orders", key="id").identity().kind
-        'delta'
+        'delta/changes'
     """
 
     def __init__(
         self,
-        path: str | os.PathLike[str],
+        path: str | os.PathLike[str] | None = None,
         *,
+        table: str | None = None,
         scope: str | None = None,
         key: Columns = (),
         on_change: str = "fail",
@@ -91,7 +93,7 @@ class DeltaInput(LakeInput):
             max_bytes_per_window=max_bytes_per_window,
             reader=reader,
         )
-        super().__init__("delta", DeltaTable(path, storage_options, patience_s), settings)
+        super().__init__("delta", DeltaTable(path, storage_options, patience_s, table), settings)
 
 
 @known_arguments
@@ -104,7 +106,9 @@ class IcebergInput(LakeInput):
     Args:
         catalog: A dict of pyiceberg's catalog properties, the name of a catalog in pyiceberg's
             configuration, or a loaded catalog. A dict's "name" is "default" if it has none.
-        table: The name with its namespace, such as "shop.orders".
+            Default: the Spark session's catalogs.
+        table: The name with its namespace, such as "shop.orders". Without `catalog`, it is the name
+            in Spark's SQL, such as "lake.shop.orders".
         scope: What is read. "new" (default) is the table as it is, and then its appended rows.
             "changes" also has updates and deletes, for `apply_changes()` or `history()`. "all" is
             the whole table whenever it has changed, in one window, for `overwrite`.
@@ -137,7 +141,7 @@ class IcebergInput(LakeInput):
 
     def __init__(
         self,
-        catalog: Mapping[str, object] | str | Catalog,
+        catalog: Mapping[str, object] | str | Catalog | None = None,
         *,
         table: str,
         scope: str | None = None,

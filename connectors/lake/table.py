@@ -134,6 +134,17 @@ class Table(ABC):
     def version(self, number: int) -> Version:
         """Return the version with this number among the head and its ancestors."""
 
+    def parent(self, number: int) -> Version:
+        """Return the version that the one with this number has followed."""
+        version = self.version(number)
+        earlier = self.version_before(version.committed_at_us)
+        # Several commits can have the same time.
+        for commit in self.commits(earlier, version):
+            if commit.version.number == number:
+                return earlier
+            earlier = commit.version
+        raise VersionGone(f"the version before {number} is not in its history")
+
     @abstractmethod
     def version_before(self, time_us: int) -> Version:
         """Return the last version committed before a time; BEFORE_FIRST if the table is younger."""

@@ -1,0 +1,383 @@
+"""The input that both formats share, from a plan to its rows."""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager
+from dataclasses import replace
+
+import pyarrow
+
+from connectors.lake.columns import choose_layout, describe_migration
+from connectors.lake.errors import CopiedAgain, LakeUnavailable, MigrationFollowed, window_lost
+from connectors.lake.lag import LagMeter
+from connectors.lake.original import find_original
+from connectors.lake.planner import Draft, Planner
+from connectors.lake.plans import build_plan, news_of, position_without
+from connectors.lake.position import Position, is_position, position_from_json, position_to_json
+from connectors.lake.reading import Reader, Step, Window
+from connectors.lake.settings import EARLIEST, LATEST, Settings, parse_start
+from connectors.lake.spans import MADE_AGAIN, Listing, spans_of
+from connectors.lake.starts import find_start, move_position
+from connectors.lake.table import Head, Table, VersionGone
+from windowlog.contracts import (
+    Batches,
+    ExecutorNeeds,
+    ExplainsErrors,
+    FeedsMirror,
+    Frame,
+    FrameNews,
+    HandsOverRows,
+    Input,
+    InputContext,
+    Original,
+    ReadsBatches,
+    RecordCounts,
+    ReportsNews,
+    RereadsData,
+    UsesExecutors,
+)
+from windowlog.errors import BadArgument, KitError, OtherRowsKept, pipeline_command, warn
+from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowlog.wiring import InputIdentity
+
+_GONE = (VersionGone, FileNotFoundError)
+
+
+class LakeInput(
+    Input,
+    ReadsBatches,
+    HandsOverRows,
+    ExplainsErrors,
+    RereadsData,
+    ReportsNews,
+    FeedsMirror,
+    UsesExecutors,
+):
+    """Reads a table of any format. DeltaInput and IcebergInput describe the arguments."""
+
+    def __init__(self, kind: str, table: Table, settings: Settings) -> None:
+        self._kind = kind if settings.scope == "new" else f"{kind}/{settings.scope}"
+        self._table = table
+        self._settings = settings
+        self.is_full = settings.scope == "all"
+        self.dimension = settings.dimension
+        self.plans_afresh = settings.start != LATEST
+        self.column_choice = settings.choice
+        self.column_choice.table_of = lambda _: table.name
+        self._run: tuple[InputContext, Reader] | None = None
+        self._reset_state()
+
+    def _reset_state(self) -> None:
+        self._listing = Listing(self._table)
+        self._lag = LagMeter(self._table, self._listing)
+        self._last_committed: int | None = None
+        # A plan that differs from the newest one of this run is being replayed.
+        self._last_planned: Plan | None = None
+        self._last_read: Plan | None = None
+        self._row_count: int | None = None
+        # The position and the head between which nothing was found.
+        self._idle_between: tuple[Json, Head] | None = None
+        self._withdrawn: Sequence[int] | None = None
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}({self._table.place!r}, scope={self._settings.scope!r})"
+
+    @property
+    def _context(self) -> InputContext:
+        assert self._run is not None, "open() comes first"
+        return self._run[0]
+
+    @property
+    def _reader(self) -> Reader:
+        assert self._run is not None, "open() comes first"
+        return self._run[1]
+
+    def identity(self) -> InputIdentity:
+        """Identify the input by its table and its scope."""
+        return InputIdentity(self._kind, self._table.place)
+
+    def open(self, context: InputContext) -> None:
+        """Begin a run. The table is contacted on first use."""
+        self.close()
+        self._reset_state()
+        self._table.open(context.name)
+        self._run = context, Reader(context, self._table, self._settings.reader)
+
+    def close(self) -> None:
+        """Release the table, and the rows of the last window."""
+        if self._run is not None:
+            self._reader.release()
+        self._run = None
+        self._listing.forget()
+        self._table.close()
+
+    # ------------------------------------------------------------------------
+    # Planning
+
+    def bounds(self) -> Bounds:
+        """Return the table's newest version and its columns."""
+        return Bounds(self._table.head())
+
+    def waiting(self, bounds: Bounds) -> list[str]:
+        """Return nothing, because a commit is ready as soon as it can be seen."""
+        return []
+
+    def plan(self, after: Json, bounds: Bounds) -> Plan:
+        """Plan the next files of a copy, or the next commits."""
+        head = bounds.detail
+        assert isinstance(head, Head)
+        planner = Planner(
+            table=self._table,
+            listing=self._listing,
+            reader=self._reader,
+            settings=self._settings,
+            context=self._context,
+            head=head,
+        )
+        start = self._read_position(after, head)
+        with self._noticing_clean_up():
+            draft = None if self._is_idle(after, head) else planner.plan(start)
+        if draft is None and is_position(after):
+            self._idle_between = after, head
+            return Plan((), after, bytes=0, records=0)
+        draft = draft or Draft(start)
+        self._warn_of_news(draft)
+        pieces = [piece for span in draft.spans for piece in self._listing.pieces(span)]
+        self._last_planned = build_plan(start, draft, pieces)
+        return self._last_planned
+
+    def _is_idle(self, after: Json, head: Head) -> bool:
+        if self._idle_between != (after, head):
+            return False
+        # `==` ignores the ids of columns.
+        return bool(self._idle_between[1].columns.equals(head.columns, check_metadata=True))
+
+    def _read_position(self, stored: Json, head: Head) -> Position:
+        if is_position(stored):
+            return position_from_json(stored)
+        return find_start(self._table, head, self._settings, self._settings.start, "start")
+
+    def _warn_of_news(self, draft: Draft) -> None:
+        if not draft.end.layout.key:
+            return
+        subject = f"Input {self._context.name}: table {self._table.name}"
+        if draft.reason_to_copy:
+            warn(CopiedAgain(f"{subject} is copied again, because {draft.reason_to_copy}."))
+        elif draft.migration and not draft.copy:
+            warn(
+                MigrationFollowed(f"{subject} has changed: {describe_migration(draft.migration)}.")
+            )
+
+    # ------------------------------------------------------------------------
+    # Reading
+
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """Return the rows or changes of the plan's versions."""
+        with self._noticing_clean_up(plan):
+            frame = self._reader.read(self._find_window(plan, skips))
+        self._row_count = len(frame) if isinstance(frame, pyarrow.Table) else None
+        return frame
+
+    def read_batches(self, plan: Plan, skips: Sequence[Skip]) -> Batches | None:
+        """Offer the same rows as batches that are read while they are used."""
+        with self._noticing_clean_up(plan):
+            offer = self._reader.read_batches(self._find_window(plan, skips))
+        if offer is None:
+            return None
+        schema, batches = offer
+
+        def counted() -> Generator[pyarrow.RecordBatch, None, None]:
+            self._row_count = 0
+            with self._noticing_clean_up(plan), closing(batches):
+                for batch in batches:
+                    self._row_count += len(batch)
+                    yield batch
+
+        return schema, counted()
+
+    def _find_window(self, plan: Plan, skips: Sequence[Skip]) -> Window:
+        self._last_read = plan
+        if not is_position(plan.end):
+            head = self._table.head()
+            layout = choose_layout(self._settings, head.columns, head, None)
+            return Window([], layout.chosen, layout.key)
+        layout = position_from_json(plan.end).layout
+        spans = spans_of(self._remaining_parts(plan, skips))
+        if spans and plan != self._last_planned:
+            self._look_at_table_of(plan)
+        steps = [self._listing.step(span) for span in spans]
+        news = news_of(plan)
+        if steps and layout.key and news.copy and news.is_copied_again:
+            steps.insert(0, Step("truncate", (), news.copy.position, spans[0].time_us))
+        return Window(steps, layout.chosen, layout.key)
+
+    def _remaining_parts(self, plan: Plan, skips: Sequence[Skip]) -> list[Part]:
+        if self._was_withdrawn(plan):
+            return []
+        skipped = {skip.part for skip in skips if skip.input == self._context.name}
+        return [part for part in plan.parts if part.id not in skipped]
+
+    def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
+        """Return the migration and the copy that a plan of changes has logged."""
+        if self._settings.scope != "changes" or not is_position(plan.end):
+            return {}
+        name = self._context.name
+        news = news_of(plan)
+        if len(self._remaining_parts(plan, skips)) < len(plan.parts):
+            news = replace(news, copy=None)
+        if any(skip.input == name for skip in skips):
+            reset = pipeline_command("reset", name, "--to", "beginning", "--apply")
+            text = f"Input {name}: changes are skipped, so the sinks may differ from the table."
+            warn(OtherRowsKept(f"{text} To copy it again, run `{reset}`."))
+        return {name: news} if news.copy or news.migration else {}
+
+    def take_rows(self, frame: Frame) -> pyarrow.Table | None:
+        """Hand over and forget the rows that this DataFrame of the last read was made from."""
+        rows = self._reader.take_rows(frame)
+        if rows is not None:
+            self._row_count = len(rows)
+        return rows
+
+    def record_counts(self) -> RecordCounts:
+        """Count the rows of the last read, if they have passed through the driver."""
+        return RecordCounts(self._row_count)
+
+    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
+        """Do nothing, because the files of a version never change."""
+
+    def executor_needs(self) -> Sequence[ExecutorNeeds]:
+        """Return what tasks need to read the table's files."""
+        return [] if self._settings.reader == "driver" else [self._table.executor_needs()]
+
+    # ------------------------------------------------------------------------
+    # Windows whose files are gone
+
+    @contextmanager
+    def _noticing_clean_up(self, plan: Plan | None = None) -> Iterator[None]:
+        try:
+            yield
+        except _GONE as gone:
+            raise self._explain_loss(gone, plan) from gone
+
+    def explain(self, error: Exception) -> Exception | None:
+        """Translate the error of a task that has read the table."""
+        cause = self._reader.explain(error)
+        return self._explain_loss(cause, self._last_read) if isinstance(cause, _GONE) else cause
+
+    def _explain_loss(self, gone: Exception, plan: Plan | None) -> KitError:
+        """The next start withdraws a new plan. If it has not done so, the user must decide."""
+        name = self._context.name
+        reason = str(gone)
+        if isinstance(gone, FileNotFoundError):
+            reason = f"a file is missing ({gone.filename or gone})"
+        if plan is not None and plan != self._last_planned:
+            for window_id, logged in self._context.plans_after(0):
+                if logged == plan:
+                    return window_lost(name, self._table.place, reason, window_id, plan)
+        return LakeUnavailable(input=name, table=self._table.place, reason=reason)
+
+    def _look_at_table_of(self, plan: Plan) -> Head:
+        """Return the head, or raise VersionGone if the plan was made for another table."""
+        head = self._table.head()
+        if head.table_id != position_from_json(plan.end).table_id:
+            raise VersionGone(MADE_AGAIN)
+        return head
+
+    def withdraw(self, plan: Plan, after: Json) -> Seek | None:
+        """Take back a plan whose versions or files are gone."""
+        if not is_position(plan.end) or not is_position(after):
+            return None
+        self._withdrawn = position_from_json(after).withdrawn
+        if self._was_withdrawn(plan):
+            return None
+        try:
+            head = self._look_at_table_of(plan)
+            for span in spans_of(plan.parts):
+                self._listing.check_files(span, head)
+        except VersionGone as gone:
+            end = position_without(plan)
+            sequel = " The table is copied again." if end.copy and not end.files_read else ""
+            note = f"an unfinished window is given up, because {gone}.{sequel}"
+            return Seek(position_to_json(end), None, None, (note,))
+        return None
+
+    def reread(self, plan: Plan, name: str, after: Json) -> Seek | None:
+        """Return None, because a version cannot be corrected."""
+        return None
+
+    def is_withdrawn(self, plan: Plan) -> bool:
+        """Tell whether nothing is left of a plan. A plan of changes keeps its migration."""
+        return self._settings.scope != "changes" and self._was_withdrawn(plan)
+
+    def _was_withdrawn(self, plan: Plan) -> bool:
+        if plan.empty or plan == self._last_planned or not is_position(plan.end):
+            return False
+        if self._withdrawn is None:
+            logged = self._context.plans_after((self._last_committed or 1) - 1)
+            ends = [later.end for _, later in logged if is_position(later.end)]
+            self._withdrawn = position_from_json(ends[-1]).withdrawn if ends else ()
+        return position_from_json(plan.end).counter in self._withdrawn
+
+    # ------------------------------------------------------------------------
+    # Moving on
+
+    def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
+        """Note the newest window. Its plan's end is the whole position."""
+        self._reader.release()
+        for window_id, plan in windows:
+            self._last_committed = max(window_id, self._last_committed or 0)
+            if not (is_position(plan.end) and position_from_json(plan.end).files_read):
+                self._listing.forget()
+
+    def folded(self) -> int | None:
+        """Return the newest committed window."""
+        return self._last_committed
+
+    def seek(self, to: str, after: Json) -> Seek:
+        """Resolve `reset --to`: "beginning", "end", or the first version or time to read."""
+        # A sink that advises a new copy spells it as for an input of several tables.
+        start = EARLIEST if to == f"copy:{self._context.name}" else parse_start("to", to)
+        if self.is_full and not isinstance(start, str):
+            allowed = "The whole table is always read as it is now. Pass 'beginning' or 'end'"
+            raise BadArgument(argument="to", value=to, allowed=allowed)
+        end = find_start(self._table, self._table.head(), self._settings, start, "to")
+        if is_position(after):
+            end = move_position(position_from_json(after), end)
+        return Seek(
+            position_to_json(end),
+            again=0 if start == LATEST or after is None else None,
+            passed_over=0 if start == EARLIEST else None,
+            notes=(f"it continues {end.describe()}",),
+        )
+
+    # ------------------------------------------------------------------------
+    # Reports
+
+    def standing(self, position: Json) -> str | None:
+        """Describe a position briefly, for `show`."""
+        return position_from_json(position).describe() if is_position(position) else None
+
+    def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
+        """Return the size of the unread files, and the age of their oldest commit."""
+        head = bounds.detail
+        assert isinstance(head, Head)
+        return self._lag.measure(self._read_position(after, head), head)
+
+    def frames_at(self, position: Json) -> Sequence[str] | None:
+        """Return None, because no other table can join this input."""
+        return None
+
+    def original_frames(self, position: Json) -> Sequence[str]:
+        """Name the frame of changes, which is called like the input."""
+        return [self._context.name] if self._settings.scope == "changes" else []
+
+    def original(self, frame: str, position: Json) -> AbstractContextManager[Original] | None:
+        """Offer the table behind the changes to `compare`."""
+        return self._open_original(position) if self._settings.scope == "changes" else None
+
+    @contextmanager
+    def _open_original(self, position: Json) -> Iterator[Original]:
+        held = position_from_json(position) if is_position(position) else None
+        with self._noticing_clean_up():
+            yield find_original(self._table, self._settings, held)
