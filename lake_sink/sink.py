@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import logging
-import re
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from copy import copy
 from dataclasses import replace
 from importlib.util import find_spec
-from os import PathLike
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self
 
@@ -27,7 +25,6 @@ from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
 from lake_sink.upkeep import ROUND_WINDOWS, UpkeepOptions
 from lake_sink.writer_settings import WriterSettings
-from windowlog.access.urls import shown_place
 from windowlog.arguments import check_choice
 from windowlog.contracts import (
     ExecutorNeeds,
@@ -76,7 +73,6 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_PART = r"(?:[\w-]+|`(?:[^`]|``)+`)"
 LOADS = ("auto", "driver", "executors")
 
 # One changed row rewrites a whole file, and the table keeps the old one for time travel.
@@ -425,15 +421,6 @@ def required_session(context: SinkContext, where: str) -> Any:
     return spark
 
 
-def name_parts(table: object, example: str) -> tuple[str, ...]:
-    """Split a table's name as Spark does. Backticks quote a part."""
-    if not isinstance(table, str) or not re.fullmatch(rf"{_PART}(\.{_PART})*", table):
-        allowed = f"Pass the table's name as in Spark's SQL, such as {example!r}"
-        raise BadArgument(argument="table", value=shown_place(table), allowed=allowed)
-    parts = re.findall(_PART, table)
-    return tuple(part[1:-1].replace("``", "`") if part[0] == "`" else part for part in parts)
-
-
 def refuse_for_named_table(**given: object) -> None:
     """Refuse the arguments that mean nothing for a table of Spark's catalogs."""
     for argument, value in given.items():
@@ -465,14 +452,3 @@ def require(table: str, package: str, *, extra: str) -> None:
         reason = f"the package {package} is not installed"
         remedy = f"Install it: pip install 'windowed-connectors[{extra}]'."
         raise TableUnsuitable(table=table, reason=reason, remedy=remedy)
-
-
-def text_properties(argument: str, given: object) -> dict[str, str]:
-    """Return a dict of settings with its values as text. Errors do not show the values."""
-    items = given.items() if isinstance(given, Mapping) else () if given is None else [(None, None)]
-    if not all(
-        isinstance(k, str) and isinstance(v, str | int | float | PathLike) for k, v in items
-    ):
-        allowed = "Pass a dict that maps names to text, numbers, True or False"
-        raise BadArgument(argument=argument, value=type(given), allowed=allowed)
-    return {str(k): str(v).lower() if isinstance(v, bool) else str(v) for k, v in items}

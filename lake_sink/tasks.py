@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 import pyarrow
 
 from lake_sink.rows.columns import BadRowsError, BadTypeError, conform
+from windowlog.access.lakes.fields import UnreadableError
 from windowlog.errors import ExecutorLost
 from windowlog.rows.pieces import slices
 from windowlog.rows.spill import Spill
@@ -65,10 +66,6 @@ class FileAccess:
 
 class TaskError(Exception):
     """A task could not write its files. The cause has the kind and text of the task's error."""
-
-
-class UnreadableError(Exception):
-    """Arrow would not read a data file as Spark does."""
 
 
 class OtherCopyError(Exception):

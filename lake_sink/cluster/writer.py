@@ -16,7 +16,8 @@ from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import BATCH_JOB
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.table import Change, Table
-from lake_sink.tasks import TaskError, TaskFile, UnreadableError, reading_task_errors
+from lake_sink.tasks import TaskError, TaskFile, reading_task_errors
+from windowlog.access.lakes.fields import UnreadableError
 from windowlog.spark.batches import collected, estimated_bytes, repeat_after_loss
 from windowlog.spark.sessions import can_persist
 from windowlog.spark.versions import stored_on_executors

@@ -6,8 +6,8 @@ import re
 from typing import Any
 from urllib.parse import unquote
 
-from lake_sink.sink import name_parts
 from windowlog.access.buckets.object_store import is_object_url
+from windowlog.access.lakes.arguments import name_parts
 from windowlog.spark.casts import quoted
 
 

@@ -16,16 +16,15 @@ from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
 from lake_sink.sink import (
     LakeSink,
-    name_parts,
     refuse_for_named_table,
     refuse_upkeep_of_named_table,
     require,
     required_session,
-    text_properties,
 )
 from lake_sink.table import Table, identity_partitions
 from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
+from windowlog.access.lakes.arguments import name_parts, qualified, text_properties
 from windowlog.access.local_paths import (
     check_local_path,
     expand_table_path,
@@ -169,7 +168,7 @@ class DeltaSink(LakeSink, WritesFiles):
         if self._parts:
             spark = required_session(context, self._where)
             from lake_sink.delta.spark import DeltaInSpark
-            from lake_sink.spark.table import SparkPlace, qualified
+            from lake_sink.spark.table import SparkPlace
 
             name = qualified(spark, self._parts)
             partitions = identity_partitions(self._partition_by)

@@ -22,9 +22,9 @@ from lake_sink.delta.spark_ledger import HistoryLedger, Stamp
 from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import FIRST_NUMBER, Entry
 from lake_sink.rows.modes import Mode
-from lake_sink.sink import name_parts
 from lake_sink.spark.table import SparkPlace, SparkTable
 from lake_sink.table import Change, Commit, Partition, identity_partitions
+from windowlog.access.lakes.arguments import name_parts
 from windowlog.contracts import SinkContext
 from windowlog.rows.widening import digits_of
 from windowlog.spark.casts import quoted

@@ -21,11 +21,10 @@ from pyarrow import types
 from pyarrow.parquet import ParquetFile
 
 from lake_sink.delta.files import TaskBucket, partition_texts
-from lake_sink.rows.fields import ByName
 from lake_sink.rows.merge import DataFiles
 from lake_sink.rows.text_lengths import is_padded
-from lake_sink.tasks import UnreadableError
 from windowlog.access.buckets.object_store import ObjectPlace
+from windowlog.access.lakes.fields import ByName, UnreadableError
 from windowlog.rows import parquet
 
 # Files below this size are joined, into files of at most twice this size.

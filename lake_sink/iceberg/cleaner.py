@@ -18,8 +18,8 @@ from pyiceberg.table.snapshots import Snapshot
 from lake_sink.cleaner import Cleaner
 from lake_sink.iceberg import history
 from lake_sink.iceberg.snapshots import FILES_FROM
-from lake_sink.iceberg.watching import call_storage
 from lake_sink.marks import Mark, read_mark
+from windowlog.access.lakes.iceberg.watching import call_storage
 from windowlog.waiting import current_waits
 
 

@@ -9,29 +9,25 @@ pyiceberg 0.12's own writer stores a NULL list of structs as an empty one, fails
 
 from __future__ import annotations
 
-import re
 import uuid
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
-from urllib.parse import unquote
 
 import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from lake_sink.iceberg.watching import watch_io
 from lake_sink.rows.columns import stored_type
-from lake_sink.rows.fields import ById
 from lake_sink.tasks import FILE_BYTES
+from windowlog.access.lakes.fields import ById
+from windowlog.access.lakes.iceberg.file_io import open_io
 from windowlog.caller import with_caller
 from windowlog.rows import parquet
 from windowlog.rows.pieces import map_slices, slices
 
-# The value of the property py-io-impl that makes a catalog use `arrow_io`.
-ARROW_IO = "lake_sink.iceberg.files.arrow_io"
 # The end of the name of a file that joining with others would only split again.
 FULL = "-full.parquet"
 _TARGET_BYTES = 512 * 2**20
@@ -185,38 +181,3 @@ def _location(metadata: Any, name: str, values: Sequence[Any]) -> str:
         with suppress(OverflowError, ValueError):
             return provider.new_data_location(name, key)
     return provider.new_data_location(name)
-
-
-# ----------------------------------------------------------------------------
-# Paths
-
-
-def open_io(properties: Mapping[str, Any], location: str) -> Any:
-    """Return the FileIO that pyiceberg would choose, with `arrow_io` in place of Arrow's."""
-    from pyiceberg.io import load_file_io
-    from pyiceberg.io.pyarrow import PyArrowFileIO
-
-    if properties.get("py-io-impl") != ARROW_IO:
-        io = load_file_io(dict(properties), location)
-        if type(io) is not PyArrowFileIO:
-            return watch_io(io)
-    return arrow_io(properties)
-
-
-def arrow_io(properties: Mapping[str, Any]) -> Any:
-    """Return pyiceberg's FileIO for Arrow, changed so that it does not end a path at # or ?."""
-    from pyiceberg.io.pyarrow import PyArrowFileIO
-
-    def parse_location(location: str, settings: Any) -> tuple[str, str, str]:
-        """Return the scheme, the host and the path."""
-        if not re.match(r"\w\w+:", location):
-            return PyArrowFileIO.parse_location(location, settings)
-        escaped = re.sub("[%#?]", lambda found: f"%{ord(found[0]):X}", location)
-        scheme, host, path = PyArrowFileIO.parse_location(escaped, settings)
-        if scheme.startswith(("abfs", "wasb")):  # Arrow wants the container without its account
-            path = host.partition("@")[0] + path.removeprefix(host)
-        return scheme, host, unquote(path)
-
-    io = PyArrowFileIO(dict(properties))
-    vars(io)["parse_location"] = parse_location
-    return watch_io(io)

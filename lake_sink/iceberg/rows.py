@@ -19,13 +19,12 @@ from pyiceberg.table import Table
 from pyiceberg.table.delete_file_index import DeleteFileIndex
 
 from lake_sink.iceberg.files import FULL, plain
-from lake_sink.iceberg.reading import Decoder, StoredFile
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.rows.columns import conform
-from lake_sink.rows.fields import id_of
 from lake_sink.rows.merge import DataFiles, merged
 from lake_sink.rows.modes import Mode, without
-from lake_sink.tasks import UnreadableError
+from windowlog.access.lakes.fields import UnreadableError, id_of
+from windowlog.access.lakes.iceberg.reading import Decoder, StoredFile
 
 # From this size on, opening a file takes little time compared with reading it.
 _SMALL_BYTES = 16 * 2**20

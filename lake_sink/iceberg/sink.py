@@ -16,18 +16,22 @@ from lake_sink.run import Options
 from lake_sink.sink import (
     REWRITE_EVERY_S,
     LakeSink,
-    name_parts,
     refuse_for_named_table,
     refuse_upkeep_of_named_table,
     require,
     required_session,
-    text_properties,
 )
 from lake_sink.table import Partition, Table
 from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S
+from windowlog.access.lakes.arguments import (
+    check_iceberg_name,
+    checked_catalog,
+    name_parts,
+    qualified,
+    text_properties,
+)
 from windowlog.access.local_paths import expand_table_path
-from windowlog.access.urls import refuse_unusable_url, shown_place
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, WritesFiles
 from windowlog.errors import BadArgument, SinkNotPicklable
@@ -129,7 +133,7 @@ class IcebergSink(LakeSink, WritesFiles):
         if self._parts:
             refuse_for_named_table(properties=properties, keep_snapshots=keep_snapshots)
         else:
-            _check_table(table)
+            check_iceberg_name(table)
         if keep_snapshots is not None and (type(keep_snapshots) is not int or keep_snapshots < 1):
             allowed = "Pass a whole number of 1 or more, or None to keep all"
             raise BadArgument(argument="keep_snapshots", value=keep_snapshots, allowed=allowed)
@@ -150,7 +154,7 @@ class IcebergSink(LakeSink, WritesFiles):
             refuse_upkeep_of_named_table(upkeep_options)
         options = Options(load, evolve, upkeep_options, patience_s, other_rows)
         super().__init__(f"Iceberg table {short}", f"Iceberg table {table}", checked, options)
-        self._catalog = {} if catalog is None else _checked_catalog(catalog)
+        self._catalog = {} if catalog is None else checked_catalog(catalog)
         self._table = table
         self._partition_by = tuple(map(_partition, column_names("partition_by", partition_by)))
         self._properties = text_properties("properties", properties)
@@ -189,14 +193,14 @@ class IcebergSink(LakeSink, WritesFiles):
         if self._parts:
             spark = required_session(context, self._where)
             from lake_sink.iceberg.spark import IcebergInSpark
-            from lake_sink.spark.table import SparkPlace, qualified
+            from lake_sink.spark.table import SparkPlace
 
             name = qualified(spark, self._parts)
             place = SparkPlace(spark, name, self._where, self._partition_by, self._options.writer)
             return IcebergInSpark(context, self._mode, place)
         require(self._where, "pyiceberg", extra="iceberg")
-        from lake_sink.iceberg.catalog import open_catalog
         from lake_sink.iceberg.table import Iceberg, Settings
+        from windowlog.access.lakes.iceberg.catalog import open_catalog
 
         catalog = self._catalog
         connect = partial(open_catalog, catalog) if isinstance(catalog, dict) else lambda: catalog
@@ -214,27 +218,6 @@ class IcebergSink(LakeSink, WritesFiles):
         if name is None:
             return None
         return IcebergInSpark(context, self._mode, SparkPlace(spark, name, self._where))
-
-
-def _check_table(table: object) -> None:
-    if not isinstance(table, str) or not re.fullmatch(r"[^./]+(\.[^./]+)+", table):
-        allowed = 'Pass the name with its namespace, such as "shop.orders"'
-        raise BadArgument(argument="table", value=shown_place(table), allowed=allowed)
-
-
-def _checked_catalog(catalog: Any) -> dict[str, str] | Catalog:
-    if isinstance(catalog, Mapping):
-        settings = text_properties("catalog", catalog)
-        allowed = "Pass a local folder, s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or abfss://…"
-        refuse_unusable_url("catalog['warehouse']", settings.get("warehouse", ""), allowed)
-        return settings
-    if isinstance(catalog, str) and re.fullmatch(r"[\w.-]+", catalog):
-        return {"name": catalog}
-    if hasattr(catalog, "commit_table"):
-        loaded: Catalog = catalog
-        return loaded
-    allowed = 'Pass a dict such as {"uri": …, "warehouse": …}, a name, or a catalog of pyiceberg'
-    raise BadArgument(argument="catalog", value=shown_place(catalog), allowed=allowed)
 
 
 def _partition(text: str) -> Partition:

@@ -31,15 +31,12 @@ from pyiceberg.table.snapshots import Snapshot
 from lake_sink.cleaner import until_stopped
 from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUnsuitable
 from lake_sink.iceberg import history
-from lake_sink.iceberg.catalog import ask_catalog, undoing_failed_commits
 from lake_sink.iceberg.cleaner import IcebergCleaner
 from lake_sink.iceberg.commits import describe_commits
-from lake_sink.iceberg.files import IcebergFiles, open_io, plain
+from lake_sink.iceberg.files import IcebergFiles, plain
 from lake_sink.iceberg.partitions import find_partition_problems
-from lake_sink.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
-from lake_sink.iceberg.watching import local_path
 from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.marks import Mark
 from lake_sink.rows.columns import as_in_table, find_field
@@ -49,6 +46,10 @@ from lake_sink.table import Change, Commit, Partition, Table
 from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets import object_store
 from windowlog.access.folders import forget_folder, remember_folder
+from windowlog.access.lakes.iceberg.catalog import ask_catalog, undoing_failed_commits
+from windowlog.access.lakes.iceberg.file_io import open_io
+from windowlog.access.lakes.iceberg.reading import StorageProbe, StoredFile, TaskReader
+from windowlog.access.lakes.iceberg.watching import local_path
 from windowlog.contracts import ExecutorNeeds, SinkContext
 from windowlog.errors import KitError, Outage, tell, warn
 from windowlog.redaction import redacted

@@ -20,7 +20,6 @@ from lake_sink.ledger import Entry
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.evolving import has_more_digits
 from lake_sink.rows.modes import Mode
-from lake_sink.sink import name_parts
 from lake_sink.spark import rows as spark_rows
 from lake_sink.spark.early_entry import EarlyEntry
 from lake_sink.table import Change, Partition, Table
@@ -34,7 +33,7 @@ from windowlog.rows.pieces import slices
 from windowlog.spark.batches import collected
 from windowlog.spark.casts import quoted
 from windowlog.spark.frames import as_frame
-from windowlog.spark.sessions import is_connect, session_setting
+from windowlog.spark.sessions import is_connect
 from windowlog.spark.versions import (
     spark_schema,
     stored_on_executors,
@@ -349,20 +348,6 @@ class SparkTable(Table):
             with suppress(Exception):  # the server ends idle sessions itself
                 session.client.release_session()
             type(session.client).close(session.client)
-
-
-def qualified(spark: Any, parts: Sequence[str]) -> str:
-    """Return a table's full name as SQL, so that it means the same after the user's next USE."""
-    if len(parts) == 1:
-        space = spark.catalog.currentDatabase()
-        parts = [*(name_parts(space, space) if space else ()), *parts]
-    elif len(parts) > 2 or parts[0].lower() == "delta" or _is_catalog(spark, parts[0]):
-        return ".".join(map(quoted, parts))
-    return ".".join(map(quoted, [spark.catalog.currentCatalog(), *parts]))
-
-
-def _is_catalog(spark: Any, name: str) -> bool:
-    return bool(session_setting(spark, f"spark.sql.catalog.{name}"))
 
 
 def _one_line(text: str) -> str:

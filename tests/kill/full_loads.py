@@ -25,7 +25,6 @@ from deltalake.exceptions import TableNotFoundError
 from pyiceberg.catalog import load_catalog
 
 import lake_sink.delta.table
-import lake_sink.iceberg.catalog
 import lake_sink.iceberg.table  # noqa: F401 (imported before the forks)
 from tests import servers
 from tests.kill import story

@@ -9,11 +9,11 @@ from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.types import LongType, StringType
 
 from lake_sink.errors import LongHistory, NeedsSpark
-from lake_sink.iceberg.catalog import open_catalog
 from lake_sink.iceberg.rows import StoredRows
 from tests.lake_sink.lakes import IcebergLake
 from tests.lake_sink.test_iceberg import hold_windows
 from windowed.testing.sink_story import SCHEMA, Story, frame, hold
+from windowlog.access.lakes.iceberg.catalog import open_catalog
 from windowlog.errors import NotHeld
 
 

@@ -150,7 +150,7 @@ def test_an_older_sink_keeps_its_own_method_named_preflight():
 
 
 def iceberg():
-    from lake_sink.iceberg.catalog import open_catalog
+    from windowlog.access.lakes.iceberg.catalog import open_catalog
 
     catalog = {"type": "sql", "uri": "sqlite:///catalog.db", "warehouse": "lake"}
     open_catalog(catalog).close()

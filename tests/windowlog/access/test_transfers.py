@@ -12,13 +12,13 @@ from contextlib import closing, suppress
 import pytest
 
 from file_sink.filesystems.buckets import BucketTree
-from lake_sink.iceberg.files import arrow_io
 from tests.lake_sink.conftest import lake_on_s3  # noqa: F401 (a fixture)
 from tests.lake_sink.lakes import DeltaLake
 from tests.windowlog.storage.s3_world import objects
 from windowlog.access.buckets.client import _LentFile
 from windowlog.access.buckets.in_tasks import open_store, watch_bucket
 from windowlog.access.buckets.object_store import ObjectPlace
+from windowlog.access.lakes.iceberg.file_io import arrow_io
 from windowlog.access.transfers import Transfers
 from windowlog.caller import calling, with_caller
 from windowlog.errors import KitError, Outage
@@ -160,7 +160,7 @@ def test_a_read_timeout_is_read_as_obstore_does(text, seconds):
 
 STOPPED_UPLOAD = """
 import atexit, sys, threading
-from lake_sink.iceberg.files import arrow_io
+from windowlog.access.lakes.iceberg.file_io import arrow_io
 from windowlog.caller import calling
 from windowlog.waits import Stopped, Waits
 

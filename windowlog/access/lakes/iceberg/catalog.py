@@ -15,10 +15,10 @@ from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.utils.config import Config
 from sqlalchemy import Engine, event
 
-from lake_sink.iceberg.files import ARROW_IO
-from lake_sink.iceberg.watching import watch_server
 from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
 from windowlog.access.folders import check_folders, remember_folder
+from windowlog.access.lakes.iceberg.file_io import ARROW_IO
+from windowlog.access.lakes.iceberg.watching import watch_server
 from windowlog.access.local_paths import (
     HOME,
     expand_path,

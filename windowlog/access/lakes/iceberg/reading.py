@@ -8,9 +8,8 @@ from typing import Any
 
 import pyarrow
 
-from lake_sink.iceberg.files import open_io
-from lake_sink.rows.fields import ById, id_of
-from lake_sink.tasks import UnreadableError
+from windowlog.access.lakes.fields import ById, UnreadableError, id_of
+from windowlog.access.lakes.iceberg.file_io import open_io
 from windowlog.rows import parquet
 from windowlog.rows.conversion import Changed
 

@@ -16,6 +16,10 @@ from pyarrow import types
 from windowlog.rows.conversion import as_list, convert, shape_of
 
 
+class UnreadableError(Exception):
+    """Arrow would not read a data file as Spark does."""
+
+
 def id_of(column: pyarrow.Field) -> int | None:
     """Return the field id that Parquet or pyiceberg has given a field."""
     text = (column.metadata or {}).get(b"PARQUET:field_id")

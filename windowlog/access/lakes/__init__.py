@@ -1,0 +1,1 @@
+"""What the inputs and the sinks of lake tables share."""

@@ -1,0 +1,1 @@
+"""Reaches the catalog and the files of an Iceberg table."""
