@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 import logging
-import sys
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
 from copy import copy
 from dataclasses import replace
 from importlib.util import find_spec
@@ -63,6 +61,7 @@ from windowlog.ownership.targets import Target
 from windowlog.retry import check_seconds
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
+from windowlog.spark_catalogs import NO_SESSION, START_SESSION, active_session
 from windowlog.special_kinds import Special
 from windowlog.width import DRIVER_WINDOW_BYTES
 from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
@@ -402,22 +401,13 @@ def with_writer_settings(sink: LakeSink, settings: WriterSettings) -> LakeSink:
 
 def session_for(context: SinkContext) -> Any:
     """Return the run's Spark session, or else the active one, or None."""
-    if context.spark is not None or "pyspark.sql" not in sys.modules:
-        return context.spark
-    with suppress(Exception):  # PySpark's error for no session differs between versions
-        return sys.modules["pyspark.sql"].SparkSession.active()
-    return None
+    return active_session() if context.spark is None else context.spark
 
 
 def required_session(context: SinkContext, where: str) -> Any:
     """Return the session for a table that only has a name in Spark's catalogs."""
     if (spark := session_for(context)) is None:
-        reason = "it is named as a table of Spark, and there is no active Spark session"
-        remedy = (
-            "Start a session with the format's jars first. For the kit's commands, start it in the"
-            " module that defines the pipeline."
-        )
-        raise TableUnsuitable(table=where, reason=reason, remedy=remedy)
+        raise TableUnsuitable(table=where, reason=NO_SESSION, remedy=START_SESSION)
     return spark
 
 

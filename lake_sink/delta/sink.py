@@ -24,7 +24,7 @@ from lake_sink.sink import (
 from lake_sink.table import Table, identity_partitions
 from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
-from windowlog.access.lakes.arguments import name_parts, qualified, text_properties
+from windowlog.access.lakes.arguments import name_parts, text_properties
 from windowlog.access.local_paths import (
     check_local_path,
     expand_table_path,
@@ -35,6 +35,7 @@ from windowlog.contracts import SinkContext, Storage, WritesFiles
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import Columns, WriteMode, column_names
 from windowlog.spark.casts import quoted
+from windowlog.spark_catalogs import qualified
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.objects import ObjectStorage
 

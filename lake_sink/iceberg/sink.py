@@ -28,7 +28,6 @@ from windowlog.access.lakes.arguments import (
     check_iceberg_name,
     checked_catalog,
     name_parts,
-    qualified,
     text_properties,
 )
 from windowlog.access.local_paths import expand_table_path
@@ -36,6 +35,7 @@ from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, WritesFiles
 from windowlog.errors import BadArgument, SinkNotPicklable
 from windowlog.rows.modes import Columns, WriteMode, column_names
+from windowlog.spark_catalogs import qualified
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog

@@ -28,6 +28,7 @@ from windowlog.contracts import SinkContext
 from windowlog.errors import warn
 from windowlog.spark.casts import quoted
 from windowlog.spark.sessions import is_connect, session_setting
+from windowlog.spark_catalogs import load_java_table
 from windowlog.wiring import Held
 
 # The sink's next commit drops the branch of a killed driver. Without one, maintenance does.
@@ -50,17 +51,9 @@ def find_table(spark: Any, table: str, table_uuid: str) -> str | None:
         return None
     for name in list_names(spark, table):
         with suppress(Exception):  # it is another kind of catalog, or lacks the table
-            if _load(spark, name).operations().current().uuid() == table_uuid:
+            if load_java_table(spark, name).operations().current().uuid() == table_uuid:
                 return name
     return None
-
-
-def _load(spark: Any, name: str) -> Any:
-    """Return the Java table, and bring the catalog's cached copy up to date."""
-    loader = spark._jvm.org.apache.iceberg.spark.Spark3Util
-    table = loader.loadIcebergTable(spark._jsparkSession, name)
-    table.refresh()
-    return table
 
 
 class IcebergInSpark(SparkTable):
@@ -86,7 +79,7 @@ class IcebergInSpark(SparkTable):
 
     def _load_existing(self) -> None:
         """Read the table's current metadata from the session's catalog."""
-        self._table = _load(self._spark, self._name)
+        self._table = load_java_table(self._spark, self._name)
         self._refuse_branch()
         self._metadata = metadata = self._table.operations().current()
         self.version = metadata.metadataFileLocation()
@@ -290,7 +283,7 @@ class IcebergInSpark(SparkTable):
         try:
             target = f"{self._name}.branch_{branch}"
             if self.merges(change):
-                _load(self._session(), self._name)
+                load_java_table(self._session(), self._name)
                 self._merge(target, rows, {})
             else:
                 self._insert(target, self._with_all_columns(rows), change, {})

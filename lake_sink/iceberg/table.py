@@ -7,7 +7,6 @@ snapshot, even an empty one. Its summary has a copy of the entry, which shows wh
 from __future__ import annotations
 
 import itertools
-import os
 import re
 import time
 import traceback
@@ -44,14 +43,13 @@ from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Commit, Partition, Table
 from lake_sink.tasks import FileAccess, FileWriter
-from windowlog.access.buckets import object_store
-from windowlog.access.folders import forget_folder, remember_folder
+from windowlog.access.folders import forget_folder
 from windowlog.access.lakes.iceberg.catalog import ask_catalog, undoing_failed_commits
-from windowlog.access.lakes.iceberg.file_io import open_io
+from windowlog.access.lakes.iceberg.connection import UNPARSED, Connection, load_table
 from windowlog.access.lakes.iceberg.reading import StorageProbe, StoredFile, TaskReader
 from windowlog.access.lakes.iceberg.watching import local_path
 from windowlog.contracts import ExecutorNeeds, SinkContext
-from windowlog.errors import KitError, Outage, tell, warn
+from windowlog.errors import KitError, tell, warn
 from windowlog.redaction import redacted
 from windowlog.rows.conversion import inner_types
 from windowlog.wiring import Held
@@ -65,36 +63,6 @@ _NEW_PROPERTIES = {
 _DEFAULTS = {"write.parquet.dict-size-bytes": str(2**16)}
 # A REST catalog cannot compare settings in a commit. Those older than this are read again first.
 _FRESH_S = 1.0
-# The properties with credentials, and those with the time in milliseconds at which they expire.
-_LOGIN = re.compile(r"(s3|client|gcs|adls)\..*|token|credential")
-_EXPIRY = re.compile(r"(s3|gcs|adls)\..*token-expires-at.*")
-_OUTAGES = (
-    OSError,
-    exceptions.CommitFailedException,
-    exceptions.CommitStateUnknownException,
-    exceptions.ServerError,
-    exceptions.ServiceUnavailableError,
-    exceptions.WaitingForLockException,
-)
-# The same for the clients of SQL, Hive and Glue catalogs, which need not be installed.
-_OUTAGE_NAMES = re.compile("OperationalError|InterfaceError|TTransport|Connection|Timeout|Throttl")
-# pyiceberg has no class for these answers of a REST catalog, or of a proxy in front of it.
-_BUSY = re.compile(r"RESTError (408|429)|TooManyRequests|Too Many Requests")
-_MISSING = re.compile(
-    "NO_SUCH_BUCKET|unable to open database|database .* does not exist|Unknown database"
-    "|ReadOnlySqlTransaction"
-)
-_PASSWORD_REFUSED = re.compile("authentication failed|Access denied for user")
-_LOGIN_REFUSED = re.compile(
-    "ACCESS_DENIED|INVALID_ACCESS_KEY|SIGNATURE_DOES_NOT|ExpiredToken|InvalidToken|PermissionError"
-    "|HTTP status 40[13]|400. during HeadObject|UNAUTHENTICATED|PERMISSION_DENIED|ForbiddenError"
-    "|AuthenticationFailed|AuthorizationFailure"
-)
-_TOKEN_REFUSED = (
-    exceptions.UnauthorizedError,
-    exceptions.AuthorizationExpiredError,
-    exceptions.OAuthError,
-)
 
 
 @dataclass(frozen=True)
@@ -124,18 +92,17 @@ class Iceberg(Table):
         super().__init__(context, mode, settings.partition_by)
         self._settings = settings
         self._name = f"Iceberg table {settings.table}"
-        self._connect: Callable[[], Catalog] = lambda: undoing_failed_commits(connect())
-        self._owns_catalog = owns_catalog
-        self._catalog: Catalog | None = None
+        self._connection = Connection(
+            settings.table, lambda: undoing_failed_commits(connect()), owns_catalog=owns_catalog
+        )
         self._table: pyiceberg.table.Table | None = None
         # `task_files` leaves the manifests that it has read to the commit of the same version.
         self._listed: NextSnapshot | None = None
         # All file writers share these properties, so that a repeated write has the renewed keys.
-        self._io_properties: dict[str, Any] = {}
-        self._login: dict[str, Any] = {}
-        self._connected_at = self._seen_at = self._renew_at = 0.0
+        self._io_properties = self._connection.io_properties
+        self._seen_at = 0.0
         self._names_in_spark: list[str] | None = None
-        self._was_refused = self._has_warned = False
+        self._has_warned = False
 
     @property
     def _loaded(self) -> pyiceberg.table.Table:
@@ -147,8 +114,6 @@ class Iceberg(Table):
 
     def load(self) -> None:
         """Read the table's current metadata from the catalog."""
-        if time.monotonic() >= self._connected_at + object_store.REFRESH_S:
-            self.close()
         if table := self._fetch():
             _check_features(table)
             self._use(table)
@@ -162,58 +127,17 @@ class Iceberg(Table):
             raise TableUnsuitable(table=self._name, reason=reason, remedy=remedy)
 
     def _fetch(self) -> pyiceberg.table.Table | None:
-        """Return the table if it exists, and take up the credentials that come with it."""
-        if self._catalog is None:
-            self._catalog, self._connected_at = self._connect(), time.monotonic()
-        self._renew_at = self._connected_at + object_store.REFRESH_S
         try:
-            table = _load_table(self._catalog, self._settings.table)
-        except (exceptions.NoSuchTableError, exceptions.NoSuchNamespaceError):
-            self._take_login(self._catalog.properties)
-            return None
-        except (exceptions.ValidationError, pydantic.ValidationError) as error:
+            return self._connection.fetch()
+        except UNPARSED as error:
             if (uuid := _uuid_in(error)) is None:
                 raise
             reason = "it has a type or feature that pyiceberg does not know, such as variant"
             raise NeedsSpark(table=self._name, reason=reason, uuid=uuid) from None
-        except Exception:
-            self.close()  # the next attempt looks for credentials again
-            raise
-        return self._with_login(table)
-
-    def _with_login(self, table: pyiceberg.table.Table) -> pyiceberg.table.Table:
-        properties = table.io.properties
-        table.io = open_io(properties, table.location())
-        if path := local_path(table.metadata_location):
-            remember_folder(os.path.dirname(path))
-        self._take_login(properties)
-        return table
-
-    def _take_login(self, properties: Mapping[str, Any]) -> None:
-        self._io_properties.clear()
-        self._io_properties.update(properties)
-        self._login = {name: properties[name] for name in filter(_LOGIN.fullmatch, properties)}
-        for name in filter(_EXPIRY.fullmatch, properties):
-            left_s = int(properties[name]) / 1000 - time.time()
-            self._renew_at = min(self._renew_at, time.monotonic() + left_s / 2)
 
     def has_old_login(self) -> bool:
-        """Tell whether it is time to look for new keys, or to have a REST catalog hand some out."""
-        return time.monotonic() >= self._renew_at
-
-    def _renews_login(self, *, is_token: bool) -> bool:
-        """Log in again after a refusal, and tell whether that can help. The version stays."""
-        if self._was_refused:
-            return False
-        before, self._was_refused = self._login, True
-        self.close()
-        try:
-            fresh = self._fetch()
-        except Exception:  # noqa: BLE001 (the refusal is what the user needs to see)
-            return False
-        if fresh is not None and self._table is not None:
-            self._table.io, self._table.catalog = fresh.io, fresh.catalog
-        return is_token or self._login != before
+        """Tell whether it is time to look for new keys."""
+        return self._connection.has_old_login()
 
     def _use(self, table: pyiceberg.table.Table) -> None:
         metadata, self._seen_at = table.metadata, time.monotonic()
@@ -269,11 +193,11 @@ class Iceberg(Table):
 
     def _create_empty(self) -> None:
         """Create the table without columns, because the first entry comes before they are known."""
-        self._catalog = self._catalog or self._connect()
+        catalog = self._connection.open()
         name, properties = self._settings.table, _NEW_PROPERTIES | dict(self._settings.properties)
         properties |= {BY_COPY: "true"} if self.context.is_copy else {}
-        create = partial(_create_table, self._catalog, name, properties)
-        self._use(self._with_login(ask_catalog(self._catalog.properties, create)))
+        create = partial(_create_table, catalog, name, properties)
+        self._use(self._connection.with_login(ask_catalog(catalog.properties, create)))
 
     def create(self, columns: pyarrow.Schema) -> None:
         """Add the columns and the partition fields in one commit."""
@@ -451,7 +375,10 @@ class Iceberg(Table):
             packages.append("pyiceberg_core")
         if table is not None:
             location = table.location()
-        elif isinstance(self._catalog, MetastoreCatalog) and "warehouse" in self._io_properties:
+        elif (
+            isinstance(self._connection.catalog, MetastoreCatalog)
+            and "warehouse" in self._io_properties
+        ):
             location = self._io_properties["warehouse"]
         else:
             return ExecutorNeeds(packages=packages)  # The catalog will choose the location.
@@ -573,46 +500,24 @@ class Iceberg(Table):
         expires = any(isinstance(change, update.RemoveSnapshotsUpdate) for change in updates)
         is_stale = expires or time.monotonic() > self._seen_at + _FRESH_S
         if is_stale and not isinstance(table.catalog, MetastoreCatalog):
-            conditions[0].validate(_load_table(table.catalog, table.name()).metadata)
+            conditions[0].validate(load_table(table.catalog, table.name()).metadata)
         # `commit_transaction` would retry on top of a rival's commit, which doubles the rows. It
         # also deletes the manifests after a conflict, which can be with our own lost reply.
         self._change_in_catalog(table._do_commit, tuple(updates), conditions)
         self._use(table)
-        self._was_refused = False
+        self._connection.note_success()
 
     def explain(self, error: Exception) -> KitError:
         """Tell outages from refusals. A refusal passes too if there are new credentials."""
-        text = redacted(f"{type(error).__name__}: {error}")
-        reason = " ".join(text.split())[:600]
-        is_outage = isinstance(error, _OUTAGES) or bool(_OUTAGE_NAMES.search(type(error).__name__))
-        is_token = isinstance(error, _TOKEN_REFUSED)
-        outage = None
-        if _MISSING.search(reason):
-            outage = Outage.MISSING
-        elif _PASSWORD_REFUSED.search(reason):
-            outage = Outage.LOGIN
-        elif is_token or _LOGIN_REFUSED.search(text):
-            is_outage = self._renews_login(is_token=is_token)
-            outage = None if is_outage else Outage.LOGIN
-        elif _BUSY.search(f"{text} {error.__cause__}"):
-            is_outage = True
-        if is_outage and outage is None and not isinstance(error, FileNotFoundError):
-            return TableUnavailable(table=self._name, reason=reason)
-        remedy = "Check the catalog's settings, the table's files, and the permissions on both."
-        if isinstance(error, FileNotFoundError):
-            remedy = (
-                "Restore the file. If the table is gone for good, drop it from the catalog too."
-            )
-        elif "No default path is set" in reason:
-            remedy = 'Add a "warehouse" to the catalog\'s properties, or create the table yourself.'
-        return TableUnsuitable(table=self._name, reason=reason, remedy=remedy).may_be(outage)
+        failure = self._connection.explain(error, self._table)
+        if failure.is_transient:
+            return TableUnavailable(table=self._name, reason=failure.reason)
+        refusal = TableUnsuitable(table=self._name, reason=failure.reason, remedy=failure.remedy)
+        return refusal.may_be(failure.outage)
 
     def close(self) -> None:
         """Close the catalog, unless it is the user's."""
-        catalog, self._catalog = self._catalog, None
-        if catalog is not None and self._owns_catalog:
-            with suppress(Exception):
-                catalog.close()
+        self._connection.close()
 
 
 class _Unchanged(update.AssertTableUUID):
@@ -626,10 +531,6 @@ class _Unchanged(update.AssertTableUUID):
         for name in ("refs", "properties", "format_version", "location"):
             if getattr(base_metadata, name) != getattr(self._seen, name):
                 raise exceptions.CommitFailedException(f"Another writer changed the table's {name}")
-
-
-def _load_table(catalog: Catalog, name: str | tuple[str, ...]) -> pyiceberg.table.Table:
-    return ask_catalog(catalog.properties, partial(catalog.load_table, name))
 
 
 def _create_table(catalog: Catalog, name: str, properties: dict[str, str]) -> pyiceberg.table.Table:

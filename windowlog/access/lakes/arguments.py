@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from os import PathLike
 from typing import TYPE_CHECKING, Any
 
 from windowlog.access.urls import refuse_unusable_url, shown_place
 from windowlog.errors import BadArgument
-from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import session_setting
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog
@@ -36,20 +34,6 @@ def text_properties(argument: str, given: object) -> dict[str, str]:
         allowed = "Pass a dict that maps names to text, numbers, True or False"
         raise BadArgument(argument=argument, value=type(given), allowed=allowed)
     return {str(k): str(v).lower() if isinstance(v, bool) else str(v) for k, v in items}
-
-
-def qualified(spark: Any, parts: Sequence[str]) -> str:
-    """Return a table's full name as SQL, so that it means the same after the user's next USE."""
-    if len(parts) == 1:
-        space = spark.catalog.currentDatabase()
-        parts = [*(name_parts(space, space) if space else ()), *parts]
-    elif len(parts) > 2 or parts[0].lower() == "delta" or _is_catalog(spark, parts[0]):
-        return ".".join(map(quoted, parts))
-    return ".".join(map(quoted, [spark.catalog.currentCatalog(), *parts]))
-
-
-def _is_catalog(spark: Any, name: str) -> bool:
-    return bool(session_setting(spark, f"spark.sql.catalog.{name}"))
 
 
 def check_iceberg_name(table: object) -> None:
