@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -11,6 +12,15 @@ from windowlog.access.lakes.arguments import name_parts
 from windowlog.spark.casts import quoted
 from windowlog.spark.sessions import session_setting
 
+# What Spark's errors say of a missing table, and of a catalog that does not answer.
+NO_TABLE = re.compile(
+    "TABLE_OR_VIEW_NOT_FOUND|NoSuchTableException|DELTA_MISSING_DELTA_TABLE"
+    "|PATH_DOES_NOT_EXIST|PATH_NOT_FOUND|DELTA_TABLE_NOT_FOUND"
+)
+CATALOG_AWAY = re.compile(
+    "ServiceUnavailableException|ServiceFailureException|UncheckedSQLException"
+    "|ConnectException|SocketTimeoutException|SocketException|UnknownHostException"
+)
 START_SESSION = (
     "Start a session with the format's jars first. For the kit's commands, start it in the"
     " module that defines the pipeline."

@@ -40,6 +40,7 @@ from windowlog.spark.versions import (
     to_arrow,
     to_nullable,
 )
+from windowlog.spark_catalogs import CATALOG_AWAY, NO_TABLE
 from windowlog.wiring import Held
 
 # Spark's and the formats' conditions for a row that breaks a rule of the table.
@@ -52,12 +53,7 @@ _BROKEN_RULE = re.compile(
 _PASSING = re.compile(
     r"DELTA_CONCURRENT|DELTA_(METADATA|PROTOCOL)_CHANGED|DELTA_MAX_COMMIT_RETRIES|Concurrent\w+Exc"
     r"|MetadataChangedException|CommitFailedException|CommitStateUnknownException"
-    r"|ServiceUnavailableException|ServiceFailureException|UncheckedSQLException"
-    r"|ConnectException|SocketTimeoutException|SocketException|UnknownHostException"
-)
-_MISSING = re.compile(
-    "TABLE_OR_VIEW_NOT_FOUND|NoSuchTableException|DELTA_MISSING_DELTA_TABLE"
-    "|PATH_DOES_NOT_EXIST|PATH_NOT_FOUND|DELTA_TABLE_NOT_FOUND"
+    f"|{CATALOG_AWAY.pattern}"
 )
 _REASON_CHARS_MAX = 600
 
@@ -123,7 +119,7 @@ class SparkTable(Table):
         try:
             return self._spark.table(name).schema is not None
         except Exception as error:
-            if _MISSING.search(str(error)):
+            if NO_TABLE.search(str(error)):
                 return False
             raise
 
@@ -331,7 +327,7 @@ class SparkTable(Table):
         if _PASSING.search(str(error)):
             return TableUnavailable(table=self._where, reason=reason)
         remedy = "Check that this session has the format's jars, and may write the table."
-        if _MISSING.search(text):
+        if NO_TABLE.search(text):
             reason = "the Spark session finds no such table"
             remedy = "Check its name and the session's catalogs."
         elif "DELTA_UNSUPPORTED_ALTER_TABLE_CHANGE_COL" in text:

@@ -11,9 +11,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pyarrow
+import pyarrow.compute as compute
 from pyarrow import types
 
 from windowlog.rows.conversion import as_list, convert, shape_of
+
+PARQUET_ID = b"PARQUET:field_id"
+_UUID_BYTES = pyarrow.binary(16)
+_UUID_GROUPS = ((0, 8), (8, 12), (12, 16), (16, 20), (20, 32))
 
 
 class UnreadableError(Exception):
@@ -22,7 +27,7 @@ class UnreadableError(Exception):
 
 def id_of(column: pyarrow.Field) -> int | None:
     """Return the field id that Parquet or pyiceberg has given a field."""
-    text = (column.metadata or {}).get(b"PARQUET:field_id")
+    text = (column.metadata or {}).get(PARQUET_ID)
     return None if text is None else int(text)
 
 
@@ -125,13 +130,34 @@ def _leaf(values: pyarrow.Array, kind: pyarrow.DataType) -> pyarrow.Array:
     if types.is_timestamp(values.type) and types.is_timestamp(kind):
         # The table alone says whether the numbers are in UTC. INT96 has no such flag.
         return values.cast(pyarrow.timestamp(values.type.unit, kind.tz))
+    if types.is_date(values.type) and types.is_timestamp(kind):
+        return values.cast(kind)
+    if types.is_string(kind):
+        return _as_text(values)
     is_uuid = isinstance(kind, pyarrow.BaseExtensionType) and values.type == kind.storage_type
     return values.cast(kind) if is_uuid else values
+
+
+def _as_text(values: pyarrow.Array) -> pyarrow.Array:
+    """Spell out times of day and UUIDs, which Spark has no types for. Other values stay."""
+    if types.is_time(values.type):
+        return values.cast("time64[us]").cast("string")
+    stored = values.storage if isinstance(values, pyarrow.ExtensionArray) else values
+    if stored.type != _UUID_BYTES or not len(stored):
+        return stored
+    content = stored.buffers()[1].slice(16 * stored.offset, 16 * len(stored))
+    buffer = pyarrow.py_buffer(content.hex().lower())
+    digits = pyarrow.Array.from_buffers(pyarrow.binary(32), len(stored), [None, buffer])
+    groups = (compute.binary_slice(digits.cast("binary"), *ends) for ends in _UUID_GROUPS)
+    texts = compute.binary_join_element_wise(*groups, b"-").cast("string")
+    return compute.if_else(stored.is_valid(), texts, None)
 
 
 def _repeated(value: Any, kind: pyarrow.DataType, count: int) -> pyarrow.Array:
     if value is None:
         return pyarrow.nulls(count)
+    if isinstance(value, pyarrow.Scalar):
+        return _leaf(pyarrow.repeat(value, count), kind)
     if isinstance(kind, pyarrow.BaseExtensionType):
         return _repeated(getattr(value, "bytes", value), kind.storage_type, count).cast(kind)
     return pyarrow.repeat(pyarrow.scalar(value, kind), count)

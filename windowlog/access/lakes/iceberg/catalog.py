@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from pyiceberg.catalog import Catalog, load_catalog
 from pyiceberg.catalog.rest import RestCatalog
+from pyiceberg.exceptions import NoSuchNamespaceError
 from pyiceberg.utils.config import Config
 from sqlalchemy import Engine, event
 
@@ -61,15 +62,18 @@ _SQLITE = "sqlite:///"
 _YEAR_2100_MS = "4102444800000"
 
 
-def open_catalog(settings: Mapping[str, str]) -> Catalog:
-    """Load the catalog `settings["name"]`. Other settings override pyiceberg's configuration."""
+def open_catalog(settings: Mapping[str, str], *, creates: bool = True) -> Catalog:
+    """Load the catalog `settings["name"]`. Other settings override pyiceberg's configuration.
+
+    Without `creates`, nothing is written, and a missing SQLite file raises NoSuchNamespaceError.
+    """
     config, given = Config(), dict(settings)
     name = given.pop("name", None) or config.get_default_catalog_name()
     known: dict[str, Any] = {**(config.get_catalog_config(name) or {}), **given}
     # A REST catalog knows the warehouse by a name of its own, and hands out credentials itself.
     if known.get("type") != "rest" and not str(known.get("uri")).startswith("http"):
         warehouse = str(known.get("warehouse", ""))
-        known |= _for_warehouse(warehouse, known)
+        known |= storage_settings(warehouse, known)
         # Where adlfs is installed, pyiceberg prefers it for Azure.
         if not (re.match("abfs|wasb|az:|$", warehouse) and find_spec("adlfs")):
             known.setdefault("py-io-impl", ARROW_IO)
@@ -77,7 +81,21 @@ def open_catalog(settings: Mapping[str, str]) -> Catalog:
         known["uri"] = _SQLITE + expand_path(uri.removeprefix(_SQLITE), once_literal=(HOME,))
     is_rest = known.get("type", "rest") == "rest" and uri.startswith("http")
     load = _RestCatalog if is_rest and "py-catalog-impl" not in known else load_catalog
+    if not creates:
+        _forbid_creation(known)
     return ask_catalog(known, partial(load, name, **known))
+
+
+def _forbid_creation(settings: dict[str, Any]) -> None:
+    settings.setdefault("init_catalog_tables", "false")
+    uri = str(settings.get("uri"))
+    is_file = uri.startswith(_SQLITE) and not uri.startswith(f"{_SQLITE}file:")
+    if is_file and not os.path.exists(_sqlite_path(uri)):
+        raise NoSuchNamespaceError(f"The catalog {_sqlite_path(uri)} does not exist")
+
+
+def _sqlite_path(uri: str) -> str:
+    return os.path.abspath(uri.partition(":///")[2].partition("?")[0])
 
 
 def ask_catalog(properties: Mapping[str, Any], request: Callable[[], _Answer]) -> _Answer:
@@ -86,9 +104,8 @@ def ask_catalog(properties: Mapping[str, Any], request: Callable[[], _Answer]) -
     if not uri.startswith("sqlite"):
         return watch_server("the Iceberg catalog", properties).call(request)
     # SQLite would create a missing file, and a database in memory belongs to its thread.
-    path = os.path.abspath(uri.partition(":///")[2].partition("?")[0])
     check_folders()
-    remember_folder(path)
+    remember_folder(_sqlite_path(uri))
     return request()
 
 
@@ -118,7 +135,8 @@ def _roll_back(connection: Any, _: object) -> None:
         connection.rollback()
 
 
-def _for_warehouse(warehouse: str, known: Mapping[str, object]) -> dict[str, str]:
+def storage_settings(warehouse: str, known: Mapping[str, object]) -> dict[str, str]:
+    """Return the settings that pyiceberg needs for a location, besides the `known` ones."""
     if warehouse and not re.match(r"[\w+.-]+:", warehouse):
         # Metadata has the full path of each file, which a relative one would leave to the reader.
         return {"warehouse": os.path.abspath(expand_path(warehouse))}

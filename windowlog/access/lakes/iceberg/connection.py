@@ -42,7 +42,7 @@ _OUTAGE_NAMES = re.compile("OperationalError|InterfaceError|TTransport|Connectio
 _BUSY = re.compile(r"RESTError (408|429)|TooManyRequests|Too Many Requests")
 _MISSING = re.compile(
     "NO_SUCH_BUCKET|unable to open database|database .* does not exist|Unknown database"
-    "|ReadOnlySqlTransaction"
+    "|ReadOnlySqlTransaction|The catalog .* does not exist|no such table|UndefinedTable"
 )
 _PASSWORD_REFUSED = re.compile("authentication failed|Access denied for user")
 _LOGIN_REFUSED = re.compile(
