@@ -33,6 +33,8 @@ CHUNK_BYTES = 2**23
 ONE_TASK_BYTES = 2**18
 # From here on, a local Spark reads Parquet in under half the time that it needs for Arrow.
 COPY_BYTES_MIN = 2**21
+# Spark does not broadcast this much, and counts to an eighth of it within a second.
+_ESTIMATE_BYTES_MAX = 2**30
 _LOCAL_RELATION_BYTES = "spark.sql.execution.arrow.localRelationThreshold"
 # Without it, one pipeline's thread could restore the value that another has only just set.
 _setting_lock = threading.Lock()
@@ -128,6 +130,17 @@ class Handover:
     def clear(self) -> None:
         """Forget the rows."""
         self._made = None
+
+
+def number_readers(spark: SparkSession, count: int, size_bytes: int) -> DataFrame:
+    """Return a partition with the number of each reader.
+
+    Spark derives the table's size from this frame's, and ignores filters when it does. With a
+    range of only `count` numbers, a join would broadcast a table of any size.
+    """
+    step = 1 + min(size_bytes, _ESTIMATE_BYTES_MAX) // (8 * count)
+    numbers = spark.range(0, count * step, numPartitions=count)
+    return numbers.where(f"id % {step} = 0").selectExpr(f"id div {step} AS reader")
 
 
 def split_evenly(pieces: Sequence[_Range], count: int) -> list[list[_Range]]:

@@ -14,7 +14,7 @@ import pyarrow
 
 from connectors.table.in_tasks import reading
 from connectors.table.meaning.base import Conversion
-from connectors.tasks import as_dataframe
+from connectors.tasks import as_dataframe, number_readers
 from windowlog.access.urls import redacted
 from windowlog.rows.spill import Spill
 from windowlog.rows.unfit import joined
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
 
 _TASK_REASON = re.compile(rf"(?:{reading.FAILED}|(?:ModuleNotFound|Import)Error: )(.+)")
 _REASON_LETTERS = 300
-# Spark does not broadcast this much, and counts to an eighth of it within a second.
-_ESTIMATE_BYTES_MAX = 2**30
 
 
 class TasksFailed(Exception):
@@ -76,7 +74,7 @@ def store_rows(spark: SparkSession, job: reading.Job, size_bytes: int) -> Stored
     read = shipped(partial(reading.read_ranges, job))
     partitions = max(count_slots(spark), count_tasks(spark, size_bytes))
     with explaining_task_errors():
-        numbers = _number_readers(spark, len(job.selects), size_bytes)
+        numbers = number_readers(spark, len(job.selects), size_bytes)
         dealt = map_in_arrow(numbers, read, reading.PIECES).repartition(partitions)
         pieces = stored_on_executors(dealt)
         sums = pieces.groupBy("reader", "attempt", "kind").sum("row_count")
@@ -89,17 +87,6 @@ def store_rows(spark: SparkSession, job: reading.Job, size_bytes: int) -> Stored
         special=special,
         num_rows=add_up(counts, len(job.selects), len(special)),
     )
-
-
-def _number_readers(spark: SparkSession, count: int, size_bytes: int) -> DataFrame:
-    """Return a partition with the number of each reader.
-
-    Spark derives the table's size from this frame's, and ignores filters when it does. With a
-    range of only `count` numbers, a join would broadcast a table of any size.
-    """
-    step = 1 + min(size_bytes, _ESTIMATE_BYTES_MAX) // (8 * count)
-    numbers = spark.range(0, count * step, numPartitions=count)
-    return numbers.where(f"id % {step} = 0").selectExpr(f"id div {step} AS reader")
 
 
 def _collect_special(pieces: DataFrame) -> pyarrow.Table:
