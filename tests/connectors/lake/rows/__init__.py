@@ -1,0 +1,1 @@
+"""Tests of how the pieces of a window become its frame."""
