@@ -31,7 +31,7 @@ from connectors.lake.rows.steps import (
 from connectors.lake.table import Piece
 from connectors.tasks import number_readers, split_evenly
 from windowlog.redaction import redacted
-from windowlog.rows.conversion import cast_table
+from windowlog.rows.conversion import cast_table, inner_types, with_inner
 from windowlog.rows.pieces import gathered
 from windowlog.rows.spill import Spill
 from windowlog.spark.batches import collected
@@ -112,10 +112,9 @@ class TaskRead:
 
     def frame(self) -> DataFrame:
         """Return the window's lazy frame."""
-        from pyspark.sql.pandas.types import to_arrow_schema
-
-        columns = spark_schema(frame_schema(self._window))
-        in_spark = to_arrow_schema(columns)
+        schema = frame_schema(self._window)
+        columns = spark_schema(schema)
+        in_spark = pyarrow.schema((field.name, _type_in_spark(field.type)) for field in schema)
         frames: list[DataFrame] = []
         if self._direct:
             read = partial(_read_directly, self._window, in_spark)
@@ -154,6 +153,15 @@ class TaskRead:
         pack = partial(_read_into_packets, self._window, bucket_count)
         packets = self._share_out(self._compared, pack, _PACKETS)
         return packets.repartition(min(task_count, bucket_count), "bucket")
+
+
+def _type_in_spark(kind: pyarrow.DataType) -> pyarrow.DataType:
+    """Unlike `createDataFrame`, `mapInArrow` converts nothing."""
+    if pyarrow.types.is_fixed_size_binary(kind):
+        return pyarrow.binary()
+    if pyarrow.types.is_timestamp(kind):
+        return pyarrow.timestamp("us", kind.tz)
+    return with_inner(kind, [_type_in_spark(inner) for inner in inner_types(kind).values()])
 
 
 # ----------------------------------------------------------------------------
