@@ -15,7 +15,7 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from typing import IO, Any, TypeVar
+from typing import IO, Any
 
 import pyarrow
 import pyarrow.compute as compute
@@ -24,8 +24,8 @@ from pyarrow.parquet import ParquetWriter
 
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.text_lengths import fit_lengths
-from windowlog.access.buckets.in_tasks import open_store, reason_of
 from windowlog.access.folders import check_folders
+from windowlog.access.lakes.delta import TaskBucket
 from windowlog.rows import parquet, spill
 
 # Delta's own defaults for statistics. They are repeated for every file in each checkpoint.
@@ -35,7 +35,6 @@ _INDEXED_CHARS = 32
 _DICTIONARY_BYTES = 2**16
 _FOLDER_CHARS_MAX = 100
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
-_Answer = TypeVar("_Answer")
 
 
 def can_partition(kind: pyarrow.DataType) -> bool:
@@ -51,26 +50,6 @@ def partition_texts(values: pyarrow.ChunkedArray) -> pyarrow.ChunkedArray:
     if types.is_timestamp(values.type) and values.type.tz:
         return compute.replace_substring(values.cast("string"), " ", "T")
     return values.cast("string")
-
-
-class TaskBucket:
-    """Stands in for an `ObjectPlace`, which cannot be sent to tasks."""
-
-    def __init__(self, key: str, login: Mapping[str, Any], *, retries: int = 3) -> None:
-        self.key = key
-        self._login = login
-        self._retries = retries
-        self._store: Any = None
-
-    def request(self, _doing: str, call: Callable[[Any], _Answer]) -> _Answer:
-        """Return `call(store)`, or raise an OSError without secrets."""
-        from obstore.exceptions import BaseError
-
-        try:
-            self._store = self._store or open_store(self._login, retries=self._retries)
-            return call(self._store)
-        except (BaseError, OSError) as error:
-            raise OSError(reason_of(error, self._login)) from None
 
 
 @dataclass(frozen=True)

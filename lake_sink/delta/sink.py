@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
@@ -25,11 +24,7 @@ from lake_sink.table import Table, identity_partitions
 from lake_sink.upkeep import UpkeepOptions
 from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
 from windowlog.access.lakes.arguments import name_parts, text_properties
-from windowlog.access.local_paths import (
-    check_local_path,
-    expand_table_path,
-)
-from windowlog.access.urls import naming_argument, shown_place, url_error
+from windowlog.access.lakes.delta import table_location
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, Storage, WritesFiles
 from windowlog.errors import BadArgument
@@ -124,7 +119,7 @@ class DeltaSink(LakeSink, WritesFiles):
         self._parts = () if table is None else name_parts(table, "main.shop.orders")
         if table is not None:
             refuse_for_named_table(properties=properties, storage_options=storage_options)
-        self._url = table or _location(path, storage_options)
+        self._url = table or table_location(path, storage_options)
         name = f"Delta table {(self._parts or [self._url])[-1].rpartition('/')[2]}"
         checked = Mode.from_arguments(
             "DeltaSink",
@@ -199,27 +194,3 @@ class DeltaSink(LakeSink, WritesFiles):
                 spark.sql(f"DESCRIBE HISTORY {name} LIMIT 1").collect()
                 return DeltaInSpark(context, self._mode, SparkPlace(spark, name, self._where))
         return None
-
-
-def _location(path: object, storage_options: Mapping[str, object] | None) -> str:
-    """Return an absolute path, or a URL in its standard spelling."""
-    text = os.fspath(path) if isinstance(path, os.PathLike) else path
-    if isinstance(text, str):
-        text = expand_table_path(text)
-    if isinstance(text, str) and re.search("%[0-9A-Fa-f]{2}", text):
-        allowed = "deltalake cannot open a path with percent-encoding. Write the characters plainly"
-        raise BadArgument(argument="path", value=shown_place(text), allowed=allowed)
-    if isinstance(text, str) and re.search(r"[\\\[\]|]", text):
-        allowed = "deltalake cannot open a path with \\, [, ] or |. Choose another name"
-        raise BadArgument(argument="path", value=shown_place(text), allowed=allowed)
-    if isinstance(text, str) and is_object_url(text):
-        with naming_argument(url="path"):
-            return ObjectPlace(text, storage_options).url
-    allowed = "Pass a local folder, s3://BUCKET/FOLDER, gs://BUCKET/FOLDER or abfss://…"
-    if not isinstance(text, str) or re.match(r"[A-Za-z][\w+.-]+:/", text):
-        raise url_error("path", path, allowed)
-    text = check_local_path("path", text, allowed)
-    if storage_options:
-        allowed = "A local folder needs no storage_options. Remove them, or pass a URL"
-        raise BadArgument(argument="path", value=text, allowed=allowed)
-    return os.path.abspath(text)

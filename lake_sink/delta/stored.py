@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import io
 import json
 import os
 import re
@@ -20,10 +19,11 @@ from deltalake import DeltaTable
 from pyarrow import types
 from pyarrow.parquet import ParquetFile
 
-from lake_sink.delta.files import TaskBucket, partition_texts
+from lake_sink.delta.files import partition_texts
 from lake_sink.rows.merge import DataFiles
 from lake_sink.rows.text_lengths import is_padded
 from windowlog.access.buckets.object_store import ObjectPlace
+from windowlog.access.lakes.delta import ObjectStream, TaskBucket
 from windowlog.access.lakes.fields import ByName, UnreadableError
 from windowlog.rows import parquet
 
@@ -204,7 +204,7 @@ class FileReader:
         path = unquote(file.path)
         if self._bucket is None:
             return pyarrow.OSFile(os.path.join(self._url, path))
-        return _InBucket(self._bucket, f"{self._bucket.key}/{path}".lstrip("/"), file.size)
+        return ObjectStream(self._bucket, f"{self._bucket.key}/{path}".lstrip("/"), file.size)
 
     @contextmanager
     def opened(self, file: StoredFile) -> Iterator[ParquetFile]:
@@ -245,30 +245,6 @@ def _rows(
             text = pyarrow.scalar(file.partition[field.name] or None, "string")
             rows = rows.append_column(field, pyarrow.repeat(text.cast(field.type), len(rows)))
         yield by_name.table(rows, columns)
-
-
-class _InBucket(io.RawIOBase):
-    """Reads ranges of an object, under the bucket's retries and with its errors."""
-
-    def __init__(self, bucket: ObjectPlace | TaskBucket, key: str, size: int) -> None:
-        self._bucket, self._key, self._size = bucket, key, size
-        self._at = 0
-
-    def readable(self) -> bool:
-        return True
-
-    def seek(self, offset: int, whence: int = 0) -> int:
-        self._at = offset + (0, self._at, self._size)[whence]
-        return self._at
-
-    def read(self, size: int = -1) -> bytes:
-        key, start = self._key, self._at
-        self._at = end = self._size if size < 0 else min(self._size, start + size)
-        if start >= end:
-            return b""
-        return self._bucket.request(
-            f"reading {key}", lambda store: bytes(store.get_range(key, start=start, end=end))
-        )
 
 
 class StoredRows(DataFiles):

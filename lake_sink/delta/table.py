@@ -34,7 +34,7 @@ from lake_sink.delta import merge as delta_merge
 from lake_sink.delta import stored as delta_stored
 from lake_sink.delta.cleaner import DeltaCleaner
 from lake_sink.delta.features import columns_in, expressions, missing_features
-from lake_sink.delta.files import DeltaFiles, TaskBucket, can_partition, check_partition_values
+from lake_sink.delta.files import DeltaFiles, can_partition, check_partition_values
 from lake_sink.delta.history import describe_commit
 from lake_sink.delta.ledger import DeltaLedger, after_restores, entry_in, is_taken_over
 from lake_sink.delta.partitions import find_partition_problems
@@ -68,6 +68,7 @@ from lake_sink.tasks import FileAccess, FileWriter
 from windowlog.access.buckets.in_tasks import reason_of, try_listing
 from windowlog.access.buckets.object_store import ObjectPlace
 from windowlog.access.folders import check_folders, forget_folder, remember_folder
+from windowlog.access.lakes.delta import TaskBucket
 from windowlog.contracts import ExecutorNeeds, SinkContext, Storage
 from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
 from windowlog.rows import parquet
