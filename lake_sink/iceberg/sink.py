@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -27,10 +26,10 @@ from windowlog.access.buckets.object_store import PATIENCE_S
 from windowlog.access.lakes.arguments import (
     check_iceberg_name,
     checked_catalog,
+    default_folder,
     name_parts,
     text_properties,
 )
-from windowlog.access.local_paths import expand_table_path
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, WritesFiles
 from windowlog.errors import BadArgument, SinkNotPicklable
@@ -177,13 +176,8 @@ class IcebergSink(LakeSink, WritesFiles):
 
         Only the catalog knows other locations, and it must not be contacted before `open`.
         """
-        settings = self._catalog if isinstance(self._catalog, dict) else {}
-        warehouse = expand_table_path(settings.get("warehouse", ""))
-        # For a REST catalog, the warehouse is only a name.
-        if not warehouse or ":" in warehouse or settings.get("uri", "http").startswith("http"):
+        if (folder := default_folder(self._catalog, self._table)) is None:
             return ()
-        root = os.path.abspath(warehouse)
-        folder = os.path.join(root, *self._table.rsplit(".", 1))
         return f"{folder}/data/00000.parquet", f"{folder}/metadata/00000.metadata.json"
 
     def _open_table(self, context: SinkContext) -> Table:

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping
 from os import PathLike
 from typing import TYPE_CHECKING, Any
 
+from windowlog.access.local_paths import expand_table_path
 from windowlog.access.urls import refuse_unusable_url, shown_place
 from windowlog.errors import BadArgument
 
@@ -57,3 +59,13 @@ def checked_catalog(catalog: Any) -> dict[str, str] | Catalog:
         return loaded
     allowed = 'Pass a dict such as {"uri": …, "warehouse": …}, a name, or a catalog of pyiceberg'
     raise BadArgument(argument="catalog", value=shown_place(catalog), allowed=allowed)
+
+
+def default_folder(catalog: object, table: str) -> str | None:
+    """Return where a checked catalog puts an Iceberg table, if its warehouse is a local folder."""
+    settings = catalog if isinstance(catalog, dict) else {}
+    warehouse = expand_table_path(settings.get("warehouse", ""))
+    # For a REST catalog, the warehouse is only a name.
+    if not warehouse or ":" in warehouse or settings.get("uri", "http").startswith("http"):
+        return None
+    return os.path.join(os.path.abspath(warehouse), *table.rsplit(".", 1))
