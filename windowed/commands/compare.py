@@ -95,7 +95,7 @@ def _mirrors(opened: Opened) -> Iterator[_Mirror]:
     positions = opened.facts.positions()
     origins: dict[str, tuple[str, str]] = {}
     for name, source in opened.parts.inputs.items():
-        if source.named_frames or source.frames_vary:
+        if source.named_frames or source.frames_vary or isinstance(source, FeedsMirror):
             open_input(opened, name)
             frames = source.named_frames
             if has_ability(source, FeedsMirror):
