@@ -26,6 +26,7 @@ class Layout:
         key: The names of the key's columns. Only changes have a key.
         named_key: The names that the key was given by. Its columns may have been renamed since.
         excluded: For each excluded column, the name by which it was excluded.
+        dropped: The names of the columns that were once read. A mirror may still have their values.
     """
 
     stored: pyarrow.Schema
@@ -33,6 +34,7 @@ class Layout:
     key: tuple[str, ...] = ()
     named_key: tuple[str, ...] = ()
     excluded: Mapping[str, str] = field(default_factory=dict)
+    dropped: tuple[str, ...] = ()
 
 
 # ----------------------------------------------------------------------------
@@ -75,7 +77,13 @@ def choose_layout(
         names = [_find_field("key", name, stored, head.columns).name for name in named_key]
         key = tuple(n if n in chosen.names else names_in_version.get(n, n) for n in names)
     _check_key(key, chosen)
-    return Layout(stored, chosen, key, named_key, excluded)
+    dropped = _name_dropped(before, chosen) if before else ()
+    return Layout(stored, chosen, key, named_key, excluded, dropped)
+
+
+def _name_dropped(before: Layout, chosen: pyarrow.Schema) -> tuple[str, ...]:
+    gone = set(before.chosen.names) - _match_columns(before.chosen, chosen).keys()
+    return tuple(sorted(gone.union(before.dropped)))
 
 
 def _find_field(argument: str, name: str, *schemas: pyarrow.Schema) -> pyarrow.Field:
@@ -145,10 +153,10 @@ def find_reason_to_copy(migration: Migration, before: Layout, after: Layout) -> 
         return f"column {name} has another type"
     older_names = _match_columns(after.chosen, before.stored)
     for name in migration.added:
-        if name in migration.dropped:
-            return f"column {name} was dropped and added again"
         if name in older_names or HAS_DEFAULT in (after.chosen.field(name).metadata or {}):
             return f"column {name} has values in rows that were read without it"
+        if name in after.dropped:
+            return f"column {name} was dropped and added again"
     return None
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, closing, contextmanager
 from dataclasses import replace
@@ -28,10 +29,12 @@ from windowlog.contracts import (
     Frame,
     FrameNews,
     HandsOverRows,
+    InfersColumns,
     Input,
     InputContext,
     Original,
     ReadsBatches,
+    ReadsFiles,
     RecordCounts,
     ReportsNews,
     RereadsData,
@@ -48,15 +51,21 @@ class LakeInput(
     Input,
     ReadsBatches,
     HandsOverRows,
+    InfersColumns,
+    ReadsFiles,
     ExplainsErrors,
     RereadsData,
     ReportsNews,
     FeedsMirror,
     UsesExecutors,
 ):
-    """Reads a table of any format. DeltaInput and IcebergInput describe the arguments."""
+    """Reads a table of any format. DeltaInput and IcebergInput describe the arguments.
 
-    def __init__(self, kind: str, table: Table, settings: Settings) -> None:
+    `folder` is where the table is, if that is known without asking a catalog.
+    """
+
+    def __init__(self, kind: str, table: Table, folder: str | None, settings: Settings) -> None:
+        self._folder = folder
         self._kind = kind if settings.scope == "new" else f"{kind}/{settings.scope}"
         self._table = table
         self._settings = settings
@@ -97,6 +106,22 @@ class LakeInput(
         """Identify the input by its table and its scope."""
         return InputIdentity(self._kind, self._table.place)
 
+    def reads(self, path: str) -> bool:
+        """Tell whether a file is in the table's folder, and not hidden from its clean-ups."""
+        if self._folder is None:
+            return False
+        prefix = f"{_resolved(self._folder)}/"
+        file = _resolved(path)
+        return file.startswith(prefix) and not file.startswith((f"{prefix}_", f"{prefix}."))
+
+    def folders(self) -> Sequence[str]:
+        """Name no folder, since a table may be made again, or lie among those of a sink."""
+        return ()
+
+    def recognised(self) -> tuple[int, int] | None:
+        """Return None, because each plan checks the table's id."""
+        return None
+
     def open(self, context: InputContext) -> None:
         """Begin a run. The table is contacted on first use."""
         self.close()
@@ -127,6 +152,8 @@ class LakeInput(
         """Plan the next files of a copy, or the next commits."""
         head = bounds.detail
         assert isinstance(head, Head)
+        if not head.columns.names:
+            return Plan((), after, bytes=0, records=0)
         planner = Planner(
             table=self._table,
             listing=self._listing,
@@ -146,6 +173,14 @@ class LakeInput(
         pieces = [piece for span in draft.spans for piece in self._listing.pieces(span)]
         self._last_planned = build_plan(start, draft, pieces)
         return self._last_planned
+
+    def knows_columns(self, plan: Plan) -> bool:
+        """Return False for a table that a sink has created, but not yet given any columns."""
+        return is_position(plan.end)
+
+    def guesses_type(self, plan: Plan, column: str) -> bool:
+        """Return False, because a table declares its types."""
+        return False
 
     def _is_idle(self, after: Json, head: Head) -> bool:
         if self._idle_between != (after, head):
@@ -362,6 +397,8 @@ class LakeInput(
         """Return the size of the unread files, and the age of their oldest commit."""
         head = bounds.detail
         assert isinstance(head, Head)
+        if not head.columns.names:
+            return None
         return self._lag.measure(self._read_position(after, head), head)
 
     def frames_at(self, position: Json) -> Sequence[str] | None:
@@ -381,3 +418,7 @@ class LakeInput(
         held = position_from_json(position) if is_position(position) else None
         with self._noticing_clean_up():
             yield find_original(self._table, self._settings, held)
+
+
+def _resolved(place: str) -> str:
+    return place if "://" in place else os.path.realpath(place)

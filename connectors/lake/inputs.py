@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from connectors.lake.core import LakeInput
 from connectors.lake.settings import Settings
 from windowlog.access.buckets.object_store import PATIENCE_S
+from windowlog.access.lakes.arguments import checked_catalog, default_folder
 from windowlog.arguments import known_arguments
 from windowlog.rows.modes import Columns
 
@@ -93,7 +94,8 @@ class DeltaInput(LakeInput):
             max_bytes_per_window=max_bytes_per_window,
             reader=reader,
         )
-        super().__init__("delta", DeltaTable(path, storage_options, patience_s, table), settings)
+        source = DeltaTable(path, storage_options, patience_s, table)
+        super().__init__("delta", source, None if table else source.place, settings)
 
 
 @known_arguments
@@ -172,4 +174,6 @@ class IcebergInput(LakeInput):
             max_bytes_per_window=max_bytes_per_window,
             reader=reader,
         )
-        super().__init__("iceberg", IcebergTable(catalog, table, patience_s), settings)
+        source = IcebergTable(catalog, table, patience_s)
+        folder = None if catalog is None else default_folder(checked_catalog(catalog), table)
+        super().__init__("iceberg", source, folder, settings)

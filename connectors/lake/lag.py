@@ -20,11 +20,11 @@ class LagMeter:
     def __init__(self, table: Table, listing: Listing) -> None:
         self._table = table
         self._listing = listing
-        self._after: Version | None = None
+        self._after: int | None = None
         self._commits: list[Commit] = []
 
     def measure(self, position: Position, head: Head) -> Lag | None:
-        """Return what lies between a position and the head, or None if the one is not before it."""
+        """Return what lies between a position and the head, or None if versions were lost."""
         try:
             if position.copy and position.copy.position is None:
                 return _add_up(list(self._listing.between(None, head.version)), head.version)
@@ -51,9 +51,10 @@ class LagMeter:
         return lag
 
     def _list_commits(self, after: Version, until: Version) -> None:
-        versions = [self._after, *(commit.version for commit in self._commits)]
-        self._commits = self._commits[versions.index(after) :] if after in versions else []
-        self._after = after
+        numbers = [self._after, *(commit.version.number for commit in self._commits)]
+        read_count = numbers.index(after.number) if after.number in numbers else len(numbers)
+        del self._commits[:read_count]
+        self._after = after.number
         last = self._commits[-1].version if self._commits else after
         if last != until:
             room = _COMMITS_MAX - len(self._commits)

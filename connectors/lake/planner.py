@@ -94,8 +94,7 @@ class Planner:
         draft = Draft(start.with_layout(layout), migration=migration)
         if migration is not None and layout.key:
             draft.reason_to_copy = find_reason_to_copy(migration, start.layout, layout)
-            moves_values = migration.renamed or migration.widened
-            if moves_values and not self._context.follows_migrations(self._context.name):
+            if migration.renamed and not self._context.follows_migrations(self._context.name):
                 draft.reason_to_copy = draft.reason_to_copy or describe_migration(migration)
         return draft
 

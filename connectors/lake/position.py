@@ -92,6 +92,7 @@ def position_to_json(position: Position) -> dict[str, Any]:
         "key": list(layout.key),
         "named_key": list(layout.named_key),
         "excluded": dict(layout.excluded),
+        "dropped": list(layout.dropped),
         "counter": position.counter,
         "copy": list(position.copy) if position.copy else None,
         "unfinished": list(position.unfinished) if position.unfinished else None,
@@ -114,6 +115,7 @@ def position_from_json(stored: Any) -> Position:
         key=tuple(stored["key"]),
         named_key=tuple(stored["named_key"]),
         excluded=stored["excluded"],
+        dropped=tuple(stored["dropped"]),
     )
     return Position(
         table_id=stored["table_id"],

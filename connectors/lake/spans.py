@@ -99,7 +99,7 @@ class Listing:
         is left for the read to report.
         """
         pieces = self.pieces(span)
-        if span.kind != "compare" and span.until == head.version:
+        if span.kind != "compare" and span.until.number == head.version.number:
             return
         if (missing := self._table.missing_file(pieces)) is None:
             return
