@@ -12,11 +12,8 @@ from typing import NamedTuple
 import pyarrow.compute
 from pyarrow import types
 
+from connectors.decoding.calendars import find_julian_limits
 from connectors.files.formats._typed import WrongColumns
-
-# In days from 1970: 1582-10-15, and 1900-01-01, before which Java's old zones have other offsets.
-GREGORIAN_DAY, _ZONES_DAY = -141_427, -25_567
-_UTC = ("UTC", "Etc/UTC", "GMT", "Z")
 
 
 class Julian(NamedTuple):
@@ -28,13 +25,7 @@ class Julian(NamedTuple):
     @classmethod
     def of_spark(cls, metadata: Mapping[str, str], *, has_int96: bool = False) -> Julian:
         """Read the notes that Spark leaves in Parquet and Avro files."""
-        notes = {key.removeprefix("org.apache.spark."): text for key, text in metadata.items()}
-        version = metadata.get("org.apache.spark.version", "9")
-        dates = version.startswith("2.") or "legacyDateTime" in notes
-        int96 = version.startswith(("2.", "3.0.")) or "legacyINT96" in notes
-        first = GREGORIAN_DAY if notes.get("timeZone") in _UTC else _ZONES_DAY
-        instants = int96 if has_int96 else dates
-        return cls(GREGORIAN_DAY if dates else None, first if instants else None)
+        return cls(*find_julian_limits(metadata, has_int96=has_int96))
 
     def check(self, name: str, values: pyarrow.Array) -> None:
         """Raise WrongColumns if a column has such a value at any depth."""

@@ -9,10 +9,11 @@ from typing import Any
 import pyarrow.orc
 
 from connectors.decoding.arrow_types import map_leaves
+from connectors.decoding.calendars import GREGORIAN_DAY
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._batches import BATCH_ROWS, DECODED_BYTES, limited, step_rows
 from connectors.files.formats._binary import BinaryFormat, StoredTable, retyped
-from connectors.files.formats._julian import GREGORIAN_DAY, Julian
+from connectors.files.formats._julian import Julian
 from connectors.files.formats._typed import SeekableFile, WrongColumns
 
 # The last field of the postscript. Only the postscript's length, one byte, follows it.
