@@ -29,6 +29,7 @@ ALLOWED = {
     "windowlog/spark/tasks.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.
     "lake_sink/delta/paths.py": 1,
+    "connectors/lake/delta/catalog.py": 1,
     "lake_sink/delta/sink.py": 1,
     "lake_sink/delta/spark.py": 2,
     "lake_sink/delta/spark_ledger.py": 3,

@@ -58,7 +58,8 @@ class TaskBucket:
             self._store = self._store or open_store(self._login, retries=self._retries)
             return call(self._store)
         except (BaseError, OSError) as error:
-            raise OSError(reason_of(error, self._login)) from None
+            kind = FileNotFoundError if isinstance(error, FileNotFoundError) else ConnectionError
+            raise kind(reason_of(error, self._login)) from None
 
 
 class ObjectStream(io.RawIOBase):
