@@ -8,7 +8,7 @@ from typing import Any
 import pyarrow
 from pyiceberg import types
 from pyiceberg.io.pyarrow import schema_to_pyarrow
-from pyiceberg.schema import index_by_id
+from pyiceberg.schema import Schema, index_by_id
 from pyiceberg.table.metadata import TableMetadata
 
 from connectors.decoding.arrow_types import spark_type
@@ -31,8 +31,11 @@ class Columns:
 
     def schema(self, schema_id: int | None = None) -> pyarrow.Schema:
         """Return a schema's columns, or the current ones. Old snapshots name no schema."""
-        schema = self._current if schema_id is None else self._schemas.get(schema_id, self._current)
-        return pyarrow.schema(map(self._arrow_field, schema.fields))
+        return pyarrow.schema(map(self._arrow_field, self._find_schema(schema_id).fields))
+
+    def field_ids(self, schema_id: int | None = None) -> set[int]:
+        """Return the ids of a schema's fields at any depth."""
+        return self._find_schema(schema_id).field_ids
 
     def key(self) -> tuple[str, ...]:
         """Return the identifier fields, unless one of them is inside a struct."""
@@ -67,6 +70,9 @@ class Columns:
                 raise UnreadableError(f"an equality delete compares the unknown field {number}")
             columns.append(found.with_name(str(number)))
         return pyarrow.schema(columns)
+
+    def _find_schema(self, schema_id: int | None) -> Schema:
+        return self._current if schema_id is None else self._schemas.get(schema_id, self._current)
 
     def _scalar(self, number: int, value: Any) -> pyarrow.Scalar:
         kind = self._fields[number].field_type

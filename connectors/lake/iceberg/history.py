@@ -170,14 +170,13 @@ class History:
     def _describe(self, link: Link) -> Commit:
         """Describe a snapshot. Its manifests are read only if its summary does not say enough."""
         snapshot = link.snapshot
-        keeps_columns = link.parent is not None and link.parent.schema_id == snapshot.schema_id
         commit = Commit(
             version=_version(snapshot),
             kind="append" if _is_append(snapshot) else "change",
             operation=_operation(snapshot),
             size_bytes=_total(snapshot, "added-files-size", "removed-files-size"),
             row_count=_total(snapshot, "added-records", "deleted-records"),
-            columns=None if keeps_columns else self._written_columns(snapshot),
+            columns=None if self._keeps_columns(link) else self._written_columns(snapshot),
         )
         if not commit.size_bytes or link.parent is None or commit.operation == "replace":
             files = [change.file for change in self._changes(link)]
@@ -192,6 +191,16 @@ class History:
             return commit
         row_count = (commit.row_count or 0) + deleted
         return replace(commit, row_count=row_count, is_partial=self._may_be_partial(link))
+
+    def _keeps_columns(self, link: Link) -> bool:
+        """A writer that has missed a new column names an older schema, but drops nothing."""
+        if link.parent is None or link.snapshot.schema_id is None:
+            return False
+        if link.parent.schema_id == link.snapshot.schema_id:
+            return True
+        ids = self._columns.field_ids
+        lacking = ids(link.parent.schema_id) - ids(link.snapshot.schema_id)
+        return not lacking.isdisjoint(ids())
 
     def _may_be_partial(self, link: Link) -> bool:
         """An overwrite by pyiceberg is a delete and then an append, in one metadata file."""

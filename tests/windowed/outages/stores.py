@@ -4,6 +4,8 @@ from contextlib import ExitStack
 from functools import partial
 from urllib.parse import urlsplit
 
+import pyarrow
+
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from tests.lake_sink.rest_catalog import rest_catalog
 from tests.windowlog.storage.hdfs_world import ask
@@ -78,24 +80,30 @@ def _write_iceberg(world, lake, uri):
     world.stored = partial(_ids_in, lake)
 
 
-def _iceberg_files(world):
+def _read_iceberg(world, lake, uri):
+    lake.create(pyarrow.schema({"id": "int64"}))
+    world.source = f"connectors.IcebergInput({lake.settings | {'uri': uri}!r}, table={lake.name!r})"
+    world.send = lambda ids: lake.append({"id": ids})
+
+
+def _iceberg_files(world, use=_write_iceberg):
     server, url = _bucket(world)
     login = {
         f"s3.{name.replace('_', '-')}": value for name, value in server.storage_options.items()
     }
     lake = IcebergLake(world.folder, url, **login)
-    _write_iceberg(world, lake, lake.settings["uri"])
+    use(world, lake, lake.settings["uri"])
 
 
-def _iceberg_catalog(world, uri):
+def _iceberg_catalog(world, uri, use=_write_iceberg):
     lake = IcebergLake(world.folder)
     lake.settings["uri"] = uri
-    _write_iceberg(world, lake, _through_proxy(world, uri))
+    use(world, lake, _through_proxy(world, uri))
 
 
-def _sql_catalog(world):
+def _sql_catalog(world, use=_write_iceberg):
     address = world.fixture("postgresql_url").partition("://")[2]
-    _iceberg_catalog(world, f"postgresql+psycopg://{address}")
+    _iceberg_catalog(world, f"postgresql+psycopg://{address}", use)
 
 
 def _rest_catalog(world):
@@ -112,6 +120,8 @@ ROWS = {
     "s3-iceberg": _iceberg_files,
     "postgresql-iceberg": _sql_catalog,
     "rest-iceberg": _rest_catalog,
+    "s3-iceberg-input": partial(_iceberg_files, use=_read_iceberg),
+    "postgresql-iceberg-input": partial(_sql_catalog, use=_read_iceberg),
     "hdfs-input": _hdfs_input,
     "hdfs-log": _hdfs_log,
 }
