@@ -218,10 +218,12 @@ class DeltaTable(Table):
 
 
 def _kind_of(commit: CommitFile, effect: Effect) -> Literal["none", "append", "change", "restore"]:
-    if not effect.added and not effect.removed:
-        return "none"
-    if commit.operation == RESTORE:
+    has_files = bool(effect.added or effect.removed)
+    # Restoring a dropped column brings its values back without any file.
+    if commit.operation == RESTORE and (has_files or commit.action("metaData")):
         return "restore"
+    if not has_files:
+        return "none"
     return "change" if effect.removed else "append"
 
 
