@@ -239,17 +239,17 @@ class LakeInput(
             return Window([], layout.chosen, layout.key)
         layout = position_from_json(plan.end).layout
         spans = spans_of(self._remaining_parts(plan, skips))
-        if spans and plan != self._last_planned:
-            self._look_at_table_of(plan)
-        steps = [self._listing.step(span) for span in spans]
         news = news_of(plan)
-        if steps and layout.key and news.copy and news.is_copied_again:
-            steps.insert(0, Step("truncate", (), news.copy.position, spans[0].time_us))
+        steps = []
+        if spans and layout.key and news.copy and news.is_copied_again:
+            steps.append(Step("truncate", (), news.copy.position, spans[0].time_us))
+        if spans and not self._was_withdrawn(plan):
+            if plan != self._last_planned:
+                self._look_at_table_of(plan)
+            steps += map(self._listing.step, spans)
         return Window(steps, layout.chosen, layout.key)
 
     def _remaining_parts(self, plan: Plan, skips: Sequence[Skip]) -> list[Part]:
-        if self._was_withdrawn(plan):
-            return []
         skipped = {skip.part for skip in skips if skip.input == self._context.name}
         return [part for part in plan.parts if part.id not in skipped]
 
@@ -259,9 +259,12 @@ class LakeInput(
             return {}
         name = self._context.name
         news = news_of(plan)
-        if len(self._remaining_parts(plan, skips)) < len(plan.parts):
-            news = replace(news, copy=None)
+        if news.copy and self._was_withdrawn(plan):
+            # An earlier attempt may have noted the copy's end. The sink would then take the table's
+            # other rows for this job's, and the next copy would remove them without asking.
+            news = replace(news, copy=replace(news.copy, ends=False))
         if any(skip.input == name for skip in skips):
+            news = replace(news, copy=None)
             reset = pipeline_command("reset", name, "--to", "beginning", "--apply")
             text = f"Input {name}: changes are skipped, so the sinks may differ from the table."
             warn(OtherRowsKept(f"{text} To copy it again, run `{reset}`."))
@@ -342,7 +345,7 @@ class LakeInput(
         return None
 
     def is_withdrawn(self, plan: Plan) -> bool:
-        """Tell whether nothing is left of a plan. A plan of changes keeps its migration."""
+        """Tell whether nothing is left of a plan. A plan of changes keeps its news."""
         return self._settings.scope != "changes" and self._was_withdrawn(plan)
 
     def _was_withdrawn(self, plan: Plan) -> bool:

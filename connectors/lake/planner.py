@@ -3,6 +3,8 @@
 A window is either some files of a copy, or some commits. It has one set of columns, so it ends
 before a commit that changes them. It also ends before a commit that stops the run or needs a new
 copy, so that all earlier commits are delivered first.
+
+Each commit is read by itself. A history needs that, and so the changes never depend on the lag.
 """
 
 from __future__ import annotations
@@ -116,7 +118,7 @@ class Planner:
         """Copy the head. A history copies the commit instead, so that it misses no later one."""
         if self._settings.scope == "new":
             raise versions_lost(self._context.name, self._table.place, reason) from None
-        cause = cause_of_next_copy(start)
+        cause = _cause_of_next_copy(start)
         if commit is not None and self._context.keeps_history:
             columns = commit.columns or start.columns
             draft = self._begin_copy(start, cause, commit.version, columns)
@@ -222,7 +224,7 @@ class Planner:
             return draft if draft.migration else None
         is_large = self._exceeds_limits(first.size_bytes, first.row_count or 0)
         if start.unfinished or (first.kind == "append" and is_large):
-            self._add_files(draft, span_of_commit(start, first))
+            self._add_files(draft, _span_of_commit(start, first))
         else:
             self._add_commits(draft, chain([first], islice(commits, _COMMITS_MAX - 1)))
         return draft
@@ -230,9 +232,9 @@ class Planner:
     def _add_commits(self, draft: Draft, commits: Iterator[Commit]) -> None:
         began_at = draft.end.version
         try:
-            for commit in self._join_alike(self._take_fitting(commits, draft.end.layout.stored)):
+            for commit in self._take_fitting(commits, draft.end.layout.stored):
                 if commit.kind != "none":
-                    span = span_of_commit(draft.end, commit)
+                    span = _span_of_commit(draft.end, commit)
                     self._listing.check_files(span, self._head)
                     self._check_only_appends(span, commit, draft)
                     draft.spans.append(span)
@@ -255,24 +257,6 @@ class Planner:
                 return
             yield commit
 
-    def _join_alike(self, commits: Iterator[Commit]) -> Iterator[Commit]:
-        """For a plain mirror, yield only the last of successive updates.
-
-        Their difference is then read at once, without the files that came and went in between. A
-        history or a transform gets each commit by itself.
-        """
-        context = self._context
-        is_mirror = self._settings.scope == "changes" and context.follows_migrations(context.name)
-        if context.keeps_history or not is_mirror:
-            yield from commits
-            return
-        previous = next(commits)
-        for commit in commits:
-            if not previous.kind == commit.kind == "change":
-                yield previous
-            previous = commit
-        yield previous
-
     def _check_only_appends(self, span: Span, commit: Commit, draft: Draft) -> None:
         """A commit may rewrite files only to add rows, so the rows decide whether appends stop."""
         if span.kind != "compare" or self._settings.scope != "new":
@@ -288,8 +272,8 @@ class Planner:
             raise rows_changed(self._context.name, self._table.place, commit, count, key)
 
 
-def span_of_commit(start: Position, commit: Commit) -> Span:
-    """Return the span from a position to a later commit."""
+def _span_of_commit(start: Position, commit: Commit) -> Span:
+    """Return the span from a position to the next commit."""
     return Span(
         kind="insert" if commit.kind == "append" else "compare",
         after=start.version,
@@ -299,7 +283,7 @@ def span_of_commit(start: Position, commit: Commit) -> Span:
     )
 
 
-def cause_of_next_copy(position: Position) -> Cause:
+def _cause_of_next_copy(position: Position) -> Cause:
     """Return the cause of a copy that the table has made necessary."""
     if not position.layout.key:
         return "first"  # No mirror was kept so far.

@@ -49,7 +49,7 @@ def span_to_part(span: Span) -> Part:
         "time_us": span.time_us,
         "files": list(span.files) if span.files else None,
     }
-    name = f"after-{span.after.number}-to-{span.until.number}" if span.after else "copy"
+    name = f"version-{span.until.number}" if span.after else "copy"
     return Part(name, detail)
 
 
@@ -90,7 +90,7 @@ class Listing:
 
     def step(self, span: Span) -> Step:
         """Return what is read for a span. Raises VersionGone."""
-        return Step(span.kind, self.pieces(span), span.position, span.time_us)
+        return Step(span.kind, self.pieces(span), span.position, span.time_us, is_one_commit=True)
 
     def check_files(self, span: Span, head: Head) -> None:
         """Raise VersionGone if a clean-up has deleted a file of the span.

@@ -24,6 +24,7 @@ PREFIXES = {
     "lake_sink": "LS",
     "connectors.files": "FI",
     "connectors.kafka": "KF",
+    "connectors.lake": "LI",
     "connectors.table": "TI",
     "connectors.rabbit": "RB",
 }
@@ -96,6 +97,7 @@ def test_every_entry_says_something() -> None:
         "lake_sink.errors",
         "connectors.kafka.errors",
         "connectors.kafka.sink_errors",
+        "connectors.lake.errors",
         "connectors.table.errors",
         "connectors.rabbit.errors",
     ],

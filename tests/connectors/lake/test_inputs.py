@@ -183,6 +183,9 @@ def test_a_repeated_first_copy_still_asks_about_other_rows(delta):
     lose_versions(delta, "clean up", None)
     with pytest.raises(OtherRows):
         job.run()
+    delta.create().append([5])
+    with pytest.raises(OtherRows):
+        job.run()
     assert 99 in job.ids()
 
 
@@ -213,6 +216,14 @@ def test_a_damaged_table_is_not_copied_again_and_again(delta, tmp_path):
             job.run()
     os.rename(tmp_path / "backup", file)
     assert job.run().rows() == delta.rows()
+
+
+def test_a_key_outlasts_the_removal_of_its_duplicate(source):
+    job = mirror(source).run()
+    source.append([1])
+    source.overwrite([1, 2, 3, 4])
+    source.delete([4])
+    assert job.run().ids() == [1, 2, 3]
 
 
 def test_a_history_has_each_commit_of_a_backlog(source):
@@ -265,7 +276,7 @@ def test_a_small_commit_and_an_idle_poll_do_not_list_the_table(source, monkeypat
     assert run.input.lag_behind(run.after, run.input.bounds()) == Lag(0, 0)
 
 
-@pytest.mark.parametrize("reader", ["driver", "executors"])
+@pytest.mark.parametrize("reader", ["driver", pytest.param("executors", marks=pytest.mark.soak)])
 def test_a_mirror_with_a_transform_on_spark(delta, spark, reader):
     job = mirror(delta, transform=lambda orders: orders.select("*"), reader=reader).run(spark)
     delta.overwrite([1, 5], "b")

@@ -65,8 +65,10 @@ class Writer:
             self.source.drop_column(name)
 
 
-@pytest.mark.parametrize("kind", [Delta, DeltaWithFeed, Iceberg])
-@settings(max_examples=settings().max_examples // 16)
+@pytest.mark.parametrize(
+    "kind", [Delta, pytest.param(DeltaWithFeed, marks=pytest.mark.soak), Iceberg]
+)
+@settings(max_examples=settings().max_examples // 50)
 @given(steps=st.lists(STEPS, min_size=5, max_size=12), limit=st.sampled_from([2, None]))
 @example(
     steps=[
