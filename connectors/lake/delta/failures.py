@@ -27,13 +27,15 @@ def decoding(path: str) -> Iterator[None]:
     """Raise Unreadable if the content of this file is not what the protocol says."""
     try:
         yield
-    except (ValueError, LookupError, TypeError, OSError, pyarrow.ArrowNotImplementedError) as error:
+    except (ValueError, LookupError, TypeError, OverflowError, OSError) as error:
         # Arrow reports a damaged page as a plain OSError without a number.
         if isinstance(error, OSError) and (type(error) is not OSError or error.errno):
             raise
         cause = f"{error} is missing" if isinstance(error, KeyError) else str(error)
         reason = f"its file {path} is damaged ({' '.join(cause.split())})"
         raise Unreadable(reason, "Restore that file from a backup.") from None
+    except pyarrow.ArrowNotImplementedError as error:
+        raise Unreadable(f"pyarrow cannot read its file {path} ({error})", USE_SPARK) from None
 
 
 @dataclass(frozen=True)

@@ -57,7 +57,7 @@ class DeltaPiece(Piece):
                     f"its file {self.path} has a timestamp before 1900 in Spark's legacy calendar,"
                     " and does not name UTC as its time zone"
                 )
-                remedy = "Leave that column out, or have Spark 4 write the table's rows again."
+                remedy = "Leave that column out and start the job over, or read it with Spark."
                 raise Unreadable(reason, remedy) from None
 
     def _all_rows(self, columns: pyarrow.Schema) -> Iterator[pyarrow.Table]:

@@ -69,8 +69,10 @@ def _read_checked(vector: Vector, file: File) -> bytes:
 def _decode_z85(text: str) -> bytes:
     data = bytearray()
     for start in range(0, len(text), 5):
+        # Rust's encoder begins the last group with one # for each byte that it lacks.
+        group = text[start : start + 5].lstrip("#")
         number = 0
-        for character in text[start : start + 5]:
+        for character in group:
             number = number * len(_Z85) + _Z85.index(character)
-        data += number.to_bytes(4, "big")
+        data += number.to_bytes(len(group) - 1, "big")
     return bytes(data)

@@ -50,6 +50,15 @@ def test_vectors_delete_rows_and_bring_them_back(tmp_path, storage, monkeypatch)
     assert changes(lake.table, 0, 4) == []
 
 
+def test_an_inline_vector_may_end_in_a_short_group(tmp_path):
+    lake = HandWritten(tmp_path)
+    file = lake.without(lake.file({"id": [0, 1, 2]}), [1], "i")
+    vector = file["deletionVector"]
+    vector["pathOrInlineDv"] = vector["pathOrInlineDv"][:-5] + "##031"  # 3 * 85 + 1 is 0x0100.
+    lake.commit(add(file))
+    assert all_rows(lake.table) == [(0,), (2,)]
+
+
 @pytest.mark.parametrize("pattern", ["*.parquet", "ab/*.bin", "_delta_log/*1.json"])
 def test_a_damaged_file_is_named_and_read_once_it_is_restored(tmp_path, pattern):
     lake = HandWritten(tmp_path)
