@@ -68,6 +68,13 @@ def _ids_in(lake):
     return [number for (number,) in lake.rows()]
 
 
+def _delta_input(world):
+    _, url = _bucket(world)
+    lake = DeltaLake(world.folder, url)
+    world.source = f"connectors.DeltaInput({url!r})"
+    world.send = lambda ids: lake.write({"id": ids})
+
+
 def _delta(world):
     _, url = _bucket(world)
     world.sink = f"lake_sink.DeltaSink({url!r})"
@@ -116,6 +123,7 @@ ROWS = {
     "s3-input": _bucket_input,
     "s3-sink": _bucket_sink,
     "s3-log": _bucket_log,
+    "s3-delta-input": _delta_input,
     "s3-delta": _delta,
     "s3-iceberg": _iceberg_files,
     "postgresql-iceberg": _sql_catalog,
