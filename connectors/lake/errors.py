@@ -100,12 +100,12 @@ def versions_lost(name: str, table: str, reason: str) -> KitError:
             pipeline_command("start-over").strip(),
         ),
         (
-            "Keep the target's rows, and add all rows of the table, which may repeat some",
-            pipeline_command("reset", name, "--to", "beginning"),
-        ),
-        (
             "Give up the unread rows, and go on with the next commit",
             pipeline_command("reset", name, "--to", "end"),
+        ),
+        (
+            "Keep the target's rows, and add all rows of the table, which may repeat some",
+            pipeline_command("reset", name, "--to", "beginning"),
         ),
     ]
     return VersionsLost(input=name, table=table, reason=reason, choices=choices)

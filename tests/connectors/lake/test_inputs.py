@@ -147,7 +147,7 @@ def test_lost_versions_stop_appends_and_have_a_mirror_copied_again(source, how):
 
 
 @pytest.mark.parametrize(
-    ("remedy", "ids"), [(0, [2, 8, 9]), (1, [1, 2, 2, 3, 4, 8, 9]), (2, [1, 2, 3, 4, 8])]
+    ("remedy", "ids"), [(0, [2, 8, 9]), (1, [1, 2, 3, 4, 8]), (2, [1, 2, 2, 3, 4, 8, 9])]
 )
 def test_each_remedy_for_lost_appends_works_under_an_unfinished_window(delta, remedy, ids):
     job = Job(delta).run()
