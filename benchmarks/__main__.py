@@ -50,6 +50,7 @@ NAMES = (
     "state_windows",
     "recording",
     "lake",
+    "lake_input",
     "lake_spark_writes",
     "kafka_sink",
     "rabbit_input",

@@ -86,10 +86,15 @@ class LakeSpark:
         self._child.communicate()
 
 
-def _settings(version: str, folder: Path) -> dict[str, str]:
+def fetch_delta_jars(version: str) -> list[Path]:
+    """Return Delta's jars for this version of Spark, downloading them once."""
     delta = fetch_jars("Delta", "io.delta", f"delta-spark_{version}_2.13", DELTA_VERSION)
     # Spark has its own versions of the other dependencies.
-    jars = [*delta.glob("delta-*.jar"), *delta.glob("unitycatalog-*.jar")]
+    return [*delta.glob("delta-*.jar"), *delta.glob("unitycatalog-*.jar")]
+
+
+def _settings(version: str, folder: Path) -> dict[str, str]:
+    jars = fetch_delta_jars(version)
     logging = _ROOT / "windowed" / "spark" / "log4j2.properties"
     settings = {
         "spark.master": "local[*]",

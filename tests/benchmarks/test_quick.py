@@ -18,6 +18,7 @@ from benchmarks.harness.machine import look
 from benchmarks.harness.result import Result, save
 from benchmarks.harness.table import show
 from benchmarks.jobs import batch_job, overwrite, stream_batches, stream_overhead
+from benchmarks.lakes import lake_input
 from benchmarks.logs import log_hdfs, postgresql_log
 from benchmarks.pipelines import recording, session_start, state_windows
 from benchmarks.queues import kafka_arrival, kafka_debezium, kafka_keyed, rabbit_input
