@@ -13,7 +13,7 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.lake.rows.encoding import encode_keys, encode_rows, hash_keys
+from connectors.lake.rows.encoding import encode_keys, encode_rows, for_grouping, hash_keys
 from windowlog.rows.pieces import ROW_BYTES, by_key, map_slices, piece_bytes, slices
 from windowlog.rows.row_numbers import positions, taken
 from windowlog.rows.spill import Spill
@@ -37,7 +37,8 @@ def as_tally(sign: int, rows: pyarrow.Table) -> pyarrow.Table:
 def hash_tally(tally: pyarrow.Table, key: Sequence[int]) -> pyarrow.ChunkedArray:
     """Return numbers that are equal for rows with the same key, or without one for equal rows."""
     keys = tally.select(key) if key else _values(tally)
-    hashes = (pyarrow.table({_HASH: hash_keys(some)}) for some in _slices(keys))
+    parts = slices(keys, row_bytes=ROW_BYTES + _VALUE_BYTES * keys.num_columns)
+    hashes = (pyarrow.table({_HASH: hash_keys(some)}) for some in parts)
     return Spill(hashes).table()[_HASH]
 
 
@@ -143,7 +144,7 @@ def _ranges(tally: pyarrow.Table, key: Sequence[int]) -> Iterator[pyarrow.Table]
     if not key or any(pyarrow.types.is_nested(tally[number].type) for number in key):
         tally = tally.append_column(_HASH, hash_tally(tally, key))
         order = [_HASH]
-    for (rows,) in by_key(order, tally, row_bytes=_row_bytes(tally)):
+    for (rows,) in by_key(order, tally, row_bytes=ROW_BYTES):
         yield rows.select(names)
 
 
@@ -158,10 +159,12 @@ def _sums_by_hash(tally: pyarrow.Table) -> Iterator[pyarrow.Table]:
 def _summed(tally: pyarrow.Table) -> pyarrow.Table:
     """Join the equal rows of a tally that fits into memory."""
     values = _values(tally)
-    counts = tally.select([_ADDED, _REMOVED]).append_column("at", positions(len(tally)))
-    counts = counts.append_column("row", encode_rows(values).dictionary_encode().indices)
-    groups = counts.group_by("row", use_threads=False)
-    sums = groups.aggregate([("at", "min"), (_ADDED, "sum"), (_REMOVED, "sum")]).sort_by("at_min")
+    grouped = pyarrow.table(list(map(for_grouping, values.columns)), values.column_names)
+    grouped = _with_counts(grouped, tally[_ADDED], tally[_REMOVED])
+    grouped = grouped.append_column("at", positions(len(tally)))
+    groups = grouped.group_by(values.column_names, use_threads=False)
+    sums = groups.aggregate([("at", "min"), (_ADDED, "sum"), (_REMOVED, "sum")])
+    sums = sums.drop_columns(values.column_names).sort_by("at_min")
     rows = values.take(sums["at_min"])
     return _with_counts(rows, sums[f"{_ADDED}_sum"], sums[f"{_REMOVED}_sum"])
 
@@ -198,14 +201,10 @@ def _with_counts(rows: pyarrow.Table, added: Any, removed: Any) -> pyarrow.Table
     return rows.append_column(_ADDED, added).append_column(_REMOVED, removed)
 
 
-def _row_bytes(rows: pyarrow.Table) -> int:
-    return ROW_BYTES + _VALUE_BYTES * int(rows.num_columns)
-
-
 def _slices(rows: pyarrow.Table) -> Iterator[pyarrow.Table]:
-    return slices(rows, row_bytes=_row_bytes(rows))
+    return slices(rows, row_bytes=ROW_BYTES)
 
 
 def _fits_memory(rows: pyarrow.Table) -> bool:
     """The ranges of `by_key` have about the size of a piece, and some exceed it."""
-    return bool(rows.nbytes + len(rows) * _row_bytes(rows) <= 2 * piece_bytes())
+    return bool(rows.nbytes + len(rows) * ROW_BYTES <= 2 * piece_bytes())

@@ -25,6 +25,14 @@ def encode_rows(rows: pyarrow.Table) -> pyarrow.Array:
     return _join([column.combine_chunks() for column in rows.columns], len(rows))
 
 
+def for_grouping(column: pyarrow.ChunkedArray) -> pyarrow.Array:
+    """Return values that Arrow groups as it would their bytes, which most types do not need."""
+    values = column.combine_chunks()
+    if arrow.is_nested(values.type) or arrow.is_null(values.type):
+        return _join([values], len(values)).dictionary_encode().indices
+    return _bits_of_floats(values) if arrow.is_floating(values.type) else values
+
+
 def encode_keys(keys: pyarrow.Table) -> pyarrow.Array:
     """Like `encode_rows`, but -0.0 and 0.0 are one key, as they are in a database."""
     columns = [column.combine_chunks() for column in keys.columns]
@@ -65,9 +73,14 @@ def _encode_values(values: pyarrow.Array) -> pyarrow.Array:
     if arrow.is_boolean(kind):
         values = values.cast(pyarrow.int8())
     elif arrow.is_floating(kind):
-        # NaN has many patterns of bits, and Java changes them when it rewrites a file.
-        values = compute.if_else(compute.is_nan(values), pyarrow.scalar(math.nan, kind), values)
+        values = _bits_of_floats(values)
     return values.view(pyarrow.binary(values.type.byte_width)).cast(_BYTES)
+
+
+def _bits_of_floats(values: pyarrow.Array) -> pyarrow.Array:
+    """NaN has many patterns of bits, and Java changes them when it rewrites a file."""
+    nan = pyarrow.scalar(math.nan, values.type)
+    return compute.if_else(compute.is_nan(values), nan, values).view(f"int{values.type.bit_width}")
 
 
 def _lists(values: pyarrow.Array) -> pyarrow.Array:

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from connectors.lake.rows import comparing
-from connectors.lake.rows.encoding import encode_rows
+from connectors.lake.rows.encoding import encode_rows, for_grouping
 from connectors.lake.rows.steps import Step, Window, frame_schema, read_slices, read_tally
 from tests.connectors.lake.rows.pieces import counted, piece, rewrite, text
 from windowlog.rows.row_numbers import positions
@@ -83,6 +83,15 @@ def test_only_equal_rows_have_equal_bytes(kind):
         texts = list(map(text, rows.to_pylist()))
         encoded = encode_rows(rows).to_pylist()
         assert list(map(encoded.index, encoded)) == list(map(texts.index, texts))
+
+
+@pytest.mark.parametrize("kind", LEAVES, ids=str)
+def test_only_equal_values_cancel(kind):
+    after = pyarrow.table({"value": pyarrow.array([None, *LEAVES[kind]], kind)})
+    for at in range(len(after)):
+        before = after.take([at, at])
+        added = frame(Window([Step("compare", [piece((-1, before), (1, after))])], after.schema))
+        assert counted(added) == counted(after) - counted(before)
 
 
 @FEW
@@ -159,12 +168,12 @@ def test_each_step_gives_its_position_and_time_and_no_field_id():
     [(["id"], ("id",)), (["id", "same"], ("same",)), (["same", "nested"], ()), (["same"], ())],
 )
 def test_no_comparison_takes_many_rows_into_memory(monkeypatch, names, key):
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 2**17)
+    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 2**16)
     ids = positions(4000)
     nested = pyarrow.StructArray.from_arrays([ids], ["id"])
     rows = pyarrow.table({"id": ids, "same": [7] * 4000, "nested": nested}).select(names)
     step = Step("compare", [piece((-1, rows[:3000]), (1, rows))])
-    with patch.object(comparing, "encode_rows", wraps=encode_rows) as encode:
+    with patch.object(comparing, "for_grouping", wraps=for_grouping) as encode:
         found = frame(Window([step], rows.schema, key))
     assert counted(found.select(names)) == counted(rows[3000:])
     assert max(len(call.args[0]) for call in encode.call_args_list) < 1000
