@@ -41,7 +41,7 @@ def _read_changed_keys(table: Table, held: Position) -> Iterator[pyarrow.Table]:
     """A running job may have applied any of the later commits, so each one counts by itself."""
     after = held.version
     for commit in table.commits(after, table.head().version):
-        step = Step("compare", table.difference(after, commit.version), is_one_commit=True)
+        step = Step("compare", table.difference(after, commit.version))
         for changes in read_slices(Window([step], held.layout.chosen, held.layout.key)):
             yield changes.select(held.layout.key)
         after = commit.version

@@ -90,7 +90,7 @@ class Listing:
 
     def step(self, span: Span) -> Step:
         """Return what is read for a span. Raises VersionGone."""
-        return Step(span.kind, self.pieces(span), span.position, span.time_us, is_one_commit=True)
+        return Step(span.kind, self.pieces(span), span.position, span.time_us)
 
     def check_files(self, span: Span, head: Head) -> None:
         """Raise VersionGone if a clean-up has deleted a file of the span.

@@ -54,9 +54,7 @@ def added_rows(tally: pyarrow.Table) -> Iterator[pyarrow.Table]:
         yield from _repeated(some, _surplus(some, _ADDED, _REMOVED))
 
 
-def find_changes(
-    tally: pyarrow.Table, key: Sequence[int], *, is_one_commit: bool
-) -> Iterator[tuple[str, pyarrow.Table]]:
+def find_changes(tally: pyarrow.Table, key: Sequence[int]) -> Iterator[tuple[str, pyarrow.Table]]:
     """Yield "delete", "update" and "insert" with some of their rows.
 
     A key that has several rows afterwards gets a change for each, and a key with NULL in it
@@ -71,7 +69,7 @@ def find_changes(
                 yield from _labelled("delete", unknown, _surplus(unknown, _REMOVED, _ADDED))
                 yield from _labelled("insert", unknown, _surplus(unknown, _ADDED, _REMOVED))
             sums = map_slices(lambda some: some.filter(_has_key(some, key)), sums)
-        yield from _changes_of_keys(sums if is_one_commit else map_slices(_cancelled, sums), key)
+        yield from _changes_of_keys(sums, key)
 
 
 # ----------------------------------------------------------------------------
@@ -167,13 +165,6 @@ def _summed(tally: pyarrow.Table) -> pyarrow.Table:
     sums = sums.drop_columns(values.column_names).sort_by("at_min")
     rows = values.take(sums["at_min"])
     return _with_counts(rows, sums[f"{_ADDED}_sum"], sums[f"{_REMOVED}_sum"])
-
-
-def _cancelled(sums: pyarrow.Table) -> pyarrow.Table:
-    """Over several commits, a row that was added and removed may be in neither version."""
-    sums = sums.filter(compute.not_equal(sums[_ADDED], sums[_REMOVED]))
-    added = _surplus(sums, _ADDED, _REMOVED)
-    return _with_counts(_values(sums), added, _surplus(sums, _REMOVED, _ADDED))
 
 
 def _surplus(sums: pyarrow.Table, more: str, fewer: str) -> pyarrow.ChunkedArray:

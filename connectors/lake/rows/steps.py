@@ -26,18 +26,15 @@ class Step:
         kind: "copy" and "insert" only add rows, and are their `_op`. "truncate" has no pieces, and
             gives one such row. In "compare", equal rows cancel. With a key, the rest is a "delete",
             an "insert", or an "update" if the key has both. Without one, only added rows remain.
-        pieces: What is read.
+        pieces: What is read. Every added row must be in the newer version, as with one commit.
         position: The `_position` of all of its changes.
         committed_at_us: Their `_committed_at`.
-        is_one_commit: Every added row is in the newer version. A key then outlasts the removal of
-            one of its duplicates.
     """
 
     kind: Literal["truncate", "copy", "insert", "compare"]
     pieces: Sequence[Piece]
     position: int = 0
     committed_at_us: int | None = None
-    is_one_commit: bool = False
 
 
 @dataclass(frozen=True)
@@ -98,7 +95,7 @@ def read_tally(pieces: Sequence[Piece], columns: pyarrow.Schema) -> pyarrow.Tabl
 def compare_step(window: Window, step: Step, tally: pyarrow.Table) -> Iterator[pyarrow.Table]:
     """Yield the frame's rows for a step's tally, or for a part that has all rows of its keys."""
     if window.key:
-        found = comparing.find_changes(tally, window.key_numbers, is_one_commit=step.is_one_commit)
+        found = comparing.find_changes(tally, window.key_numbers)
     else:
         found = (("insert", rows) for rows in comparing.added_rows(tally))
     for operation, rows in found:

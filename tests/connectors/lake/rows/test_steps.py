@@ -62,9 +62,9 @@ def frame(window):
     return pyarrow.concat_tables([frame_schema(window).empty_table(), *read_slices(window)])
 
 
-def changes(before, after, **options):
+def changes(before, after):
     lists = ([dict(zip(ORDERS.names, row, strict=True)) for row in one] for one in (before, after))
-    rows = frame(Window([Step("compare", rewrite(*lists, ORDERS), **options)], ORDERS, ("id",)))
+    rows = frame(Window([Step("compare", rewrite(*lists, ORDERS))], ORDERS, ("id",)))
     return sorted(((row["_op"], row["id"], row["note"]) for row in rows.to_pylist()), key=repr)
 
 
@@ -110,14 +110,14 @@ def test_equal_rows_cancel_one_for_one(data, kind, budget):
 
 
 @FEW
-@given(st.data(), TYPES, BUDGETS, st.booleans())
-def test_changes_are_the_difference_of_two_versions(data, kind, budget, is_one_commit):
+@given(st.data(), TYPES, BUDGETS)
+def test_changes_are_the_difference_of_two_versions(data, kind, budget):
     schema = pyarrow.schema({".value": kind, "a.id": pyarrow.int64()})
     versions = st.dictionaries(st.integers(0, 9), values_of(kind), min_size=3)
     drawn = data.draw(versions), data.draw(versions)
     tables = [pyarrow.table([list(one.values()), list(one)], schema=schema) for one in drawn]
     before, after = ({row["a.id"]: text(row[".value"]) for row in t.to_pylist()} for t in tables)
-    step = Step("compare", [piece((-1, tables[0]), (1, tables[1]))], is_one_commit=is_one_commit)
+    step = Step("compare", [piece((-1, tables[0]), (1, tables[1]))])
     with patch("windowlog.rows.spill.MEMORY_BYTES", budget):
         rows = frame(Window([step], schema, ("a.id",))).to_pylist()
     expected = [("delete", key, before[key]) for key in before.keys() - after.keys()]
@@ -142,11 +142,7 @@ def test_changes_are_the_difference_of_two_versions(data, kind, budget, is_one_c
     ],
 )
 def test_keys_that_change_repeat_or_are_null(before, after, expected):
-    assert changes(before, after, is_one_commit=True) == expected
-
-
-def test_a_row_that_came_and_went_between_two_versions_does_not_keep_its_key():
-    assert changes([(1, "a"), (1, "b")], [(1, "b")]) == [("delete", 1, "a")]
+    assert changes(before, after) == expected
 
 
 def test_each_step_gives_its_position_and_time_and_no_field_id():
