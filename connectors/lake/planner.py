@@ -26,6 +26,7 @@ from connectors.lake.columns import (
 from connectors.lake.errors import RowsChanged, rows_changed, versions_lost
 from connectors.lake.position import Cause, Copy, Position
 from connectors.lake.reading import Reader
+from connectors.lake.rows.steps import COMPARED_POSITIONS
 from connectors.lake.settings import Settings
 from connectors.lake.spans import MADE_AGAIN, Listing, Span, join_partial_commits
 from connectors.lake.table import Commit, Head, Piece, Table, Version, VersionGone
@@ -238,7 +239,8 @@ class Planner:
                     self._listing.check_files(span, self._head)
                     self._check_only_appends(span, commit, draft)
                     draft.spans.append(span)
-                draft.end = replace(draft.end.at(commit.version), counter=draft.end.counter + 1)
+                used = COMPARED_POSITIONS if commit.kind == "change" else 1
+                draft.end = replace(draft.end.at(commit.version), counter=draft.end.counter + used)
         except (VersionGone, RowsChanged):
             if draft.end.version == began_at:
                 raise

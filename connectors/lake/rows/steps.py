@@ -7,15 +7,19 @@ from dataclasses import dataclass
 from typing import Literal
 
 import pyarrow
+import pyarrow.compute as compute
 
 from connectors.lake.rows import comparing
+from connectors.lake.rows.encoding import hash_keys
 from connectors.lake.table import Piece
 from windowlog.rows.changes import with_change_columns
 from windowlog.rows.conversion import cast_table, normalized
 from windowlog.rows.pieces import ROW_BYTES, gathered, slices
 from windowlog.rows.spill import Spill
 
-Signed = Iterable[tuple[int, pyarrow.Table]]
+# So many positions belong to a step that compares.
+COMPARED_POSITIONS = 2**20
+_Signed = Iterable[tuple[int, pyarrow.Table]]
 
 
 @dataclass(frozen=True)
@@ -27,7 +31,7 @@ class Step:
             gives one such row. In "compare", equal rows cancel. With a key, the rest is a "delete",
             an "insert", or an "update" if the key has both. Without one, only added rows remain.
         pieces: What is read. Every added row must be in the newer version, as with one commit.
-        position: The `_position` of all of its changes.
+        position: The `_position` of all of its changes, or in "compare" the least possible one.
         committed_at_us: Their `_committed_at`.
     """
 
@@ -107,7 +111,7 @@ def _plain_schema(columns: pyarrow.Schema) -> pyarrow.Schema:
     return pyarrow.schema((field.name, normalized(field.type)) for field in columns)
 
 
-def _read_pieces(pieces: Sequence[Piece], columns: pyarrow.Schema) -> Signed:
+def _read_pieces(pieces: Sequence[Piece], columns: pyarrow.Schema) -> _Signed:
     schema = _plain_schema(columns)
     for piece in pieces:
         for sign, rows in piece.read(columns):
@@ -115,7 +119,7 @@ def _read_pieces(pieces: Sequence[Piece], columns: pyarrow.Schema) -> Signed:
                 yield sign, cast_table(rows, schema)
 
 
-def _only_added(signed: Signed) -> Iterator[pyarrow.Table]:
+def _only_added(signed: _Signed) -> Iterator[pyarrow.Table]:
     for sign, rows in signed:
         assert sign > 0, "only a step that compares may remove rows"
         yield rows
@@ -133,5 +137,20 @@ def _as_changes(window: Window, step: Step, operation: str, rows: pyarrow.Table)
     if not window.key:
         return rows
     committed_at = pyarrow.scalar(step.committed_at_us, pyarrow.timestamp("us", "UTC"))
-    columns = (pyarrow.repeat(one, len(rows)) for one in (operation, step.position, committed_at))
-    return with_change_columns(rows, window.key, *columns, None)
+    operations = pyarrow.repeat(operation, len(rows))
+    positions = _positions(step, operation, rows.select(window.key))
+    times = pyarrow.repeat(committed_at, len(rows))
+    return with_change_columns(rows, window.key, operations, positions, times, None)
+
+
+def _positions(step: Step, operation: str, keys: pyarrow.Table) -> pyarrow.Array:
+    """Spread compared changes over their step's positions, in a way on which all tasks agree.
+
+    A missing position is how a run notices that a transform has dropped an update or a delete.
+    Deletes come first, because a sink with another key may take a delete and an insert for one row.
+    """
+    if step.kind != "compare":
+        return pyarrow.repeat(step.position, len(keys))
+    half = COMPARED_POSITIONS // 2
+    first = step.position if operation == "delete" else step.position + half
+    return compute.add(compute.bit_wise_and(hash_keys(keys), half - 1), first)
