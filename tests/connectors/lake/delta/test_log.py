@@ -38,6 +38,7 @@ def change_at_random(lake, random):
 
     def merge():
         merger = table.merge(rows, "s.id = t.id", source_alias="s", target_alias="t")
+        merger.when_not_matched_by_source_delete("t.n < 3")
         merger.when_matched_update_all().when_not_matched_insert_all().execute()
 
     steps = [
@@ -45,6 +46,9 @@ def change_at_random(lake, random):
         lambda: lake.append(pyarrow.concat_tables([rows, rows])),
         lambda: lake.write(rows, mode="upsert", key="id"),
         lambda: deltalake.write_deltalake(table, rows, mode="overwrite"),
+        lambda: deltalake.write_deltalake(
+            table, rows, mode="overwrite", predicate=f"id IN {tuple(ids)}"
+        ),
         lambda: table.delete(f"id < {ids[0]}"),
         lambda: table.delete("city IS NULL"),
         lambda: table.update({"n": "n + 1"}, predicate=f"id > {ids[0]}"),
