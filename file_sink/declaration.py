@@ -14,6 +14,7 @@ from windowlog.declarations import (
     Location,
     UsageError,
 )
+from windowlog.declarations.abilities import FillsTemplate
 from windowlog.declarations.options import select_access_options
 from windowlog.declarations.places import (
     DATA_FILE_SUFFIX,
@@ -28,7 +29,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
 
-class FileTarget(TakesSparkWrites):
+class FileTarget(FillsTemplate, TakesSparkWrites):
     """Builds a FileSink. It also gets each path that has no scheme and is not a database."""
 
     schemes = FILE_SCHEMES

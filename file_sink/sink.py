@@ -44,7 +44,6 @@ from windowlog.contracts import (
     Rehearses,
     ReplacesWindows,
     RollsUp,
-    Sink,
     SinkContext,
     StartsOver,
     TakesWideWindows,
@@ -60,6 +59,8 @@ from windowlog.findings import Findings
 from windowlog.location import ResolvedLocation, locate_path
 from windowlog.ownership.claims import Claim
 from windowlog.ownership.targets import Target
+from windowlog.routing.ledger import FolderStore, LedgerStore
+from windowlog.routing.template import TableSink, Template, parse_template
 from windowlog.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog.sink_place import SinkPlace
 from windowlog.special_kinds import Special
@@ -121,7 +122,7 @@ def check_not_shared(sink: object) -> None:
 
 @known_arguments
 class FileSink(
-    Sink,
+    TableSink,
     RedoesRuns,
     Rehearses,
     ReplacesWindows,
@@ -143,7 +144,8 @@ class FileSink(
     Args:
         path: A local folder, a folder that the driver and all executors have mounted, a folder in
             a bucket (`s3://`, `s3a://`, `gs://`, `abfss://`), or an HDFS path as Spark sees it,
-            such as `hdfs://namenode:8020/out`.
+            such as `hdfs://namenode:8020/out`. With `{table}` or `{topic}` in its last part, a
+            pipeline gives each frame its own folder.
         format: "parquet" (default for a folder), "orc", "csv", "json", "text" (also "lines"),
             "avro" or "xml".
         layout: "windows" publishes each window as a folder such as `window_id=00000042`, which is
@@ -175,6 +177,7 @@ class FileSink(
             docs/cloud.md. Default: those in the cloud's usual variables and files.
         single_file: Whether `path` is one file, locally or in a bucket, which the driver writes.
             Its name gives the format, and CSV gets a header. Default: False.
+        table_names: With `{table}` or `{topic}`, a dict of other names for some frames' folders.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -218,6 +221,7 @@ class FileSink(
         allow_empty: bool | None = None,
         storage_options: Mapping[str, object] | None = None,
         single_file: bool = False,
+        table_names: Mapping[str, str] | None = None,
     ) -> None:
         check_supported(mode, "FileSink", ("append", "overwrite"))
         self._path, self._tree = tree_of(path, storage, storage_options, BucketTree)
@@ -246,10 +250,15 @@ class FileSink(
             self.keeps_runs = False
         if self._settings.format == "parquet":
             self.lacks = Special.UNFIT | Special.INFINITE_TIME
-        self._reads = OwnReads(fspath(path))
+        self._given_path = fspath(path)
+        self._reads = self._track_reads(self._given_path)
+        self.table_template = parse_template(self._path, "/", table_names)
+
+    def _track_reads(self, given_path: str) -> OwnReads:
         if isinstance(self._tree, LocalTree):
             # Spark would not expand ~, and would look for the path in its default file system.
-            self._reads = OwnReads(self._tree.spark_path(self._tree.absolute_path(self._path)))
+            return OwnReads(self._tree.spark_path(self._tree.absolute_path(self._path)))
+        return OwnReads(given_path)
 
     def __repr__(self) -> str:
         return f"FileSink({self._path!r}, format={self._settings.format!r})"
@@ -277,6 +286,23 @@ class FileSink(
         rehearsal._reads = OwnReads(f"file:{rehearsal._path}")
         rehearsal._settings = replace(self._settings, rollup=None)
         return rehearsal
+
+    def build_table_sink(self, place: str, *, allow_empty: bool) -> Self:
+        """Return the sink of one folder of the template."""
+        sink = copy(self)
+        sink.table_template = None
+        sink._path = place
+        given_parent = self._given_path.rstrip("/").rpartition("/")[0]
+        sink._reads = sink._track_reads(f"{given_parent}/{place.rpartition('/')[2]}")
+        if allow_empty:
+            mode = replace(self._settings.mode, allow_empty=True)
+            sink._settings = replace(self._settings, mode=mode)
+        return sink
+
+    def open_ledger_store(self, template: Template, context: SinkContext) -> LedgerStore:
+        """Keep the common ledger in the folder that has the tables."""
+        parent = self._places().path.rpartition("/")[0]
+        return FolderStore(self._tree.records(parent), context.pipeline, template.name)
 
     def files(self) -> Sequence[str]:
         """Return a sample path each for published, staged, Spark's and rolled-up files."""

@@ -15,15 +15,10 @@ from jdbc_sink.errors import TableShared
 from windowlog.access.sql.databases.names import TableName, fold
 from windowlog.caller import words
 from windowlog.errors import TargetNotEmpty, warn
-from windowlog.ownership.guard import Request
 from windowlog.ownership.rulings import (
     Ruling,
-    judge_all_rows,
-    request_for,
     rows_text,
 )
-from windowlog.ownership.sharing import KEEP, REMOVE
-from windowlog.ownership.targets import Target
 from windowlog.templates import filled
 from windowlog.words import Fix
 
@@ -94,21 +89,6 @@ class Template:
         ).fixed_by(
             Fix(f"write to {', '.join(names.values())} instead", target={"table_names": names})
         )
-
-
-def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) -> Ruling:
-    """Judge a table that a template meets for the first time.
-
-    Args:
-        target: The table.
-        deletes: The sink makes it equal to its source. One that only adds or merges rows may take
-            over from a program such as Kafka Connect, but must not mix with another job.
-        other_rows: The sink's argument, if it counts for this table.
-    """
-    request = request_for(target)
-    if request is Request.NONE and (other_rows == REMOVE or not deletes):
-        request = Request.NAMED
-    return judge_all_rows(target, Request.KEEP if other_rows == KEEP else request)
 
 
 def _folded(target: TargetTable) -> str:

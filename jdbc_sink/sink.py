@@ -42,7 +42,7 @@ from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.owners import Owners
 from jdbc_sink.policy import ValuePolicy, checked_zone
 from jdbc_sink.preflight import check_rights, check_rows
-from jdbc_sink.routing import judge_new_table, refuse_unfit_names, warn_of_rows
+from jdbc_sink.routing import refuse_unfit_names, warn_of_rows
 from jdbc_sink.rows import ONLY, large_bytes
 from jdbc_sink.table_names import find_spark_names
 from jdbc_sink.tables import Ready, Tables, by_frame
@@ -94,6 +94,7 @@ from windowlog.ownership.guard import Verdict
 from windowlog.ownership.guesses import Preview
 from windowlog.ownership.rulings import (
     Ruling,
+    judge_new_table,
     refuse_losses,
 )
 from windowlog.ownership.sharing import REMOVE

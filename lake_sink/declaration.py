@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import Any
 
 from windowlog.declarations import Call, Location
+from windowlog.declarations.abilities import FillsTemplate
 from windowlog.declarations.options import select_access_options
 from windowlog.declarations.places import split_words
 from windowlog.declarations.writes import TakesSparkWrites
 
 
-class LakeTarget(TakesSparkWrites):
+class LakeTarget(FillsTemplate, TakesSparkWrites):
     """A target that is written as `delta:PATH` or `iceberg:CATALOG`."""
 
     takes_several_copies = True

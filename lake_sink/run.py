@@ -685,8 +685,10 @@ class Run:
                     reason = "the table's columns or settings were changed in the meantime"
                     raise NotHeld(sink=context.sink, window_id=window.id, reason=reason)
                 return True
-            if self.table.rolled_back and (found is None or found.window_id < window.id - 1):
-                raise TableRolledBack(table=self._where, sink=context.sink, window_id=window.id - 1)
+            if self.table.rolled_back and (found is None or found.window_id < window.previous_id):
+                raise TableRolledBack(
+                    table=self._where, sink=context.sink, window_id=window.previous_id
+                )
             return False
 
         before = self.table.columns
@@ -702,7 +704,7 @@ class Run:
         self.row_count = self.table.written_count if change.row_count is None else change.row_count
         self.abandon()
         self._previewed = None
-        self.upkeep.note_window(previous_entry, self.table.entry)
+        self.upkeep.note_window(previous_entry, self.table.entry, window.idle_windows)
 
     def survey(self) -> Target:
         """Describe the table and its writers, as of the version that was last seen."""

@@ -35,7 +35,6 @@ from windowlog.contracts import (
     ProposedChange,
     RedoesRuns,
     Rehearses,
-    Sink,
     SinkContext,
     StartsOver,
     TakesWideWindows,
@@ -59,6 +58,7 @@ from windowlog.ownership.guesses import Preview
 from windowlog.ownership.sharing import choose_answer
 from windowlog.ownership.targets import Target
 from windowlog.retry import check_seconds
+from windowlog.routing.template import TableSink
 from windowlog.rows.modes import WriteMode
 from windowlog.sink_place import SinkPlace
 from windowlog.spark_catalogs import NO_SESSION, START_SESSION, active_session
@@ -79,7 +79,7 @@ REWRITE_EVERY_S = 60.0
 
 
 class LakeSink(
-    Sink,
+    TableSink,
     RedoesRuns,
     Rehearses,
     MirrorsChanges,
@@ -148,6 +148,15 @@ class LakeSink(
         rehearsal = copy(self)
         rehearsal._rehearsal_folder = folder
         return rehearsal
+
+    def _copy_for_table(self, name: str, where: str, *, allow_empty: bool) -> Self:
+        """Return the sink of one table of the template. The subclass gives it its place."""
+        sink = object.__new__(type(self))  # `copy` would refuse a loaded catalog.
+        vars(sink).update(vars(self))
+        sink.table_template = None
+        mode = replace(self._mode, allow_empty=True) if allow_empty else self._mode
+        LakeSink.__init__(sink, name, where, mode, self._options)
+        return sink
 
     def identity(self) -> SinkIdentity:
         """Return the table's name and the mode."""

@@ -88,6 +88,8 @@ class Upkeep:
         self._on_change = on_change
         # The sink's entries before and after the window that `work_if_due` has yet to see.
         self._window: tuple[Entry, Entry] | None = None
+        # A round that has ended while a table of a template was idle ends with its next commit.
+        self._idle_windows = 0
         self._previous_window_s: float | None = None
         self._has_told_of_others = False
 
@@ -121,9 +123,10 @@ class Upkeep:
             )
             tell(line, logger, logging.WARNING)
 
-    def note_window(self, before: Entry | None, after: Entry | None) -> None:
+    def note_window(self, before: Entry | None, after: Entry | None, idle_windows: int = 0) -> None:
         """Note the sink's entries around a window that this run has committed."""
         self._window = None if after is None else (before or after, after)
+        self._idle_windows = idle_windows
 
     def work_if_due(self, table: Table) -> None:
         """Do what is due after a window. A failure changes no rows, so the run goes on."""
@@ -147,11 +150,11 @@ class Upkeep:
         window_id = after.held.window_id
         ends_round = False
         if (cleaner := self._cleaner(table)) is not None:
-            ends_round = _ends_round(cleaner, window_id)
+            ends_round = _ends_round(cleaner, window_id, self._idle_windows)
             if self._is_clean_up_due(cleaner, before, ends_round):
                 yield "cleaned up", lambda: self._clean_up(table, after)
         every = self._options.compact_every
-        if ends_round if every is None else window_id % every == 0:
+        if ends_round if every is None else window_id % every <= self._idle_windows:
             yield "compacted", table.compact
 
     def _is_clean_up_due(self, cleaner: Cleaner, before: Entry, ends_round: bool) -> bool:
@@ -238,12 +241,12 @@ class Upkeep:
             tell(line, logger, logging.WARNING)
 
 
-def _ends_round(cleaner: Cleaner, window_id: int) -> bool:
+def _ends_round(cleaner: Cleaner, window_id: int, idle_windows: int) -> bool:
     """A round doubles in length with the table, so a long one ends together with a short one."""
-    if window_id % ROUND_WINDOWS:
+    if window_id % ROUND_WINDOWS > idle_windows:
         return False
     doublings = (cleaner.file_count() // (ROUND_WINDOWS * _FILES_PER_WINDOW)).bit_length()
-    return window_id % (ROUND_WINDOWS << doublings) == 0
+    return window_id % (ROUND_WINDOWS << doublings) <= idle_windows
 
 
 def _describe_duration(seconds: float) -> str:

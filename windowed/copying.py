@@ -171,7 +171,8 @@ class Copy:
 def _needs_template(name: str, sinks: object) -> BadArgument:
     allowed = (
         f"The frames of input {name} are not known in advance, so a sink must name its tables after"
-        " them. Pass table='{topic}' or '{table}' to a JdbcSink, or pass transform="
+        " them. Pass table='{topic}' or '{table}' to a JdbcSink, end the path or table of a lake"
+        " sink or FileSink with such a template, or pass transform="
     )
     return BadArgument(argument="sinks", value=sinks, allowed=allowed)
 

@@ -45,6 +45,7 @@ from windowlog.findings import Findings
 from windowlog.log import WindowLog
 from windowlog.ownership.protection import Protection
 from windowlog.retry import DEFAULT_POLICY, RetryPolicy
+from windowlog.routing.sink import route_template
 from windowlog.suggestions import IN_THIS_PROCESS
 from windowlog.window import Window
 
@@ -273,7 +274,7 @@ class Pipeline:
         validation.check_wide_windows(wide_windows)
         self.name = name
         self.inputs = dict(inputs)
-        self.sinks = dict(sorted(sinks.items()))
+        self.sinks = {name: route_template(sink) for name, sink in sorted(sinks.items())}
         self.transform = transform
         with naming_argument(where="log"):
             self.log = (log if isinstance(log, WindowLog) else WindowLog(log)).for_pipeline(name)

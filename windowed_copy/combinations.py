@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from windowed_copy.corrections import apply_fix
 from windowed_copy.job_file import check_call_options
-from windowed_copy.request import reads_several_topics
+from windowed_copy.request import reads_several_topics, writes_many_tables
 from windowlog.declarations import (
     Call,
     CommandLine,
@@ -15,8 +15,10 @@ from windowlog.declarations import (
     UsageError,
     WritesManyTables,
 )
+from windowlog.declarations.abilities import FillsTemplate
 from windowlog.declarations.command_line import FLAG_DEFAULTS, INPUT_ARGUMENT_FIELDS, flag_of
 from windowlog.declarations.names import EACH_TOPIC, has_pattern, is_pattern, make_identifier
+from windowlog.templates import is_template
 from windowlog.words import Fix
 
 _KEY_FIELDS = ("key", "order_by", "deletes")
@@ -199,20 +201,23 @@ def _check_template(request: CopyRequest) -> None:
     line = request.line
     reads_topics = isinstance(request.source_connector, NamesTopics)
     reads_tables = isinstance(request.source_connector, ReadsManyTables)
+    is_in_table_flag = any(map(is_template, line.table))
+    if reads_tables and request.source.is_many and not is_in_table_flag:
+        return  # The checks of several tables say more.
     replaces_tables = line.replaces_rows and "query" not in request.source.options
     if not (reads_topics or (reads_tables and (line.changes or replaces_tables))):
         raise UsageError(
-            "A template in --table needs topics, or a database with --changes or --replace. Name"
-            " the table in full."
+            f"A template in {'--table' if is_in_table_flag else 'the path'} needs topics, or a"
+            " database with --changes or --replace. Name the table in full."
         )
-    if reads_tables and not line.from_table:
+    if reads_tables and is_in_table_flag and not line.from_table:
         raise UsageError(
             "With a template in --table, --from-table names the source's tables.",
             ("copy all tables", line.with_flags(from_table=("*",))),
         )
-    if not isinstance(request.target_connector, WritesManyTables):
+    if not writes_many_tables(request):
         raise UsageError(
-            "A table for each topic needs a database as the target. Copy one at a time."
+            "A table for each topic needs a database, a lake or a folder. Copy one at a time."
         )
 
 
@@ -223,11 +228,13 @@ def _check_several_topics(request: CopyRequest) -> None:
     if isinstance(request.target_connector, WritesManyTables):
         with_template = request.line.with_flags(table=(EACH_TOPIC,))
         offers.append(("give each topic the table of its name", with_template))
+    elif isinstance(request.target_connector, FillsTemplate):
+        offers.append(("give each topic the table of its name", request.line.with_flags(table=())))
     if len(target.tables) > 1 or has_pattern(target.tables):
         reason = "With several topics, --table takes one table, or a template such as raw_{topic}."
         raise UsageError(reason, *offers)
     if request.line.changes and not target.has_template:
-        reason = "With --changes, each topic needs a table of its own in a database."
+        reason = "With --changes, each topic needs a table of its own."
         raise UsageError(reason, *offers)
 
 
@@ -237,7 +244,7 @@ def _check_source_table_is_named(request: CopyRequest) -> None:
         return
     offers = []
     reads_many = isinstance(request.source_connector, ReadsManyTables)
-    writes_many = isinstance(request.target_connector, WritesManyTables)
+    writes_many = isinstance(request.target_connector, WritesManyTables | FillsTemplate)
     if reads_many and writes_many and not (line.cursor or line.key):
         needs_replace = not (line.changes or line.replace_by)
         offers.append(("copy all tables", line.with_flags(table=("*",), replace=needs_replace)))
@@ -262,8 +269,8 @@ def _check_several_tables(request: CopyRequest) -> None:
     line = request.line
     if not isinstance(request.source_connector, ReadsManyTables):
         raise UsageError("This source reads one table. Name it in full, and copy one at a time.")
-    if not isinstance(request.target_connector, WritesManyTables):
-        raise UsageError("Several tables need a database as the target. Copy one at a time.")
+    if not writes_many_tables(request):
+        raise UsageError("Several tables need a database, a lake or a folder. Copy one at a time.")
     if "cursor" in request.source.options or (line.key and not line.changes):
         whole_tables = line.without("cursor", "key", "order_by", "lag_s")
         raise UsageError(

@@ -13,7 +13,12 @@ from windowed_copy.combinations import check_flags, check_input_flags
 from windowed_copy.equal_names import separate_equal_names
 from windowed_copy.job_file import JobFile
 from windowed_copy.naming import LOG_FOLDER, CopyNames
-from windowed_copy.request import parse_request, resolve_tables, writes_own_source
+from windowed_copy.request import (
+    parse_request,
+    resolve_tables,
+    writes_many_tables,
+    writes_own_source,
+)
 from windowlog.declarations import (
     Call,
     CommandLine,
@@ -22,7 +27,6 @@ from windowlog.declarations import (
     EarlierRuns,
     Frames,
     UsageError,
-    WritesManyTables,
 )
 from windowlog.declarations.names import has_pattern, strip_default_schema
 from windowlog.declarations.options import drop_empty
@@ -108,7 +112,7 @@ def _build_rejects_sink(
 ) -> Call:
     """Return the sink for bad records, or raise UsageError if the target has no place for them."""
     target = request.target
-    if frames.are_per_table and isinstance(request.target_connector, WritesManyTables):
+    if frames.are_per_table and writes_many_tables(request):
         # The rejects are named after the input, because the first table may change.
         schema, dot, _ = target.tables[0].rpartition(".")
         target = replace(target, tables=[schema + dot + input_name])

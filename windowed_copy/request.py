@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 
 from windowed_copy.paths import is_same_place
@@ -15,6 +16,7 @@ from windowlog.declarations import (
     UsageError,
     WritesManyTables,
 )
+from windowlog.declarations.abilities import FillsTemplate
 from windowlog.declarations.names import (
     EACH_TABLE,
     EACH_TOPIC,
@@ -24,6 +26,8 @@ from windowlog.declarations.names import (
     strip_default_schema,
     strip_schema,
 )
+from windowlog.declarations.places import DATA_FILE_SUFFIX
+from windowlog.templates import is_template
 
 
 def parse_request(line: CommandLine) -> CopyRequest:
@@ -47,7 +51,20 @@ def parse_request(line: CommandLine) -> CopyRequest:
         request = replace(request, source=replace(source, tables=tables, is_many=is_many))
     if request.target_takes_table:
         request = _with_target_tables(request, list(line.table) or _default_target_tables(request))
+    if isinstance(target_connector, FillsTemplate):
+        return (
+            _with_table_template(request)
+            if request.target_takes_table
+            else _with_path_template(request)
+        )
     return request
+
+
+def writes_many_tables(request: CopyRequest) -> bool:
+    """Tell whether the target, as it is given, can take a table for each frame."""
+    connector = request.target_connector
+    has_template = isinstance(connector, FillsTemplate) and request.target.has_template
+    return has_template or isinstance(connector, WritesManyTables)
 
 
 def reads_several_topics(request: CopyRequest) -> bool:
@@ -60,7 +77,7 @@ def is_mirror(request: CopyRequest) -> bool:
     return (
         request.line.changes
         and isinstance(request.source_connector, ReadsManyTables)
-        and isinstance(request.target_connector, WritesManyTables)
+        and writes_many_tables(request)
     )
 
 
@@ -75,6 +92,59 @@ def _default_target_tables(request: CopyRequest) -> list[str]:
 
 def _with_target_tables(request: CopyRequest, tables: list[str]) -> CopyRequest:
     return replace(request, target=replace(request.target, tables=tables))
+
+
+# ----------------------------------------------------------------------------
+# Templates for lakes and folders
+
+
+def _reads_several_tables(request: CopyRequest) -> bool:
+    return isinstance(request.source_connector, ReadsManyTables) and request.source.is_many
+
+
+def _with_path_template(request: CopyRequest) -> CopyRequest:
+    """Turn `lake/` into `lake/{table}` for several tables. Several topics may share one table."""
+    place = request.target.place.rstrip("/")
+    parent, _, name = place.rpartition("/")
+    if not place or (is_template(place) and os.path.lexists(place)):
+        return request
+    if is_template(parent):
+        raise UsageError("A template must be in the last part of the path, as in lake/{table}.")
+    if not is_template(name):
+        if _reads_several_tables(request):
+            name = EACH_TABLE
+        elif reads_several_topics(request) and request.line.changes:
+            name = EACH_TOPIC
+        else:
+            return request
+        if (suffix := DATA_FILE_SUFFIX.search(place)) and not os.path.isdir(place):
+            files = f"{DATA_FILE_SUFFIX.sub('', request.line.target)}/{name}{suffix[0]}"
+            offer = "write a file for each", request.line.with_flags(target=files)
+            raise UsageError("One file cannot take several tables.", offer)
+        place = f"{place}/{name}"
+    return replace(request, target=replace(request.target, place=place, tables=[name]))
+
+
+def _with_table_template(request: CopyRequest) -> CopyRequest:
+    """Put several tables into the schema that --table names, or else into the default one."""
+    line = request.line
+    if request.target.has_template:
+        return request
+    if reads_several_topics(request) and not line.table:
+        name = EACH_TOPIC
+    elif _reads_several_tables(request):
+        name = EACH_TABLE
+    else:
+        return request
+    if line.from_table and line.table and not has_pattern(line.table):
+        raise UsageError(
+            "Several tables keep their names, so --table can only give their namespace.",
+            ("put them into that namespace", line.with_flags(table=(f"{line.table[0]}.*",))),
+        )
+    schemas = set(map(schema_of, line.table))
+    schema = schemas.pop() if len(schemas) == 1 and not has_pattern(schemas) else ""
+    template = f"{schema or request.target_connector.suggested_schema}.{name}"
+    return _with_target_tables(request, [template])
 
 
 # ----------------------------------------------------------------------------
@@ -97,7 +167,7 @@ def resolve_tables(request: CopyRequest) -> CopyRequest:
         tables = connector.find_tables(source, request.line.exclude)
         _check_names_differ(request.line, tables)
         request = replace(request, source=replace(source, tables=tables))
-    if not request.target_takes_table:
+    if not request.target_takes_table or request.target.has_template:
         return request
     return _with_target_tables(request, _name_target_tables(request, are_matched=are_matched))
 

@@ -30,6 +30,8 @@
     ├── OtherRows                     WL25  a table would lose rows that others may have written
     ├── WouldDelete                   WL26  an overwrite would delete rows that may not come back
     ├── UnrelatedColumns              WL27  a filled target has none of the inferred columns
+    ├── TableTaken                    WL32  a template leads to a table that has another use
+    ├── TableOutOfStep                WL33  a table of a template was deleted or restored
     └── PluginUnusable                WL28  another package's connector or database does not load
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
@@ -409,6 +411,20 @@ class PluginUnusable(KitError):
     {remedy}"""
 
     code = "WL28"
+
+
+class TableTaken(KitError):
+    """The rows of {frame} would go to {table}, which is already used for {other}. Sink {sink} has
+    written nothing to it. Pass {option}, or another free name."""
+
+    code = "WL32"
+
+
+class TableOutOfStep(KitError):
+    """Sink {sink} cannot go on, because {table} {mismatch}. That table was not changed. Restore the
+    newest version of the table and the log, or load all tables again with {start_over}."""
+
+    code = "WL33"
 
 
 class KitWarning(UserWarning):

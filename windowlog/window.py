@@ -48,6 +48,8 @@ class Window:
     `width` is "wide" if the log's windows may be as wide as a cluster.
     `read_until` is set if a state holds its expiry: earlier windows have all data that arrived
     before this time, and keys expire by it.
+    `idle_windows` is set only for one table of a template: it got no commit in so many windows
+    before this one. `previous` is then the digest of the window before those.
     """
 
     id: int
@@ -65,6 +67,12 @@ class Window:
     )
     width: str = field(default="", compare=False, repr=False)
     read_until: datetime | None = field(default=None, compare=False, repr=False)
+    idle_windows: int = field(default=0, compare=False, repr=False)
+
+    @property
+    def previous_id(self) -> int:
+        """The window at which a ledger must be to commit this one."""
+        return self.id - 1 - self.idle_windows
 
     @property
     def positions(self) -> dict[str, Json]:
@@ -74,7 +82,7 @@ class Window:
     def follows(self, held: Held | None, identity: SinkIdentity) -> bool:
         """Tell whether a sink with this ledger entry and identity may commit this window (I3)."""
         found = held and (held.log_id, held.window_id, held.digest, held.identity)
-        return found == (self.log_id, self.id - 1, self.previous, identity)
+        return found == (self.log_id, self.previous_id, self.previous, identity)
 
     def is_in(self, held: Held | None, identity: SinkIdentity) -> bool:
         """Tell whether a sink with this ledger entry and identity is at this window or past it."""

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
 
 # A sink may stop counting a target's rows here, so that a start does not read a whole table.
 ROWS_COUNTED_MAX = 10_000
+# The `Held.run_id` of a sink of which some tables may have the next window already.
+PARTLY_AHEAD = "partly-ahead"
 
 
 @known_arguments

@@ -549,7 +549,7 @@ class SinkRun:
         assert window_id == window.id, "one window in flight"
         newest = self._newest()
         held = None if newest is None else newest.ledgers.get(self._context.sink)
-        before = window.id if redo else window.id - 1
+        before = window.id if redo else window.previous_id
         expected = (window.log_id, before, window.previous, self._identity)
         if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
             raise self._fenced(f"{self._at(held)}, not {self._named(before)}")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import Any
+from typing import Any, Self
 
 from lake_sink.delta.partitions import find_partition_problems
 from lake_sink.delta.paths import spell_for_spark
@@ -28,6 +28,8 @@ from windowlog.access.lakes.delta import table_location
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, Storage, WritesFiles
 from windowlog.errors import BadArgument
+from windowlog.routing.ledger import FolderStore, LedgerStore
+from windowlog.routing.template import Template, parse_template
 from windowlog.rows.modes import Columns, WriteMode, column_names
 from windowlog.spark.casts import quoted
 from windowlog.spark_catalogs import qualified
@@ -45,7 +47,8 @@ class DeltaSink(LakeSink, WritesFiles):
     jars. Spark writes a table that has a name, or features that deltalake lacks. See docs/lake.md.
 
     Args:
-        path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
+        path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`. With
+            `{table}` or `{topic}` in its last part, a pipeline gives each frame its own table.
         table: In place of `path`, the table's name in the Spark session's catalogs.
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, "accumulate"
             adds to its sums, and "overwrite" replaces all rows. The functions of these names mean
@@ -75,6 +78,7 @@ class DeltaSink(LakeSink, WritesFiles):
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For "apply_changes" and "history", whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.
+        table_names: With `{table}` or `{topic}`, a dict of other names for some frames' tables.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -113,6 +117,7 @@ class DeltaSink(LakeSink, WritesFiles):
         storage_options: Mapping[str, object] | None = None,
         patience_s: float = PATIENCE_S,
         other_rows: str | None = None,
+        table_names: Mapping[str, str] | None = None,
     ) -> None:
         if table is not None and path is not None:
             raise BadArgument(argument="table", value=table, allowed="Pass either path or table=")
@@ -139,6 +144,7 @@ class DeltaSink(LakeSink, WritesFiles):
         self._partition_by = column_names("partition_by", partition_by)
         self._properties = text_properties("properties", properties)
         self._storage_options = {"patience_s": patience_s, **(storage_options or {})}
+        self.table_template = parse_template("" if self._parts else self._url, "/", table_names)
 
     def __repr__(self) -> str:
         return (
@@ -154,6 +160,22 @@ class DeltaSink(LakeSink, WritesFiles):
     def folders(self) -> Sequence[str]:
         """Return the table's folder, in which VACUUM deletes every unknown file."""
         return () if self._parts else (self._url,)
+
+    def build_table_sink(self, place: str, *, allow_empty: bool) -> Self:
+        """Return the sink of one table of the template."""
+        name = f"Delta table {place.rpartition('/')[2]}"
+        sink = self._copy_for_table(name, f"Delta table {place}", allow_empty=allow_empty)
+        sink._url = place
+        return sink
+
+    def open_ledger_store(self, template: Template, context: SinkContext) -> LedgerStore:
+        """Keep the common ledger in the folder that has the tables."""
+        folder: Storage
+        if is_object_url(self._url):
+            folder = ObjectStorage(template.prefix, storage_options=self._storage_options)
+        else:
+            folder = LocalStorage(template.prefix)
+        return FolderStore(folder, context.pipeline, template.name)
 
     def _open_table(self, context: SinkContext) -> Table:
         if (folder := self._rehearsal_folder) is not None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
 from lake_sink.errors import NeedsSpark
 from lake_sink.iceberg.partitions import find_partition_problems
+from lake_sink.iceberg.routing import SharedCatalog, TableStore
 from lake_sink.rehearsal import RehearsedTable
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
@@ -33,6 +35,8 @@ from windowlog.access.lakes.arguments import (
 from windowlog.arguments import known_arguments
 from windowlog.contracts import SinkContext, WritesFiles
 from windowlog.errors import BadArgument, SinkNotPicklable
+from windowlog.routing.ledger import LEDGER_NAME, LedgerStore
+from windowlog.routing.template import Template, parse_template
 from windowlog.rows.modes import Columns, WriteMode, column_names
 from windowlog.spark_catalogs import qualified
 
@@ -58,7 +62,8 @@ class IcebergSink(LakeSink, WritesFiles):
             configuration, or a loaded catalog. A dict's "name" is "default" if it has none.
             Default: the Spark session's catalogs.
         table: The name with its namespace, such as "shop.orders". Without `catalog`, it is the name
-            in Spark's SQL, such as "lake.shop.orders".
+            in Spark's SQL, such as "lake.shop.orders". With `catalog`, and `{table}` or `{topic}`
+            in the last part, a pipeline gives each frame its own table.
         mode: "append" (default) adds the rows, "upsert" replaces the row of each key, "accumulate"
             adds to its sums, and "overwrite" replaces all rows. The functions of these names mean
             the same, take the next six arguments themselves, and also have `delete`.
@@ -88,6 +93,7 @@ class IcebergSink(LakeSink, WritesFiles):
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For "apply_changes" and "history", whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.
+        table_names: With `{table}` or `{topic}`, a dict of other names for some frames' tables.
 
     Raises:
         BadArgument: An argument is invalid.
@@ -104,6 +110,7 @@ class IcebergSink(LakeSink, WritesFiles):
 
     # Even an append rewrites the list of all snapshots.
     _append_rest_s = REWRITE_EVERY_S
+    _shared_catalog: SharedCatalog | None = None
 
     def __init__(
         self,
@@ -127,6 +134,7 @@ class IcebergSink(LakeSink, WritesFiles):
         keep_snapshots: int | None = None,
         patience_s: float = PATIENCE_S,
         other_rows: str | None = None,
+        table_names: Mapping[str, str] | None = None,
     ) -> None:
         self._parts = name_parts(table, "lake.shop.orders") if catalog is None else ()
         if self._parts:
@@ -158,6 +166,7 @@ class IcebergSink(LakeSink, WritesFiles):
         self._partition_by = tuple(map(_partition, column_names("partition_by", partition_by)))
         self._properties = text_properties("properties", properties)
         self._keep_snapshots = keep_snapshots
+        self.table_template = parse_template("" if self._parts else table, ".", table_names)
 
     def __repr__(self) -> str:
         return f"IcebergSink(table={self._table!r}, mode={self._mode.name!r})"
@@ -180,6 +189,26 @@ class IcebergSink(LakeSink, WritesFiles):
             return ()
         return f"{folder}/data/00000.parquet", f"{folder}/metadata/00000.metadata.json"
 
+    def build_table_sink(self, place: str, *, allow_empty: bool) -> Self:
+        """Return the sink of one table of the template."""
+        name = f"Iceberg table {place}"
+        sink = self._copy_for_table(name, name, allow_empty=allow_empty)
+        sink._table = place
+        return sink
+
+    def open_ledger_store(self, template: Template, context: SinkContext) -> LedgerStore:
+        """Keep the common ledger in a table of the same namespace."""
+        self._shared_catalog = SharedCatalog()
+        sink = IcebergSink(
+            self._catalog,
+            table=template.prefix + LEDGER_NAME,
+            upkeep=False,
+            patience_s=self._options.patience_s,
+        )
+        sink._shared_catalog = self._shared_catalog
+        sink.open(replace(context, sink=template.name, is_copy=False))
+        return TableStore(sink._opened(), self._shared_catalog)
+
     def _open_table(self, context: SinkContext) -> Table:
         if (folder := self._rehearsal_folder) is not None:
             check = None if self._parts else find_partition_problems
@@ -200,6 +229,9 @@ class IcebergSink(LakeSink, WritesFiles):
         connect = partial(open_catalog, catalog) if isinstance(catalog, dict) else lambda: catalog
         properties = self._options.upkeep.new_properties(context) | self._properties
         settings = Settings(self._table, self._partition_by, properties, self._keep_snapshots)
+        if self._shared_catalog is not None and isinstance(catalog, dict):
+            shared = self._shared_catalog.share(connect)
+            return Iceberg(context, self._mode, settings, shared, owns_catalog=False)
         return Iceberg(
             context, self._mode, settings, connect, owns_catalog=isinstance(catalog, dict)
         )

@@ -360,7 +360,7 @@ def test_a_pattern_without_topics_warns_without_python(copy, shop):
         (f"{NOWHERE}/a,,b {LITE}", "with commas", None),
         (f"{NOWHERE}/a {NOWHERE}/b,c", "TARGET", None),
         (f"'{NOWHERE}/a*' {NOWHERE}/all", "the source itself", None),
-        (f"{NOWHERE}/a,b iceberg:lake --table '{{topic}}'", "needs a database", None),
+        (f"{NOWHERE}/a,b iceberg:lake --table '{{topic}}'", "namespace", None),
         (f"landing {LITE} --table '{{topic}}'", "needs topics", None),
     ],
 )

@@ -19,6 +19,7 @@ from windowed.commands._common import (
     opened_pipeline,
     refuse,
 )
+from windowlog.wiring import PARTLY_AHEAD
 
 
 def discard(
@@ -52,6 +53,11 @@ def _proposal(opened: Opened, window_id: int, words: list[str]) -> Proposal:
         f"sink {name} keeps the recorded rows, which may differ from the new ones"
         for name, held in facts.held_windows().items()
         if held >= window_id
+    ]
+    lines += [
+        f"some tables of sink {sink.name} may keep the recorded rows, which may differ too"
+        for sink in facts.sinks
+        if sink.held and sink.held.run_id == PARTLY_AHEAD
     ]
     recordings = opened.parts.log.recordings
     return Proposal(lines, lambda: recordings.discard(window_id, opened.run_id))

@@ -36,6 +36,7 @@ from windowlog.contracts import (
 )
 from windowlog.errors import RecordingLost
 from windowlog.ownership.guesses import Preview
+from windowlog.routing.sink import RoutingSink
 from windowlog.window import Window
 
 if TYPE_CHECKING:
@@ -85,7 +86,8 @@ class Staging:
         self._timing = timing
         self._stager = Stager(parts.pipeline)
         self._dropped = DroppedChanges(parts.sinks)
-        may_disagree = len(parts.sinks) > 1 or parts.store is not None
+        commits_apart = any(isinstance(sink, RoutingSink) for sink in parts.sinks.values())
+        may_disagree = commits_apart or len(parts.sinks) > 1 or parts.store is not None
         # Spark's plans are checked only in the run's first window.
         self._checks_plans = may_disagree and parts.deterministic
 

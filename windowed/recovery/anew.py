@@ -36,6 +36,7 @@ from windowed.recovery.table import list_refusals
 from windowlog import records
 from windowlog.contracts.asking import feeds_mirror, inferred_schema, propose_clearing
 from windowlog.errors import KitError
+from windowlog.wiring import PARTLY_AHEAD
 
 if TYPE_CHECKING:
     from windowed.components import Parts
@@ -111,6 +112,8 @@ def may_be_unbound(facts: Facts) -> bool:
     """Return False if the facts alone rule out an unbound log, which saves further reads."""
     if facts.header.positions or facts.log.oldest > facts.header.first or facts.log.damaged:
         # The log continues an earlier one, or some of its plans can no longer be read.
+        return False
+    if any(entry.run_id == PARTLY_AHEAD for entry in facts.ledger_entries):
         return False
     window = facts.log.window
     if window is None or _is_empty_window(window):

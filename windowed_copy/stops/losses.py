@@ -144,6 +144,12 @@ def _propose_other_targets(line: CommandLine) -> Iterator[tuple[str, CommandLine
     request = parse_request(line)
     reads_named_tables = request.source_takes_table and not line.query
     from_table = tuple(request.source.tables) if reads_named_tables else ()
+    if request.target.has_template and not request.target_takes_table:
+        folder = line.target.rstrip("/").removesuffix(request.target.tables[0])
+        separator = "" if folder.endswith(("/", ":")) or not folder else "/"
+        place = folder + separator + _build_prefixed_template(request)
+        yield place, line.with_flags(target=place)
+        return
     if request.source.is_many:
         # One proposal is enough, because a template stops by itself at a table that has rows.
         template = _build_prefixed_template(request)
@@ -164,9 +170,13 @@ def _build_prefixed_template(request: CopyRequest) -> str:
     target = request.target
     source_words = request.source_connector.split_place(request.source.place)
     source_name = os.path.splitext(source_words[-1])[0] if source_words else ""
-    table_part = strip_schema(target.tables[0]) if target.has_template else EACH_TABLE
+    table_part = target.tables[0] if target.has_template else EACH_TABLE
+    if request.target_takes_table:  # In a path, a dot begins the suffix.
+        table_part = strip_schema(table_part)
     template = f"{make_identifier(source_name)}_{table_part}"
     schema = schema_of(line.table[0]) if line.from_table and line.table else ""
+    if target.has_template and request.target_takes_table:
+        schema = schema_of(target.tables[0])
     return f"{schema}.{template}" if schema else template
 
 

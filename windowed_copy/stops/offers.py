@@ -34,7 +34,7 @@ from windowlog.words import Fix
 # A file that was read has been cut short, edited or replaced.
 _FILE_CHANGED_CODES = ("FI3", "FI4", "FI8", "FI33")
 # What the log or the sink has stored is damaged, or cannot be read again.
-_HISTORY_LOST_CODES = ("FI7", "FS7", "WL4", "WL12", "WL23")
+_HISTORY_LOST_CODES = ("FI7", "FS7", "WL4", "WL12", "WL23", "WL33")
 _FOLDER_TAKEN_CODE = "FS1"
 
 

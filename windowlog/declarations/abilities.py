@@ -55,3 +55,10 @@ class WritesManyTables(TargetDeclaration):
     @abstractmethod
     def adapt_table_name(self, target: Location, table: str) -> str:
         """Return the target's name for a source table that --table names in full."""
+
+
+class FillsTemplate(TargetDeclaration):
+    """A target of one table or folder, whose sink fills one for each frame if it has a template.
+
+    The template is in --table if the target has that flag, and otherwise ends the target's path.
+    """

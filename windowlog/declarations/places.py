@@ -11,6 +11,7 @@ import re
 from windowlog.access.buckets.object_store import SCHEMES as BUCKET_SCHEMES
 from windowlog.access.local_paths import HOME, expand_path
 from windowlog.declarations.values import LocalPath
+from windowlog.templates import is_template
 
 FILE_SCHEMES = ("file", "hdfs", *BUCKET_SCHEMES)
 DATABASE_SCHEMES = ("duckdb", "sqlite", "postgresql", "postgres", "mysql", "mariadb", "jdbc")
@@ -76,7 +77,13 @@ def decode_database_path(spelled: str) -> str:
 
 
 def name_rejects_folder(path: str) -> str | None:
-    """Return `out_rejects` for `out`, or None if the path does not end in a name."""
+    """Return `out_rejects` for `out`, or None if the path does not end in a name.
+
+    The rejects of `out/{topic}` go there too, because a topic could have any name inside `out`.
+    """
+    parent, _, name = path.rpartition("/")
+    if is_template(name):
+        path = parent
     if not _PATH_WITH_NAME.fullmatch(path):
         return None
     return f"{path}_rejects"

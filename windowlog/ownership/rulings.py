@@ -10,6 +10,7 @@ from windowlog.errors import WouldDelete, tell
 from windowlog.ownership import guard
 from windowlog.ownership.claims import Claim, Writer
 from windowlog.ownership.guard import Loss, Owner, Request, Verdict
+from windowlog.ownership.sharing import KEEP, REMOVE
 from windowlog.ownership.targets import ALL_ROWS, Target
 from windowlog.words import Fix
 
@@ -65,6 +66,21 @@ def judge_all_rows(target: Target, request: Request) -> Ruling:
     if target.has_own_rows and target.rivals():
         whose = f"{whose} together with this job"
     return Ruling(target, Loss(owner, request, has_data=rows != 0), rows, whose)
+
+
+def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) -> Ruling:
+    """Judge a table that a template meets for the first time.
+
+    Args:
+        target: The table.
+        deletes: The sink makes it equal to its source. One that only adds or merges rows may take
+            over from a program such as Kafka Connect, but must not mix with another job.
+        other_rows: The sink's argument, if it counts for this table.
+    """
+    request = request_for(target)
+    if request is Request.NONE and (other_rows == REMOVE or not deletes):
+        request = Request.NAMED
+    return judge_all_rows(target, Request.KEEP if other_rows == KEEP else request)
 
 
 def judge_start_over(target: Target) -> Ruling:

@@ -1,0 +1,1 @@
+"""Fills a lake table or a folder for each frame, where no transaction spans two of them."""
