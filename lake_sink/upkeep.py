@@ -11,7 +11,7 @@ import logging
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from lake_sink.cleaner import Cleaner, until_stopped
 from lake_sink.errors import TableUnsuitable
@@ -51,6 +51,8 @@ class UpkeepOptions:
     upkeep: bool | None
     retention_s: int | None
     compact_every: int | None
+    # The tables of a template share their options, and the upkeep is explained only for the first.
+    new_tables: set[str] = field(default_factory=set, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         every = self.compact_every
@@ -103,6 +105,12 @@ class Upkeep:
     def tell_of_new_table(self, table: Table) -> None:
         """Say what will be done to a table that the sink has just created."""
         if (cleaner := self._cleaner(table)) is None:
+            return
+        new_tables = self._options.new_tables
+        new_tables.add(self._where)
+        if len(new_tables) == 2:
+            tell("The same upkeep applies to each further table that this job creates.", logger)
+        if len(new_tables) > 1:
             return
         given_s = self._options.retention_s
         retention_s = cleaner.retention_s() if given_s is None else given_s
