@@ -75,6 +75,7 @@ nav:
       - File formats: file_formats.md
       - Kafka: kafka_sink.md
       - Delta Lake and Iceberg: lake.md
+      - Many tables in a lake: many_tables.md
       - Row histories: history.md
       - Your own sink: adding_a_sink.md
       - Connectors in a package: connector_packages.md
