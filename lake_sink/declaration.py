@@ -25,14 +25,6 @@ class LakeTarget(FillsTemplate, TakesSparkWrites):
         """Return the names in the path, or the catalog's name."""
         return split_words(place)
 
-    def explain_missing_source(self) -> str:
-        """Warn against reading the table's files instead."""
-        return (
-            f"The source is a table of {self.schemes[0].title()}. A lake table can only be the"
-            " target, as its files also hold deleted rows. Export its rows to plain files, or"
-            " select other files with a quoted glob."
-        )
-
 
 def select_shared_options(sink_call: Call) -> dict[str, Any]:
     """Return the target's options that also hold for its table of rejects."""

@@ -94,6 +94,8 @@ def _check_writing_flags(request: CopyRequest) -> None:
         for field in (*_KEY_FIELDS, "changes", "evolve", "take_over", "if_deleted")
         if _is_undeclared(line, field, target_connector)
     ]
+    if line.changes and "--key" in request.source_connector.flags and "key" in undeclared_fields:
+        undeclared_fields.remove("key")  # The source needs it to find the changes.
     if undeclared_fields:
         reason = _explain_refusal(target_connector, "target", flag_of(undeclared_fields[0]))
         raise _build_flag_error(line, reason, *undeclared_fields)

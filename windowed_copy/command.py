@@ -48,8 +48,8 @@ def _declare_switch(flag: str, help_text: str) -> Any:
 Source = Annotated[
     str,
     typer.Argument(
-        help="A folder, file, quoted glob or bucket, kafka://HOST:PORT/TOPIC, or a database's URL."
-        " Name several topics with commas, or by a quoted pattern."
+        help="A folder, file, quoted glob or bucket, kafka://HOST:PORT/TOPIC, a database's URL,"
+        " delta:PATH or iceberg:CATALOG. Name several topics with commas, or by a quoted pattern."
     ),
 ]
 Target = Annotated[
@@ -69,7 +69,9 @@ Exclude = Annotated[
 ]
 Query = Annotated[str, _declare_option("SQL", "Read this query instead of a table.")]
 Cursor = Annotated[str, _declare_option("COLUMN", "Read only new rows, by this rising column.")]
-Changes = Annotated[bool, _declare_switch("--changes", "Mirror PostgreSQL or a Debezium topic.")]
+Changes = Annotated[
+    bool, _declare_switch("--changes", "Mirror PostgreSQL, a lake table or a Debezium topic.")
+]
 Format = Annotated[
     str, _declare_option("NAME", "The source's format, such as csv or json.", "--format")
 ]
@@ -168,6 +170,7 @@ def copy(
       windowed copy $PG shop.duckdb --table orders --cursor updated_at --key id
       windowed copy $PG shop.duckdb --changes --table 'public.*' --follow
       windowed copy $PG out.csv --query 'select * from orders' --replace
+      windowed copy delta:lake/orders $PG --table orders --changes --key id
       windowed copy kafka://HOST:9092/orders,customers $PG --key id
       windowed copy 'kafka://HOST:9092/shop.*' $PG --table 'raw_{topic}'
 

@@ -59,7 +59,11 @@ SOURCES = Side(
     base_class=SourceDeclaration,  # type: ignore[type-abstract]
     files="connectors.files.declaration:FileSource",
     databases="connectors.table.declaration:DatabaseSource",
-    by_scheme={"kafka": "connectors.kafka.declaration:KafkaSource"},
+    by_scheme={
+        "kafka": "connectors.kafka.declaration:KafkaSource",
+        "delta": "connectors.lake.declaration:DeltaSource",
+        "iceberg": "connectors.lake.declaration:IcebergSource",
+    },
 )
 TARGETS = Side(
     name="target",
@@ -146,8 +150,8 @@ def _has_text_for_tuple(declaration: type[Declaration]) -> bool:
 def _refuse_scheme_of_other_side(side: Side[_Connector], scheme: str) -> None:
     """Refuse a target's scheme in the source, or the reverse. It would pass for a folder's name."""
     if side.name == "source":
-        if target_connector := _load_by_scheme(TARGETS, scheme):
-            raise UsageError(target_connector.explain_missing_source())
+        if _load_by_scheme(TARGETS, scheme):
+            raise UsageError(f"{scheme}: can only be the target of a copy. Name another source.")
     elif _load_by_scheme(SOURCES, scheme):
         raise UsageError(f"{scheme}: can only be the source of a copy. Name another target.")
 

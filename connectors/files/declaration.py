@@ -11,8 +11,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from connectors.files.detection import formats_in, lake_table_in
+from connectors.files.detection import LakeTable, formats_in, lake_table_in
 from connectors.files.settings import filesystem_at
+from windowlog.access.hdfs.paths import is_hdfs
 from windowlog.access.local_paths import HOME, expand_path
 from windowlog.declarations import (
     Call,
@@ -55,7 +56,7 @@ class FileSource(DetectsFormat):
     def explain_refusal(self, flag: str) -> str | None:
         """Name the sources that have what files lack."""
         if flag == "--changes":
-            return "--changes needs PostgreSQL or a topic of Debezium."
+            return "--changes needs PostgreSQL, delta:PATH, iceberg:CATALOG or a topic of Debezium."
         return None
 
     def suggest_table(self, source: Location) -> str:
@@ -134,11 +135,7 @@ def _choose_format(
     filesystem = filesystem_at(folder, options.get("storage"), options.get("storage_options"))
     with closing(filesystem):
         if not earlier.have_committed and (lake := lake_table_in(filesystem, pattern, input_name)):
-            raise UsageError(
-                f"The source has files of the {lake.kind} table {lake.location}. A lake table can"
-                " only be the target, as its files also hold deleted rows. Export its rows to"
-                " plain files, or select other files with a quoted glob."
-            )
+            raise _build_lake_error(line, lake)
         # FileInput warns of this only in its first run, but a command is typed anew each time.
         expects_match = logged_format and pattern and "on_committed" not in options
         if expects_match and not formats_in(filesystem, pattern, input_name):
@@ -156,6 +153,20 @@ def _choose_format(
     examples = " and ".join(sorted(example_by_format.values()))
     offers = _offer_formats(line, input_call, example_by_format)
     raise UsageError(f"The format cannot be told from {examples}.", *offers)
+
+
+def _build_lake_error(line: CommandLine, lake: LakeTable) -> UsageError:
+    """Return the refusal of a lake table's files, which says how to read the table instead."""
+    reason = (
+        f"The source has files of the {lake.kind} table {lake.location}, which also hold deleted"
+        " rows. Select other files with a quoted glob, or"
+    )
+    if lake.kind == "Iceberg":
+        return UsageError(f"{reason} read the table as iceberg:CATALOG with --from-table.")
+    if lake.kind == "Delta" and not is_hdfs(lake.location):
+        as_table = line.without("format").with_flags(source=f"delta:{lake.location}")
+        return UsageError(f"{reason} read it as a table.", ("copy that table", as_table))
+    return UsageError(f"{reason} export the table's rows to plain files.")
 
 
 def _offer_formats(

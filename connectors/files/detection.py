@@ -15,6 +15,7 @@ from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.planning.index import printable
 from connectors.files.planning.rotation import name_of, unrotated
 from connectors.files.settings import without_desktop_files
+from windowlog.access.hdfs.paths import is_hdfs
 
 _SUFFIXES = {
     "csv": (".csv", ".tsv", ".psv"),
@@ -107,9 +108,11 @@ class LakeTables:
         """Warn of each table to which one of these files belongs."""
         for table in filter(None, map(self.of, () if file_format in _TEXTS else paths)):
             article = "an" if table.kind == "Iceberg" else "a"
+            reader = f"{table.kind}Input"
+            if table.kind == "Hudi" or is_hdfs(table.location):
+                reader = "Spark, and write with exactly_once"
             text = (
                 f"{table.location} is {article} {table.kind} table. Its files also hold deleted"
-                " rows, and updates and compaction repeat rows. Read it as a table with Spark, and"
-                " write with exactly_once."
+                f" rows, and updates and compaction repeat rows. Read it as a table with {reader}."
             )
             notices.give(FileInDoubt, table.location, text, finding="lake table")

@@ -99,7 +99,9 @@ def test_an_iceberg_table_as_the_target(copy, tmp_path):
 
 def test_a_bucket_as_target_log_and_source(copy, on_s3):
     copy(f"landing delta:{on_s3}/orders --log {on_s3}/log")
-    assert "can only be the target" in copy(f"{on_s3}/orders {LITE} --table orders", 1)
+    assert "files of the Delta table" in copy(f"{on_s3}/orders {LITE} --table from_lake", 1)
+    copy.paste()
+    assert rows("from_lake") == FIRST
     copy(f"landing {on_s3}/plain")
     copy(f"{on_s3}/pl*/*/*.parquet {LITE} --table orders")
     assert rows() == FIRST

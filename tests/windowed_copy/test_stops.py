@@ -92,8 +92,10 @@ def test_a_refusal_gives_its_reason_and_a_command(copy, typed, reason, offered):
 
 
 def test_the_files_of_a_lake_table_below_the_source_are_refused(copy):
-    deltalake.write_deltalake("exports/shop/orders", pyarrow.table({"id": [1]}))
+    deltalake.write_deltalake("exports/shop/orders", pyarrow.table({"id": [1], "item": ["pen"]}))
     assert "exports/shop/orders" in copy(f"exports {LITE} --table orders", 1)
+    copy.paste()
+    assert rows() == [(1, "pen")]
 
 
 @pytest.mark.parametrize(

@@ -10,7 +10,15 @@ import pyarrow
 import pytest
 import sqlalchemy
 
-from connectors import FileInput, KafkaInput, KafkaSink, RabbitInput, TableInput
+from connectors import (
+    DeltaInput,
+    FileInput,
+    IcebergInput,
+    KafkaInput,
+    KafkaSink,
+    RabbitInput,
+    TableInput,
+)
 from file_sink import FileSink, FileState
 from jdbc_sink import JdbcSink, accumulate, call, replace_window, upsert
 from lake_sink import DeltaSink, IcebergSink
@@ -59,6 +67,8 @@ CALLS = {
     KafkaSink: {"bootstrap_servers": "127.0.0.1:1", "topic": "t"},
     RabbitInput: {"url": "amqp://127.0.0.1:1", "queue": "q"},
     TableInput: {"database": "sqlite:///shop.db", "table": "t", "cursor": "id"},
+    DeltaInput: {"path": "lake"},
+    IcebergInput: {"table": "a.b", "catalog": "lake"},
     DeltaSink: {"path": "lake"},
     IcebergSink: {"table": "a.b", "catalog": "lake"},
     JsonLinesListener: {"path": "events"},
@@ -106,7 +116,7 @@ def test_no_argument_shows_a_password(target, tmp_path, monkeypatch):
     ("target", "argument"),
     [
         *((JdbcSink, name) for name in ("table", "ledger_table", "dead_letters", "spool")),
-        *((each, "path") for each in (FileSink, FileInput, DeltaSink, LocalStorage)),
+        *((each, "path") for each in (FileSink, FileInput, DeltaSink, DeltaInput, LocalStorage)),
         (Pipeline, "name"),
         (DatabaseStorage, "table"),
     ],

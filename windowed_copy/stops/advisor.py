@@ -8,11 +8,12 @@ from typing import Any
 
 from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
 from windowed_copy.job_file import JobFile
+from windowed_copy.request import parse_request
 from windowed_copy.stops.losses import allows_more_deletes, drops_protection, vet_overwrite
 from windowed_copy.stops.offers import has_rows_to_lose, list_offers
 from windowed_copy.stops.reason import capitalize_first, describe_reason
 from windowed_copy.stops.shell import Shell, ShellCommand
-from windowlog.declarations import CommandLine, UsageError
+from windowlog.declarations import CommandLine, ReadsManyTables, UsageError
 from windowlog.declarations.command_line import Offer
 from windowlog.errors import KitError
 
@@ -65,7 +66,8 @@ class Advisor:
         has_offers = bool(safe_offers or losing_offers)
         suggestions = self._choose_suggestions(error, safe_offers, losing_offers)
         lines = []
-        if self.saved_job and self.line.changes and isinstance(error, WouldDelete) and error.fixes:
+        is_blocked = isinstance(error, WouldDelete) and error.fixes
+        if self.saved_job and is_blocked and _has_slot(self.line):
             detach = f"{self.shell.program} detach {self.saved_job.path} changes"
             lines.append(f"If you give this mirror up, drop its slot with `{detach}`.")
         lines.append(describe_reason(error, is_brief=has_offers))
@@ -147,6 +149,11 @@ class Advisor:
             command = ShellCommand(f"{self.shell.program} {arguments}", unset_variables)
             suggestions.append(_Suggestion(capitalize_first(repair.purpose), command))
         return suggestions
+
+
+def _has_slot(line: CommandLine) -> bool:
+    """Tell a database's changes from those of a topic or a lake table, which need no slot."""
+    return line.changes and isinstance(parse_request(line).source_connector, ReadsManyTables)
 
 
 @dataclass(frozen=True)

@@ -50,7 +50,7 @@ def _find_protections(line: CommandLine) -> set[str]:
 
 
 def allows_more_deletes(typed: CommandLine, offered: CommandLine, error: Exception) -> bool:
-    """Tell whether an offer allows a delete that the typed command does not."""
+    """Tell whether an offer allows a delete or a loss that the typed command does not."""
     added_pairs = set(offered.target_option) - set(typed.target_option)
     # A mirror that joins another job's table overwrites the rows that have its own keys.
     joins_table = isinstance(error, WouldDelete) and "other_rows=keep" in added_pairs
@@ -59,7 +59,8 @@ def allows_more_deletes(typed: CommandLine, offered: CommandLine, error: Excepti
     # A start-over with --apply is offered only for a target that has no rows to lose.
     starts_over = offered.start_over and not (typed.start_over or offered.apply)
     allows_empty = offered.allow_empty and not typed.allow_empty
-    return joins_table or removes_rows or takes_over or starts_over or allows_empty
+    skips_changes = "on_change=ignore" in set(offered.source_option) - set(typed.source_option)
+    return joins_table or removes_rows or takes_over or starts_over or allows_empty or skips_changes
 
 
 def vet_overwrite(purpose: str, line: CommandLine) -> VettedOffer:

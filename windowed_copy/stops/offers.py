@@ -23,7 +23,7 @@ from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
 from windowed_copy.stops.keys import guess_key_column
 from windowed_copy.stops.losses import make_separate_job, offer_other_target
-from windowlog.declarations import CommandLine, NamesTopics, UsageError
+from windowlog.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
 from windowlog.declarations.command_line import Offer
 from windowlog.declarations.names import make_identifier, strip_schema
 from windowlog.errors import KitError, UnknownArgument, WrongPipeline
@@ -34,7 +34,9 @@ from windowlog.words import Fix
 # A file that was read has been cut short, edited or replaced.
 _FILE_CHANGED_CODES = ("FI3", "FI4", "FI8", "FI33")
 # What the log or the sink has stored is damaged, or cannot be read again.
-_HISTORY_LOST_CODES = ("FI7", "FS7", "WL4", "WL12", "WL23", "WL33")
+_HISTORY_LOST_CODES = ("FI7", "FS7", "LI4", "WL4", "WL12", "WL23", "WL33")
+# A table whose appends are read has had an update or a delete.
+_ROWS_CHANGED_CODE = "LI3"
 _FOLDER_TAKEN_CODE = "FS1"
 
 
@@ -46,6 +48,9 @@ def list_offers(line: CommandLine, error: Exception, saved_job: JobFile | None) 
         return
     if error.code in _FILE_CHANGED_CODES and not line.replaces_rows:
         yield from _offers_for_changed_file(line, saved_job)
+        return
+    if error.code == _ROWS_CHANGED_CODE:
+        yield from _offers_for_changed_rows(line, saved_job)
         return
     if error.values.get("outgrown"):
         yield _offer_start_over(line)
@@ -90,13 +95,40 @@ def _offers_for_changed_file(line: CommandLine, saved_job: JobFile | None) -> It
         replacing = apply_fix(line, Fix("", target={"mode": "overwrite"}))
         yield "replace all rows of the target with those of the files, at each run", replacing
     if "--key" in target_flags and not line.key:
-        key = guess_key_column(saved_job.load_pipeline()) if saved_job else None
-        key_text = f"{key}, if that is their key" if key else "a key, which you name as COLUMN"
+        key, key_text = _propose_key(line, saved_job)
         # The copy must start over, because the rows that it has appended may repeat a key.
         yield (
             f"delete all rows (this only shows them), and then merge changed files by {key_text}",
-            line.with_flags(key=(key or "COLUMN",), start_over=True),
+            line.with_flags(key=(key,), start_over=True),
         )
+
+
+def _offers_for_changed_rows(line: CommandLine, saved_job: JobFile | None) -> Iterator[Offer]:
+    """Offer to mirror a lake table, to go on with its added rows, or to copy it whole each time."""
+    target_flags = parse_request(line).target_connector.flags
+    whole_table = line.without("start", "on_change", "order_by", "mode", "on_conflict")
+    if {"--changes", "--key"} <= set(target_flags):
+        key, key_text = _propose_key(line, saved_job)
+        yield (
+            f"delete all rows (this only shows them), and then mirror the rows by {key_text}",
+            whole_table.with_flags(changes=True, key=(key,), start_over=True),
+        )
+    yield (
+        f"ignore deletes, and {'merge updated rows' if line.key else 'add updated rows again'}",
+        apply_fix(line, Fix("", source={"on_change": "ignore"})),
+    )
+    if "--replace" in target_flags:
+        replacing = apply_fix(whole_table, Fix("", target={"mode": "overwrite"}))
+        yield "replace all rows of the target after each change", replacing
+
+
+def _propose_key(line: CommandLine, saved_job: JobFile | None) -> tuple[str, str]:
+    """Return a value for --key, and the words by which an offer names it."""
+    if line.key:
+        return ",".join(line.key), "their key"
+    if saved_job and (key := guess_key_column(saved_job.load_pipeline())):
+        return key, f"{key}, if that is their key"
+    return "COLUMN", "a key, which you name as COLUMN"
 
 
 def _offer_for_unknown_option(line: CommandLine, error: UnknownArgument) -> Offer:
@@ -177,9 +209,20 @@ def _offer_second_copy(line: CommandLine, error: InputChanged) -> Offer | None:
     logged_place = str(error.values["earlier_place"])
     if isinstance(connector, NamesTopics) and connector.may_share_topics(source, logged_place):
         return None
+    # One folder may have two sources in different formats.
+    if not isinstance(connector, DetectsFormat) and _reads_place(line, logged_place):
+        return None
     name_words = source.tables[:1] or connector.split_place(source.place)[-1:]
     name = make_identifier("_".join(name_words))
     return "add this source's rows, if it is a second source", make_separate_job(line, name)
+
+
+def _reads_place(line: CommandLine, place: str) -> bool:
+    """Tell whether the identity of a command's input has this place."""
+    with suppress(KitError, UsageError):
+        [source] = build_job(line).load_pipeline().parts.inputs.values()
+        return source.identity().place == place
+    return False
 
 
 def _offer_separate_job(line: CommandLine) -> Offer:

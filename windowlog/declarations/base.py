@@ -107,10 +107,6 @@ class TargetDeclaration(Declaration, ABC):
         """
         return None
 
-    def explain_missing_source(self) -> str:
-        """Return the error's text for a user who names this target as a source, if none exists."""
-        return f"{self.schemes[0]}: can only be the target of a copy. Name another source."
-
 
 @known_arguments
 @dataclass(frozen=True)

@@ -62,5 +62,5 @@ def test_tables_are_found_on_hdfs(on_hdfs):
 def test_a_run_warns_of_a_table_in_a_subfolder(make_world, scope):
     world = make_world(format="parquet", scope=scope)
     deltalake.write_deltalake(world.folder / "exports" / "orders", pyarrow.table({"value": ["a"]}))
-    with pytest.warns(FileInDoubt, match="in/exports/orders is a Delta table"):
+    with pytest.warns(FileInDoubt, match=r"in/exports/orders is a Delta table.* with DeltaInput"):
         assert world.values() == ["a"]

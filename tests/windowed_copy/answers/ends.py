@@ -17,6 +17,7 @@ from tests.connectors.table.gear import ask
 from tests.windowed_copy.answers.columns import COLUMNS, DATABASES, RECORDS
 from tests.windowed_copy.answers.queries import literal
 from tests.windowed_copy.gear import put
+from tests.windowed_copy.source_lake import SourceLake
 
 TARGETS = (*DATABASES, "delta", "iceberg", "parquet")
 _TYPES = {
@@ -94,6 +95,29 @@ class TableSource:
 
     def querying(self):
         return querying(self._url)
+
+
+class LakeSource:
+    """The table has the types that DuckDB gives to the records of both days."""
+
+    family = RECORDS
+
+    def __init__(self, kind, flags):
+        self.columns = [column for column in COLUMNS if RECORDS in column.types]
+        self._lake = SourceLake(kind)
+        self.arguments = self._lake.arguments, flags
+        records = [row for day in range(2) for row in _rows_of_day(self.columns, day)]
+        put("all.jsonl", "\n".join(map(as_json, records)))
+        with duckdb.connect() as connection:
+            query = "SELECT * REPLACE (made::timestamp AS made) FROM 'all.jsonl'"
+            self._rows = pyarrow.table(connection.sql(query))
+        self._lake.table.create(self._rows.schema)
+
+    def add_day(self, day):
+        self._lake.table.append(self._rows.slice(2 * day, 2))
+
+    def querying(self):
+        return _querying_in_duckdb("stored", self._lake.table.read())
 
 
 class RecordSource:

@@ -20,15 +20,19 @@ from tests.windowed_copy.answers.queries import find_differences
 
 FILES = {"json": ends.write_json, "csv": ends.write_csv, "parquet_files": ends.write_parquet}
 WAYS = {"cursor": "--cursor id -s lag_s=0", "replace": "--replace"}
+LAKES = {"delta-appends": "", "iceberg-changes": "--changes --key id"}
 SOURCES = [
     *FILES,
     "kafka",
     *(f"{database}-{way}" for database in DATABASES for way in WAYS),
     "postgresql-changes",
+    *LAKES,
 ]
 # A folder gets the changes themselves, and no table to query.
 PAIRS = [
-    pair for pair in product(SOURCES, ends.TARGETS) if pair != ("postgresql-changes", "parquet")
+    (source, target)
+    for source, target in product(SOURCES, ends.TARGETS)
+    if not (source.endswith("-changes") and target == "parquet")
 ]
 MANUAL = Path(__file__).parents[3] / "docs/column_types.md"
 PRODUCTS = dict(zip(DATABASES, ("PostgreSQL", "MySQL", "SQLite", "DuckDB"), strict=True))
@@ -43,6 +47,8 @@ IN_MANUAL = {
 def make_source(request, name):
     if name in FILES:
         return ends.RecordSource("in/", FILES[name])
+    if name in LAKES:
+        return ends.LakeSource(name.partition("-")[0], LAKES[name])
     if name == "kafka":
         broker = request.getfixturevalue("broker")
         topic = broker.create()
