@@ -1,0 +1,1 @@
+"""Files go into a Delta table, and from there into totals."""
