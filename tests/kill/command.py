@@ -20,13 +20,14 @@ from windowed.commands.app import main
 from windowed.engine.loop import Loop
 
 PHASES = ("before the write", "during the write", "after the commit")
+HANG_S = 300
 
 
 class Command:
     """`words` follow `windowed`. It runs in `root`, where the file `output` has what it printed."""
 
     def __init__(self, root, rng, words):
-        self._root, self._rng, self._words = root, rng, words
+        self.root, self._rng, self.words = root, rng, words
         self._phase = multiprocessing.RawValue(ctypes.c_int)
         # How long the last whole run took, from its start and from the start of its first write.
         self._took_s = multiprocessing.RawArray(ctypes.c_double, [0.5, 0.2])
@@ -46,7 +47,7 @@ class Command:
             try:
                 return was_killed(child)
             except AssertionError as error:
-                raise Violation((self._root / "output").read_text()) from error
+                raise Violation((self.root / "output").read_text()) from error
         try:
             os._exit(self._drive(clock, delay_s))
         finally:
@@ -60,14 +61,15 @@ class Command:
                 threading.Timer(delay_s, os.kill, (os.getpid(), signal.SIGKILL)).start()
             started.setdefault(phase, time.monotonic())
 
+        signal.alarm(HANG_S)  # With --follow, a run that never writes would never end.
         gc.freeze()
-        os.chdir(self._root)
-        sys.stdout = sys.stderr = (self._root / "output").open("w", buffering=1)
+        os.chdir(self.root)
+        sys.stdout = sys.stderr = (self.root / "output").open("w", buffering=1)
         started = {}
         moments.before(Loop, "_write", lambda *_: reach(1))
         moments.after(Loop, "_hold", lambda *_: reach(2))
         reach(0)
-        status = main(self._words)
+        status = main(self.words)
         if 1 in started:
             self._took_s[:] = [time.monotonic() - started[phase] for phase in (0, 1)]
         return status

@@ -30,7 +30,7 @@ GEARS = "tests.kill --rounds 0 --spark-rounds 0"
 OUTBOX = "tests.kill.outbox --rounds {} --relay-to"
 # The options of tests.kill, with the kills without Spark and on Spark.
 _OF_THE_GEARS = {
-    "sqlite": ("--database sqlite", 3200, 0),
+    "sqlite": ("--database sqlite", 2600, 0),
     "sqlite-tasks": ("--database sqlite --load executors", 0, 8),
     "duckdb": ("--database duckdb", 200, 30),
     "duckdb-tasks": ("--database duckdb --load executors", 0, 8),
@@ -81,6 +81,8 @@ _OF_THE_STORIES = {
     "changes-iceberg": ("changes --sink iceberg", 100, 6),
     "releases-duckdb": ("releases --sink duckdb", 100, 6),
     "releases-postgresql": ("releases --sink postgresql", 100, 0),
+    "mirror-from-delta": ("lake_mirrors from-delta", 300, 0),
+    "mirror-into-delta": ("lake_mirrors into-delta", 300, 0),
     "debezium": ("changes --debezium", 100, 6),
     "copy-topic": ("copies topic", 100, 0),
     "copy-table": ("copies table", 300, 0),
