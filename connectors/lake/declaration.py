@@ -52,7 +52,9 @@ class LakeSource(SourceDeclaration):
                 ("use those flags", with_flags),
             )
         if self._is_target(request):
-            raise UsageError("The target is the source itself, or lies in it. Name another.")
+            raise UsageError(
+                "The target is the source itself, or one lies in the other. Name another target."
+            )
 
     def describe_frames(self, input_call: Call) -> Frames:
         """Changes carry their key, so the sink follows when a column of the key is renamed."""
@@ -105,7 +107,9 @@ class DeltaSource(LakeSource):
         if not {"delta", "file"} & set(request.target_connector.schemes):
             return False
         written = _resolve_folder(request.target.place)
-        return written.startswith(_resolve_folder(_strip_scheme(request.source.place)))
+        read = _resolve_folder(_strip_scheme(request.source.place))
+        # VACUUM of the outer table would delete the files of the inner one.
+        return written.startswith(read) or read.startswith(written)
 
 
 class IcebergSource(LakeSource):

@@ -118,6 +118,11 @@ def test_a_table_is_not_copied_into_itself(copy, lake):
     assert "source itself" in copy(f"{lake.arguments} {target}", 1)
 
 
+@pytest.mark.parametrize("target", ["delta:source/", "source/orders/export"])
+def test_neither_side_may_lie_in_the_other(copy, lake, target):
+    assert "one lies in the other" in copy(f"{lake.arguments} {target}", 1)
+
+
 @pytest.mark.parametrize("flags", ["--changes", "-s key=id", "-s scope=all"])
 def test_an_incomplete_command_is_corrected(copy, lake, flags):
     copy(f"{lake.arguments} {TARGET} {flags}", 1)
@@ -149,7 +154,9 @@ def test_the_update_can_be_ignored(copy, lake, flags, kept):
 
 def test_the_same_table_is_not_offered_as_a_second_source(copy, lake):
     copy(f"{lake.arguments} {TARGET}")
-    assert "--name" not in copy(f"{lake.arguments} {TARGET} {MIRROR}", 1)
+    stop = copy(f"{lake.arguments} {TARGET} {MIRROR} -t mode=append", 1)
+    assert "is now configured to read" in stop
+    assert "--name" not in stop
     copy.choose("--start-over")
     copy.paste()
     assert rows() == FIRST
