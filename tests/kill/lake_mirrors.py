@@ -20,11 +20,13 @@ from importlib import import_module
 
 import pyarrow
 from deltalake import DeltaTable, write_deltalake
+from typer.main import get_command
 
 from tests import servers
 from tests.kill import story
 from tests.kill.command import Command
 from tests.kill.source import Violation
+from windowed.commands.app import app
 from windowed.testing.services import PostgresService
 
 SETTINGS = servers.QUICK_POSTGRESQL | {"wal_level": "logical"}
@@ -215,8 +217,15 @@ def _preload():
             if "iceberg" not in module.name:
                 with suppress(ImportError):
                     import_module(module.name)
-    for name in ("duckdb", "pandas", "pyarrow.dataset", "sqlalchemy.dialects.postgresql"):
+    for name in (
+        "duckdb",
+        "pandas",
+        "pyarrow.dataset",
+        "pydantic.fields",
+        "sqlalchemy.dialects.postgresql",
+    ):
         import_module(name)
+    get_command(app)  # typer imports much when it first reads the commands.
     # Otherwise a driver would rest for a minute after its first window.
     import_module("lake_sink.sink").REWRITE_EVERY_S = 0
     gc.freeze()
