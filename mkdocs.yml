@@ -66,6 +66,7 @@ nav:
       - Debezium: debezium.md
       - SQL tables: table_input.md
       - PostgreSQL's changes: change_input.md
+      - Lake tables: lake_input.md
       - RabbitMQ: rabbitmq.md
       - Your own input: adding_an_input.md
   - Sinks:

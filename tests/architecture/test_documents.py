@@ -14,7 +14,7 @@ from windowed.commands.app import app
 DOCUMENTS = [path for path in files() if path.suffix == ".md"]
 PAGES = [path for path in DOCUMENTS if path.parts[0] == "docs"]
 CONNECTORS = [
-    "file_input", "kafka", "debezium", "table_input", "change_input", "rabbitmq",
+    "file_input", "kafka", "debezium", "table_input", "change_input", "lake_input", "rabbitmq",
     "sql", "file_sink", "kafka_sink", "lake", "state",
 ]  # fmt: skip
 SECTIONS = ["Example", "How it works", "Guarantees", "Options", "Limits", "Troubleshooting"]
