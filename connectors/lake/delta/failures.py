@@ -9,13 +9,8 @@ from dataclasses import dataclass
 import pyarrow
 
 from connectors.lake.errors import LakeUnavailable, LakeUnreadable
-from windowlog.errors import KitWarning
 
 USE_SPARK = "Read the table with Spark, and write its rows with exactly_once or write_once."
-
-
-class ZoneAssumed(KitWarning):
-    """A partition value is a timestamp without its writer's time zone, and is read as UTC."""
 
 
 class Unreadable(Exception):

@@ -13,11 +13,12 @@ from connectors.lake.delta.actions import LOG, CommitFile, DataFile
 from connectors.lake.delta.catalog import NameInSpark
 from connectors.lake.delta.definition import Definition
 from connectors.lake.delta.effects import RESTORE, Effect, find_effect, is_same
-from connectors.lake.delta.failures import Failures, ZoneAssumed
+from connectors.lake.delta.failures import Failures
 from connectors.lake.delta.folder import Folder, open_folder
 from connectors.lake.delta.log import Log
 from connectors.lake.delta.pieces import ChangedVector, DeltaPiece, FeedFile, WholeFile
 from connectors.lake.delta.values import lacks_zone
+from connectors.lake.errors import ZoneAssumed
 from connectors.lake.table import BEFORE_FIRST, Commit, Head, Piece, Table, Version, VersionGone
 from windowlog.access.lakes.delta import table_location
 from windowlog.contracts import ExecutorNeeds

@@ -9,8 +9,7 @@ from decimal import Decimal
 import pyarrow
 import pytest
 
-from connectors.lake.delta.failures import ZoneAssumed
-from connectors.lake.errors import LakeUnreadable
+from connectors.lake.errors import LakeUnreadable, ZoneAssumed
 from tests.connectors.lake.delta.tables import (
     HandWritten,
     add,
