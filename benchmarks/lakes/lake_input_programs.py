@@ -26,7 +26,9 @@ def _pipeline(table: str, url: str, log: Path, scope: str, transform: Any = None
 
     source = DeltaInput(table, key="id", start=1) if scope == "changes" else DeltaInput(table)
     sink = JdbcSink(url, table="orders", mode=apply_changes() if scope == "changes" else append())
-    return Pipeline("orders", inputs={"rows": source}, transform=transform, sinks={"db": sink}, log=log)
+    return Pipeline(
+        "orders", inputs={"rows": source}, transform=transform, sinks={"db": sink}, log=log
+    )
 
 
 def on_spark(spark: SparkSession, table: str, url: str) -> None:
@@ -49,7 +51,9 @@ def stream(spark: SparkSession, table: str, url: str, jars: list[Path]) -> None:
         "reWriteBatchedInserts": "true",
     }
     writer = spark.readStream.load(table, "delta").where(_FILTER).writeStream
-    writer = writer.foreachBatch(lambda rows, _: rows.write.jdbc(address, "orders", "append", options))
+    writer = writer.foreachBatch(
+        lambda rows, _: rows.write.jdbc(address, "orders", "append", options)
+    )
     writer.trigger(availableNow=True).start(checkpointLocation="checkpoint").awaitTermination()
 
 

@@ -204,3 +204,11 @@ def test_replace(postgresql, tmp_path):
     """The command and the pipe each leave the source's rows. dlt would need a download."""
     found = replace.compare(postgresql, server_race.Sizes(rows=1000, rounds=1), tmp_path, None)
     assert [figure.name for figure in found.figures] == ["time against a pipe of COPY"]
+
+
+@pytest.mark.soak
+@pytest.mark.spark
+def test_lake_input(postgresql, tmp_path, monkeypatch):
+    """Each program has loaded all rows."""
+    sizes = lake_input.Sizes(rows=1000, rounds=1, files=(2, 20), commits=2, fewer_rows=1000)
+    _check(lake_input.measure(sizes, tmp_path), tmp_path, monkeypatch)

@@ -171,5 +171,6 @@ def test_no_comparison_takes_many_rows_into_memory(monkeypatch, names, key):
     step = Step("compare", [piece((-1, rows[:3000]), (1, rows))])
     with patch.object(comparing, "for_grouping", wraps=for_grouping) as encode:
         found = frame(Window([step], rows.schema, key))
-    assert counted(found.select(names)) == counted(rows[3000:])
+    # A key that has changed gives all of its rows.
+    assert counted(found.select(names)) == counted(rows if key == ("same",) else rows[3000:])
     assert max(len(call.args[0]) for call in encode.call_args_list) < 1000
