@@ -97,6 +97,8 @@ class Columns:
             return pyarrow.map_(key, self._arrow_field(kind.value_field))
         if isinstance(kind, types.GeometryType | types.GeographyType):
             return pyarrow.binary()
+        if isinstance(kind, types.TimestampNanoType | types.TimestamptzNanoType):
+            return pyarrow.string()  # Spark's timestamps would lose the last three digits.
         if isinstance(kind, types.UnknownType):
             return pyarrow.null()
         return spark_type(pyarrow.field("", schema_to_pyarrow(kind)))

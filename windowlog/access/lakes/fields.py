@@ -139,7 +139,9 @@ def _leaf(values: pyarrow.Array, kind: pyarrow.DataType) -> pyarrow.Array:
 
 
 def _as_text(values: pyarrow.Array) -> pyarrow.Array:
-    """Spell out times of day and UUIDs, which Spark has no types for. Other values stay."""
+    """Spell out times of day, nanoseconds and UUIDs, which Spark has no types for."""
+    if types.is_timestamp(values.type) and values.type.unit == "ns":
+        return values.cast("string")
     if types.is_time(values.type):
         return values.cast("time64[us]").cast("string")
     stored = values.storage if isinstance(values, pyarrow.ExtensionArray) else values

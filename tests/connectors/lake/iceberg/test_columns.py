@@ -13,7 +13,7 @@ from pyiceberg.types import LongType
 from connectors.lake.errors import LakeUnreadable
 from connectors.lake.iceberg.table import IcebergTable
 from connectors.lake.table import FIELD_ID, HAS_DEFAULT
-from tests.connectors.lake.iceberg.tables import all_rows
+from tests.connectors.lake.iceberg.tables import DATA, RawWriter, all_rows
 
 UUID = uuid.UUID("0123abcd-4567-89ef-a0b1-c2d3e4f5a6b7")
 
@@ -62,6 +62,16 @@ def test_types_that_spark_lacks_become_text_or_bytes(lake, table):
     ids = pyarrow.array([UUID.bytes, None], pyarrow.binary(16))
     fill(lake, id=ids.cast(pyarrow.uuid()), fixed=ids, times=[[time(1, 2, 3, 4)], None])
     assert all_rows(table) == [(str(UUID), UUID.bytes, ["01:02:03.000004"]), (None, None, None)]
+
+
+def test_nanoseconds_are_kept_as_text(lake, table):
+    lake.create(pyarrow.schema({"at": "timestamp[us]"}))
+    at = pyarrow.field("at", pyarrow.timestamp("ns", "UTC"), metadata={"PARQUET:field_id": "1"})
+    writer = RawWriter(lake)
+    writer.add_parquet(DATA, pyarrow.table([[1]], schema=pyarrow.schema([at])))
+    writer.commit()
+    edit_metadata(lake, [{"type": "timestamptz_ns"}])
+    assert all_rows(table) == [("1970-01-01 00:00:00.000000001Z",)]
 
 
 def test_defaults_and_promotions_of_version_3(lake, table):
