@@ -4,11 +4,21 @@ from pathlib import Path
 
 import pytest
 
+from connectors import ChangeInput
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, put
 from tests.windowed_copy.test_topics import INK, PAD, PEN, Shop
 from tests.windowlog.routing.places import Deltas, Folders, Icebergs
-from tests.windowlog.routing.test_protocol import between_two_commits, crash
+from tests.windowlog.routing.test_protocol import (
+    WINDOWS,
+    between_two_commits,
+    crash,
+    expected,
+    job,
+    run,
+    stored,
+)
+from windowed import Pipeline
 from windowed_copy.job import build_job
 from windowlog.declarations import CommandLine
 
@@ -24,8 +34,8 @@ def fill(url, *tables):
 
 
 def saved_job():
-    [job] = Path(".windowed").glob("*/job.py")
-    return str(job)
+    [path] = Path(".windowed").glob("*/job.py")
+    return str(path)
 
 
 @pytest.mark.parametrize(
@@ -149,6 +159,7 @@ def test_a_mirror_of_a_schema(copy, source, tmp_path, monkeypatch, kind):
     assert (place.rows("stock"), place.rows("orders")) == (FIRST, FIRST[:1])
 
 
+@SOAK
 def test_copies_of_several_windows_remove_the_rows_that_they_lack(
     copy, source, tmp_path, monkeypatch
 ):
@@ -176,6 +187,40 @@ def test_a_copy_notices_that_another_job_has_replaced_one_table(copy, source, tm
     assert "has deleted the rows" in copy(line, 1)
     copy(f"{line} --if-deleted ignore")
     assert Deltas(tmp_path).rows("users") == [(7, "cup")]
+
+
+def test_a_table_may_be_idle_in_the_middle_of_its_copy(source, tmp_path):
+    import pyarrow
+    from deltalake import write_deltalake
+
+    def without_ink(orders):
+        return {"out": {"orders": orders[:0] if "ink" in orders["item"].to_pylist() else orders}}
+
+    place = Deltas(tmp_path)
+    write_deltalake("lake/orders", pyarrow.table({"id": [9], "item": ["x"]}))
+    fill(source, "orders")
+    ask(source, "INSERT INTO orders VALUES (3, 'pad')")
+    inputs = {"changes": ChangeInput(source, tables=["orders"], max_records_per_window=1)}
+    sinks = {"out": place.sink(mode="apply_changes", other_rows="remove")}
+    run(Pipeline("shop", inputs=inputs, transform=without_ink, sinks=sinks, log="log"))
+    assert place.rows("orders") == [(1, "pen"), (3, "pad")]
+
+
+def test_the_offered_replay_gives_each_table_only_what_it_lacks(copy, tmp_path):
+    place, windows = Deltas(tmp_path), [*WINDOWS, [("b", 6)]]
+    Path("shop.py").write_text(
+        "from pathlib import Path\n"
+        "from tests.windowlog.routing.test_protocol import Deltas, job\n"
+        f"pipeline = job(Deltas(Path.cwd()), {windows}, keep=10)\n"
+    )
+    run(job(place, windows[:1], keep=10))
+    version = place.version("b")
+    run(job(place, windows, keep=10))
+    place.restore("b", version)
+    place.delete("c")
+    copy("shop.py out --from oldest --apply", verb="adopt")
+    run(job(place, windows, keep=10))
+    assert stored(place) == expected(windows)
 
 
 def test_a_folder_gets_the_changes_of_each_table(copy, source, tmp_path):

@@ -45,11 +45,13 @@ def by_name(rows):
     return {"out": {name: rows.filter(compute.field("name") == name) for name in names}}
 
 
-def job(place, windows, transform=by_name, **options):
+def job(place, windows, transform=by_name, keep=0, **options):
     source = RowsInput(windows, schema="name string, n bigint")
     sinks = {"out": place.sink(**options)}
     log = place.base / "log"
-    return Pipeline("shop", inputs={"rows": source}, transform=transform, sinks=sinks, log=log)
+    return Pipeline(
+        "shop", inputs={"rows": source}, transform=transform, sinks=sinks, log=log, keep=keep
+    )
 
 
 def run(pipeline):
