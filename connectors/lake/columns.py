@@ -36,6 +36,11 @@ class Layout:
     excluded: Mapping[str, str] = field(default_factory=dict)
     dropped: tuple[str, ...] = ()
 
+    @property
+    def key_columns(self) -> pyarrow.Schema:
+        """The chosen columns that make up the key."""
+        return pyarrow.schema(map(self.chosen.field, self.key))
+
 
 # ----------------------------------------------------------------------------
 # Choosing

@@ -10,7 +10,13 @@ from dataclasses import replace
 import pyarrow
 
 from connectors.lake.columns import choose_layout, describe_migration
-from connectors.lake.errors import CopiedAgain, LakeUnavailable, MigrationFollowed, window_lost
+from connectors.lake.errors import (
+    CopiedAgain,
+    KeyAssumedUnique,
+    LakeUnavailable,
+    MigrationFollowed,
+    window_lost,
+)
 from connectors.lake.lag import LagMeter
 from connectors.lake.original import find_original
 from connectors.lake.planner import Draft, Planner
@@ -88,6 +94,7 @@ class LakeInput(
         # The position and the head between which nothing was found.
         self._idle_between: tuple[Json, Head] | None = None
         self._withdrawn: Sequence[int] | None = None
+        self._has_warned_of_key = False
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self._table.place!r}, scope={self._settings.scope!r})"
@@ -197,6 +204,14 @@ class LakeInput(
         if not draft.end.layout.key:
             return
         subject = f"Input {self._context.name}: table {self._table.name}"
+        if draft.unsearched and not self._has_warned_of_key:
+            text = (
+                f"{subject} is too large to check whether version {draft.unsearched.number} has"
+                " deleted only one of several rows with the same key. A mirror would lose that key."
+                f" If keys can repeat, run `{pipeline_command('compare').strip()}`."
+            )
+            warn(KeyAssumedUnique(text))
+            self._has_warned_of_key = True
         if draft.reason_to_copy:
             warn(CopiedAgain(f"{subject} is copied again, because {draft.reason_to_copy}."))
         elif draft.migration and not draft.copy:
@@ -246,7 +261,7 @@ class LakeInput(
         if spans and not self._was_withdrawn(plan):
             if plan != self._last_planned:
                 self._look_at_table_of(plan)
-            steps += map(self._listing.step, spans)
+            steps += [self._listing.step(span, layout.key_columns) for span in spans]
         return Window(steps, layout.chosen, layout.key)
 
     def _remaining_parts(self, plan: Plan, skips: Sequence[Skip]) -> list[Part]:

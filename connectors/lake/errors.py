@@ -63,6 +63,10 @@ class CopiedAgain(KitWarning):
     """The changes of a table would not keep its mirror equal, so its rows are copied once more."""
 
 
+class KeyAssumedUnique(KitWarning):
+    """A commit's deletes are passed on without a search for other rows with the same keys."""
+
+
 class MigrationFollowed(KitWarning):
     """A column of the table was added, dropped, renamed or widened. No copy is needed."""
 

@@ -23,6 +23,7 @@ from connectors.lake.columns import (
     find_migration,
     find_reason_to_copy,
 )
+from connectors.lake.duplicates import find_duplicates
 from connectors.lake.errors import RowsChanged, rows_changed, versions_lost
 from connectors.lake.position import Cause, Copy, Position
 from connectors.lake.reading import Reader
@@ -42,6 +43,7 @@ class Draft:
 
     Attributes:
         reason_to_copy: Why a mirror's new copy begins in this window, as a clause.
+        unsearched: A version whose deleted keys were too costly to look for in other files.
     """
 
     end: Position
@@ -49,6 +51,7 @@ class Draft:
     migration: Migration | None = None
     copy: TableCopy | None = None
     reason_to_copy: str | None = None
+    unsearched: Version | None = None
 
 
 class Planner:
@@ -238,7 +241,7 @@ class Planner:
                     span = _span_of_commit(draft.end, commit)
                     self._listing.check_files(span, self._head)
                     self._check_only_appends(span, commit, draft)
-                    draft.spans.append(span)
+                    draft.spans.append(self._with_duplicates(span, draft))
                 used = COMPARED_POSITIONS if commit.kind == "change" else 1
                 draft.end = replace(draft.end.at(commit.version), counter=draft.end.counter + used)
         except (VersionGone, RowsChanged):
@@ -258,6 +261,16 @@ class Planner:
             if count and (not is_plain or self._exceeds_limits(size_bytes, row_count)):
                 return
             yield commit
+
+    def _with_duplicates(self, span: Span, draft: Draft) -> Span:
+        layout = draft.end.layout
+        if span.kind != "compare" or not layout.key:
+            return span
+        changed = self._listing.pieces(span)
+        paths = find_duplicates(self._table, span.until, changed, layout.key_columns)
+        if paths is None:
+            draft.unsearched = span.until
+        return replace(span, duplicates=paths or ())
 
     def _check_only_appends(self, span: Span, commit: Commit, draft: Draft) -> None:
         """A commit may rewrite files only to add rows, so the rows decide whether appends stop."""

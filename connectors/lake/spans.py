@@ -11,6 +11,9 @@ from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, Literal
 
+import pyarrow
+
+from connectors.lake.duplicates import carry_over
 from connectors.lake.reading import Step
 from connectors.lake.table import Commit, Head, Piece, Table, Version, VersionGone
 from windowlog.values import Part
@@ -29,6 +32,7 @@ class Span:
         position: The `_position` of its changes.
         time_us: Their `_committed_at`.
         files: The range of its files that is meant, in the order of their paths. Default: all.
+        duplicates: The files of `until` that still have a key which its commit seems to delete.
     """
 
     kind: Literal["copy", "insert", "compare"]
@@ -37,6 +41,7 @@ class Span:
     position: int
     time_us: int
     files: tuple[int, int] | None = None
+    duplicates: tuple[str, ...] = ()
 
 
 def span_to_part(span: Span) -> Part:
@@ -49,6 +54,8 @@ def span_to_part(span: Span) -> Part:
         "time_us": span.time_us,
         "files": list(span.files) if span.files else None,
     }
+    if span.duplicates:
+        detail["duplicates"] = list(span.duplicates)
     name = f"version-{span.until.number}" if span.after else "copy"
     return Part(name, detail)
 
@@ -64,6 +71,7 @@ def spans_of(parts: Sequence[Part]) -> list[Span]:
             position=detail["position"],
             time_us=detail["time_us"],
             files=(detail["files"][0], detail["files"][1]) if detail["files"] else None,
+            duplicates=tuple(detail.get("duplicates", ())),
         )
         for detail in details
     ]
@@ -88,9 +96,18 @@ class Listing:
         pieces = self.between(span.after, span.until)
         return pieces[slice(*span.files)] if span.files else pieces
 
-    def step(self, span: Span) -> Step:
+    def step(self, span: Span, key: pyarrow.Schema) -> Step:
         """Return what is read for a span. Raises VersionGone."""
-        return Step(span.kind, self.pieces(span), span.position, span.time_us)
+        pieces = self.pieces(span)
+        if files := self._files_with_duplicates(span):
+            pieces = [*pieces, *carry_over(files, pieces, key)]
+        return Step(span.kind, pieces, span.position, span.time_us)
+
+    def _files_with_duplicates(self, span: Span) -> list[Piece]:
+        if not span.duplicates:
+            return []
+        by_path = {file.path: file for file in self._table.files(span.until)}
+        return [by_path[path] for path in span.duplicates]
 
     def check_files(self, span: Span, head: Head) -> None:
         """Raise VersionGone if a clean-up has deleted a file of the span.
@@ -98,7 +115,7 @@ class Listing:
         If the head lacks a file too, the table is damaged. A new copy would not help then, so that
         is left for the read to report.
         """
-        pieces = self.pieces(span)
+        pieces = [*self.pieces(span), *self._files_with_duplicates(span)]
         if span.kind != "compare" and span.until.number == head.version.number:
             return
         if (missing := self._table.missing_file(pieces)) is None:

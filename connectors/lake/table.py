@@ -7,9 +7,9 @@ reads them. It decides nothing about windows, and compares no rows.
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 import pyarrow
 
@@ -20,6 +20,8 @@ from windowlog.contracts import ExecutorNeeds
 FIELD_ID = b"windowed:field_id"
 # In a field's metadata, with any value: rows from before the field was added do not have NULL.
 HAS_DEFAULT = b"windowed:has_default"
+# Tells whether a sought value lies between two bounds, which are integers or the bytes of texts.
+RangeTest = Callable[[Any, Any], bool]
 
 
 class VersionGone(Exception):
@@ -163,6 +165,10 @@ class Table(ABC):
     @abstractmethod
     def files(self, version: Version) -> Sequence[Piece]:
         """Return all rows of a version as added rows, in one piece for each file, in any order."""
+
+    @abstractmethod
+    def files_within(self, version: Version, tests: Mapping[str, RangeTest]) -> Sequence[Piece]:
+        """Like `files`, without those whose statistics fail the test for a column's FIELD_ID."""
 
     @abstractmethod
     def difference(self, after: Version, until: Version) -> Sequence[Piece]:

@@ -27,6 +27,7 @@ class DataFile(NamedTuple):
     Attributes:
         partition: The texts of the partition values, by physical names in lower case.
         row_count: The rows in the file, including those that its vector deletes.
+        ranges: The physical name and the two bounds of each column whose bounds were asked for.
     """
 
     path: str
@@ -34,6 +35,7 @@ class DataFile(NamedTuple):
     partition: Mapping[str, str | None]
     size_bytes: int | None
     row_count: int | None
+    ranges: tuple[tuple[str, Any, Any], ...] = ()
 
 
 def decode_path(uri: str) -> str:
@@ -41,7 +43,7 @@ def decode_path(uri: str) -> str:
     return re.sub("^file:/+", "/", unquote(uri))
 
 
-def _data_file(action: Mapping[str, Any]) -> DataFile:
+def _data_file(action: Mapping[str, Any], bounded: Sequence[str]) -> DataFile:
     partition = dict(action.get("partitionValues") or ())
     counted = _ROW_COUNT.match(action.get("stats") or "")
     parsed = action.get("stats_parsed") or {}
@@ -51,7 +53,23 @@ def _data_file(action: Mapping[str, Any]) -> DataFile:
         partition={name.lower(): text for name, text in partition.items()},
         size_bytes=action.get("size"),
         row_count=int(counted[1]) if counted else parsed.get("numRecords"),
+        ranges=tuple(_ranges(action.get("stats"), bounded)) if bounded else (),
     )
+
+
+def _ranges(text: str | None, names: Sequence[str]) -> Iterator[tuple[str, Any, Any]]:
+    try:
+        stats = json.loads(text or "{}")
+    except ValueError:
+        return  # Statistics are optional, so damaged ones must not stop a read.
+    for name in names:
+        match [(stats.get(end) or {}).get(name) for end in ("minValues", "maxValues")]:
+            case [int(lower), int(upper)]:
+                yield name, lower, upper
+            case [str(lower), str(upper)]:
+                # Writers cut texts off, and may add a mark or leave half of a character.
+                start, end = (b.rstrip("?\ufffd").encode(errors="ignore") for b in (lower, upper))
+                yield name, start, end + b"\xff"
 
 
 def _vector(fields: Mapping[str, Any] | None) -> Vector | None:
@@ -103,10 +121,10 @@ class CommitFile:
         with decoding(self._path):
             return [dict(json.loads(line)) for line in self._data.splitlines() if line.strip()]
 
-    def files(self, kind: str) -> list[DataFile]:
+    def files(self, kind: str, bounded: Sequence[str] = ()) -> list[DataFile]:
         """Return the files of the actions "add", "remove" or "cdc"."""
         with decoding(self._path):
-            return [_data_file(line[kind]) for line in self._actions if line.get(kind)]
+            return [_data_file(line[kind], bounded) for line in self._actions if line.get(kind)]
 
     def data_change_flags(self) -> set[bool]:
         """Return the values of `dataChange` among the added and removed files."""
@@ -145,7 +163,7 @@ class Checkpoint:
         """Return the action of a kind that a table has once, without reading the list of files."""
         return next((action for path in self.paths for action in self._read(path, kind)), None)
 
-    def files(self) -> Iterator[DataFile]:
+    def files(self, bounded: Sequence[str] = ()) -> Iterator[DataFile]:
         """Yield the table's data files."""
         sidecars = [
             f"{LOG}/_sidecars/{decode_path(action['path']).rpartition('/')[2]}"
@@ -154,7 +172,8 @@ class Checkpoint:
         ]
         for path in [*self.paths, *sidecars]:
             with decoding(path):
-                yield from map(_data_file, self._read(path, "add", _ADD_FIELDS.split()))
+                for action in self._read(path, "add", _ADD_FIELDS.split()):
+                    yield _data_file(action, bounded)
 
     def _read(self, path: str, kind: str, fields: Sequence[str] = ()) -> Iterator[dict[str, Any]]:
         file = self._folder.file(path)

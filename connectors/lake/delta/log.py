@@ -43,6 +43,7 @@ class Log:
         self._definitions: dict[int, Definition] = {}
         self._files_number = -1
         self._files: dict[str, DataFile] = {}
+        self._bounded: tuple[str, ...] = ()
         self._list()
         with suppress(FileNotFoundError):
             if self._listed_number >= self.oldest:
@@ -163,6 +164,13 @@ class Log:
         reason = f"its log lacks the action {'protocol' if metadata else 'metaData'}"
         raise Unreadable(reason, f"Restore the folder {LOG} from a backup.")
 
+    def keep_ranges(self, names: tuple[str, ...]) -> None:
+        """Have `files` note the bounds of these columns. All statistics would fill the memory."""
+        if names != self._bounded:
+            self._bounded = names
+            self._files_number = -1
+            self._files = {}
+
     def files(self, number: int) -> Mapping[str, DataFile]:
         """Return the files of a version by their paths. The next call may change the result."""
         if number - max(self._listed_number, self._files_number) > _REPLAYED_COMMITS_MAX:
@@ -171,13 +179,15 @@ class Log:
 
     def _find_files(self, number: int) -> Mapping[str, DataFile]:
         start = max((found for found in self._checkpoints if found <= number), default=-1)
-        if not start <= self._files_number <= number:
-            files = self._checkpoints[start].files() if start >= 0 else ()
+        # A few commits cost less than a checkpoint, which has all files of the table.
+        earliest = min(start, max(self.oldest, number - _REPLAYED_COMMITS_MAX))
+        if not earliest <= self._files_number <= number:
+            files = self._checkpoints[start].files(self._bounded) if start >= 0 else ()
             self._files = {file.path: file for file in files}
             self._files_number = start
         while self._files_number < number:
             commit = CommitFile(self.folder, self._files_number + 1)
-            added = commit.files("add")
+            added = commit.files("add", self._bounded)
             for file in commit.files("remove"):
                 if has_file(self._files, file):
                     del self._files[file.path]

@@ -19,7 +19,16 @@ from connectors.lake.delta.log import Log
 from connectors.lake.delta.pieces import ChangedVector, DeltaPiece, FeedFile, WholeFile
 from connectors.lake.delta.values import lacks_zone
 from connectors.lake.errors import ZoneAssumed
-from connectors.lake.table import BEFORE_FIRST, Commit, Head, Piece, Table, Version, VersionGone
+from connectors.lake.table import (
+    BEFORE_FIRST,
+    Commit,
+    Head,
+    Piece,
+    RangeTest,
+    Table,
+    Version,
+    VersionGone,
+)
 from windowlog.access.lakes.delta import table_location
 from windowlog.contracts import ExecutorNeeds
 from windowlog.errors import BadArgument, Outage, warn
@@ -144,12 +153,22 @@ class DeltaTable(Table):
 
     def files(self, version: Version) -> Sequence[Piece]:
         """Replay the log from its last checkpoint up to the version."""
+        return self.files_within(version, {})
+
+    def files_within(self, version: Version, tests: Mapping[str, RangeTest]) -> Sequence[Piece]:
+        """Go by the statistics in the log. Later calls replay only the commits in between."""
         if version.number == BEFORE_FIRST.number:
             return []
         with self._failures.explained():
             log = self._log
             definition = log.definition(version.number)
-            files = log.files(version.number).values()
+            if tests:
+                log.keep_ranges(tuple(tests))
+            files = [
+                file
+                for file in log.files(version.number).values()
+                if not tests or all(tests[name](lower, upper) for name, lower, upper in file.ranges)
+            ]
             log.check_mark(version)
             self._warn_of_zone(definition, files)
             return [WholeFile(log.folder, self._failures, file, 1) for file in files]

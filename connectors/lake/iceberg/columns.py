@@ -37,6 +37,10 @@ class Columns:
         """Return the ids of a schema's fields at any depth."""
         return self._find_schema(schema_id).field_ids
 
+    def type_name(self, number: int) -> str:
+        """Return Iceberg's name for the type of the field with this id."""
+        return str(self._fields[number].field_type)
+
     def key(self) -> tuple[str, ...]:
         """Return the identifier fields, unless one of them is inside a struct."""
         ids = set(self._current.identifier_field_ids)

@@ -6,7 +6,7 @@ There are two exceptions: the deletes of a removed file, and the data files of a
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from typing import NamedTuple
 
@@ -17,6 +17,7 @@ from pyiceberg.table.snapshots import Snapshot
 from connectors.lake.iceberg.columns import Columns
 from connectors.lake.iceberg.manifests import Entry, Manifests, lists_deletes
 from connectors.lake.iceberg.pieces import Delete, FilePiece, Storage
+from connectors.lake.table import RangeTest
 from windowlog.access.lakes.fields import UnreadableError
 from windowlog.access.lakes.iceberg.reading import StoredFile
 
@@ -45,10 +46,12 @@ class Files:
             if all(str(field.transform) == "void" for field in spec.fields)
         }
 
-    def all_of(self, snapshot: Snapshot) -> list[FileChange]:
-        """Return all data files of a snapshot as added ones."""
+    def all_of(self, snapshot: Snapshot, tests: Mapping[int, RangeTest]) -> list[FileChange]:
+        """Return a snapshot's data files as added ones, unless their bounds fail a field's test."""
         data, deletes = self._split(snapshot)
         files = self._manifests.entries(data)
+        for number, test in tests.items():
+            files = [f for f in files if number not in f.ranges or test(*f.ranges[number])]
         _refuse_repeats(files)
         return [FileChange(file, None, self._deletes_of(file, deletes)) for file in files]
 

@@ -17,7 +17,7 @@ from connectors.lake.iceberg.columns import Columns
 from connectors.lake.iceberg.files import FileChange, Files, as_pieces, net_changes
 from connectors.lake.iceberg.manifests import Manifests
 from connectors.lake.iceberg.pieces import FilePiece, Storage
-from connectors.lake.table import BEFORE_FIRST, Commit, Head, Version, VersionGone
+from connectors.lake.table import BEFORE_FIRST, Commit, Head, RangeTest, Version, VersionGone
 from windowlog.access.lakes.fields import UnreadableError
 
 _REMOVALS = ("deleted-data-files", "added-delete-files", "removed-delete-files")
@@ -218,11 +218,12 @@ class History:
     # ------------------------------------------------------------------------
     # Files
 
-    def files(self, version: Version) -> list[FilePiece]:
-        """Return all files of a version."""
+    def files(self, version: Version, tests: Mapping[int, RangeTest]) -> list[FilePiece]:
+        """Return the files of a version, except those whose bounds fail the test of a field."""
         if version.number == BEFORE_FIRST.number:
             return []
-        changes = self._files.all_of(self._snapshot(version.number))
+        self._manifests.keep_ranges({number: self._columns.type_name(number) for number in tests})
+        changes = self._files.all_of(self._snapshot(version.number), tests)
         return as_pieces(changes, self._columns, self._storage)
 
     def difference(self, after: Version, until: Version) -> list[FilePiece]:

@@ -75,13 +75,19 @@ class Listing:
 
 
 class Manifests:
-    """The manifests of one table. Bounds are kept only for the identifier fields of `schema`."""
+    """The manifests of one table. At first, only the identifier fields have their bounds kept."""
 
     def __init__(self, storage: Storage, schema: Schema) -> None:
         self._storage = storage
         self._key_types = {n: str(schema.find_type(n)) for n in schema.identifier_field_ids}
         self._lists: dict[str, list[ManifestFile]] = {}
         self._listings: dict[ManifestFile, Listing] = {}
+
+    def keep_ranges(self, types: Mapping[int, str]) -> None:
+        """Also keep the bounds of the fields with these ids and types."""
+        if types.keys() - self._key_types.keys():
+            self._key_types.update(types)
+            self._listings.clear()
 
     def of(self, snapshot: Snapshot) -> list[ManifestFile]:
         """Return a snapshot's manifests that have live entries."""

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
 from connectors.lake.errors import LakeUnreadable
-from connectors.lake.table import Commit, Head, Piece, Table, Version
+from connectors.lake.table import Commit, Head, Piece, RangeTest, Table, Version
 from windowlog.access.lakes.arguments import check_iceberg_name, checked_catalog, name_parts
 from windowlog.access.lakes.iceberg.reading import StorageProbe
 from windowlog.access.lakes.iceberg.watching import local_path
@@ -93,7 +93,12 @@ class IcebergTable(Table):
 
     def files(self, version: Version) -> Sequence[Piece]:
         """Return each data file of a snapshot with its deletes."""
-        return self._client.ask(lambda history: history.files(version))
+        return self.files_within(version, {})
+
+    def files_within(self, version: Version, tests: Mapping[str, RangeTest]) -> Sequence[Piece]:
+        """Go by the bounds in the manifests."""
+        by_id = {int(field_id): test for field_id, test in tests.items()}
+        return self._client.ask(lambda history: history.files(version, by_id))
 
     def difference(self, after: Version, until: Version) -> Sequence[Piece]:
         """Return the data files that these snapshots add or remove, or delete from."""

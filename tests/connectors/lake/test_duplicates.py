@@ -1,0 +1,69 @@
+"""A key stays in a mirror for as long as any row of the table has it."""
+
+from contextlib import closing
+
+import pyarrow
+import pytest
+
+from connectors.lake import duplicates
+from connectors.lake.errors import KeyAssumedUnique
+from tests.connectors.lake.sources import Delta, DeltaWithFeed, Iceberg, Job, mirror
+
+ICEBERG = pytest.param(Iceberg, marks=pytest.mark.slow)
+
+
+def delete_a_duplicate(source):
+    source.append([1, 2])
+    job = mirror(source).run()
+    source.append([1, 3], "again")
+    source.table.delete("v = 'again'")
+    return job
+
+
+@pytest.mark.parametrize("kind", [Delta, DeltaWithFeed, ICEBERG])
+def test_a_row_in_another_file_keeps_its_key_also_in_a_replay(kind, tmp_path):
+    with closing(kind(tmp_path).create()) as source:
+        job = delete_a_duplicate(source)
+        assert job.crash()
+        assert job.run().rows() == [(1, "a"), (2, "a")]
+
+
+def test_a_feed_hides_a_duplicate_of_a_long_text_in_the_same_file(tmp_path):
+    source = DeltaWithFeed(tmp_path).create()
+    text = "é" * 100
+    source.append([1], text)
+    job = Job(source, "apply_changes", key="v").run()
+    source.append([2], text)
+    source.compact()
+    source.delete([2])
+    assert job.run().rows() == [(1, text)]
+
+
+@pytest.mark.filterwarnings("error::connectors.lake.errors.CopiedAgain")
+@pytest.mark.parametrize("key", ["id", "v"])
+@pytest.mark.parametrize("kind", [Delta, ICEBERG])
+def test_a_file_whose_statistics_exclude_the_key_is_not_opened(kind, key, tmp_path):
+    with closing(kind(tmp_path).create()) as source:
+        source.append([1], "a")
+        [other] = source.path.rglob("*.parquet")
+        source.append([2], "b")
+        job = Job(source, "apply_changes", key=key).run()
+        source.delete([2])
+        other.unlink()
+        assert job.run().ids() == [1]
+
+
+@pytest.mark.parametrize("listed_max", [0, 10])
+def test_a_range_includes_its_bounds(listed_max, monkeypatch):
+    monkeypatch.setattr(duplicates, "_LISTED_KEYS_MAX", listed_max)
+    test = duplicates._range_test(pyarrow.chunked_array([[7, 3]]))
+    assert [test(0, 2), test(0, 3), test(7, 9), test(8, 9)] == [False, True, True, False]
+
+
+def test_a_search_that_is_too_large_is_left_to_compare(tmp_path, monkeypatch):
+    monkeypatch.setattr(duplicates, "_SEARCHED_ROWS_MAX", -100_000)
+    job = delete_a_duplicate(Delta(tmp_path).create())
+    assert job.command("compare") == 0
+    with pytest.warns(KeyAssumedUnique, match=r"version 3 .* compare"):
+        job.run()
+    assert job.command("compare") != 0
