@@ -47,6 +47,7 @@ from windowlog.contracts import (
     UsesExecutors,
 )
 from windowlog.errors import BadArgument, KitError, OtherRowsKept, pipeline_command, warn
+from windowlog.rows.news import as_skipped
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
 
@@ -274,15 +275,15 @@ class LakeInput(
             return {}
         name = self._context.name
         news = news_of(plan)
+        if any(skip.input == name for skip in skips):
+            news = as_skipped(news)
+            reset = pipeline_command("reset", name, "--to", "beginning", "--apply")
+            text = f"Input {name}: changes are skipped, so the sinks may differ from the table."
+            warn(OtherRowsKept(f"{text} To copy it again, run `{reset}`."))
         if news.copy and self._was_withdrawn(plan):
             # An earlier attempt may have noted the copy's end. The sink would then take the table's
             # other rows for this job's, and the next copy would remove them without asking.
             news = replace(news, copy=replace(news.copy, ends=False))
-        if any(skip.input == name for skip in skips):
-            news = replace(news, copy=None)
-            reset = pipeline_command("reset", name, "--to", "beginning", "--apply")
-            text = f"Input {name}: changes are skipped, so the sinks may differ from the table."
-            warn(OtherRowsKept(f"{text} To copy it again, run `{reset}`."))
         return {name: news} if news.copy or news.migration else {}
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:

@@ -7,7 +7,7 @@ form stays the same for transforms and for sinks that only append the changes.
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Literal
 
 from windowlog.arguments import known_arguments
@@ -81,6 +81,18 @@ class FrameNews:
     def is_copied_again(self) -> bool:
         """Whether a later copy begins, which may have other types or another key unannounced."""
         return self.copy is not None and self.copy.begins and self.copy.cause != "first"
+
+
+def as_skipped(news: FrameNews) -> FrameNews:
+    """Return the news of a frame whose rows are skipped. Its copy then removes no rows.
+
+    A copy's last window is announced without the end. A failed attempt may have noted that end, so
+    the next copy would take the table's other rows for this job's, and remove them without asking.
+    The start of a later copy is never announced, because a sink may alter its table for it.
+    """
+    if news.copy is None or not news.copy.ends or news.is_copied_again:
+        return replace(news, copy=None)
+    return replace(news, copy=replace(news.copy, ends=False))
 
 
 @known_arguments

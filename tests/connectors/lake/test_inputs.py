@@ -189,6 +189,22 @@ def test_a_repeated_first_copy_still_asks_about_other_rows(delta):
     assert 99 in job.ids()
 
 
+@pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
+@pytest.mark.parametrize(("limit", "last_window"), [(None, 1), (2, 2)])
+def test_a_copy_after_a_skipped_one_still_asks_about_other_rows(delta, limit, last_window):
+    job = mirror(delta, max_records_per_window=limit)
+    job.sql("CREATE TABLE orders (id bigint PRIMARY KEY, v text)")
+    job.sql("INSERT INTO orders VALUES (99, 'mine')")
+    with pytest.raises(OtherRows):
+        job.run()
+    assert job.command(f"skip {last_window} orders --part copy --reason test --apply") == 0
+    job.run()
+    delta.create().append([5])
+    with pytest.raises(OtherRows):
+        job.run()
+    assert 99 in job.ids()
+
+
 def test_a_lost_window_that_one_sink_holds_can_be_skipped(delta):
     job = mirror(delta, sinks=("db", "other")).run()
     delta.merge([2], "c")
