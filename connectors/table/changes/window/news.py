@@ -20,6 +20,7 @@ from connectors.table.changes.position.stored import (
 from connectors.table.errors import ColumnLeftOut, CopiedAgain, HistoryIncomplete, MigrationFollowed
 from windowlog.contracts import FrameNews, Migration, TableCopy
 from windowlog.errors import KitWarning
+from windowlog.rows.news import as_skipped
 from windowlog.values import Json, Plan
 
 # The fields of `Migration` that are tuples of column names.
@@ -54,13 +55,11 @@ def news_of(plan: Plan, skipped: Collection[str]) -> dict[str, FrameNews]:
     for part in plan.parts:
         detail: Any = part.detail
         news = by_frame.get(part.id, FrameNews())
-        if part.id in skipped:
-            news = replace(news, copy=None)
-        elif "copy" in detail:
+        if "copy" in detail:
             news = replace(news, copy=TableCopy(**detail["copy"]))
         if "migration" in detail:
             news = replace(news, migration=_migration_from_json(detail["migration"]))
-        by_frame[part.id] = news
+        by_frame[part.id] = as_skipped(news) if part.id in skipped else news
     return {frame: news for frame, news in by_frame.items() if news.copy or news.migration}
 
 
