@@ -133,7 +133,7 @@ def _compare_memory(sizes: Sizes, folder: Path, url: str) -> _Part:
         Figure(f"{name}, memory for ten times the rows", large / small, "x", 1.25)
         for name, (small, large) in peaks_mb.items()
     ]
-    rows = [(name, *peaks) for name, peaks in peaks_mb.items()]
+    rows = [(name, small, large) for name, (small, large) in peaks_mb.items()]
     return figures, Grid("memory, MB", ("", *(f"{count:,} rows" for count in counts)), rows)
 
 
@@ -180,7 +180,7 @@ def _compare_commits(sizes: Sizes, folder: Path, url: str) -> _Part:
                 times_ms.append(1000 * _time_commit(followed, sizes, url, f"{place}.log"))
         title = f"{name}, a small commit among {many:,} files against {few:,}"
         figures.append(Figure(title, times_ms[1] / times_ms[0], "x", 1.5))
-        rows.append((name, *times_ms))
+        rows.append((name, times_ms[0], times_ms[1]))
     return figures, Grid("a small commit, ms", ("", f"{few:,} files", f"{many:,} files"), rows)
 
 
@@ -213,7 +213,7 @@ def _delta_table(folder: Path, files: list[Path]) -> Iterator[_Followed]:
     table = DeltaTable.create(folder, _SMALL_COMMIT.schema)
     stats = f'{{"numRecords": {len(_SMALL_COMMIT)}}}'
     added = [AddAction(path.name, path.stat().st_size, {}, 0, True, stats) for path in files]
-    table.create_write_transaction(added, "append", table.schema())
+    table.create_write_transaction([*added], "append", table.schema())
     table.update_incremental()
     table.create_checkpoint()
     source = DeltaInput(folder, start="latest")

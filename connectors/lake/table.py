@@ -89,7 +89,7 @@ class Commit:
 
 
 class Piece(ABC):
-    """Some rows of one file. It can be pickled, and read in a task without the format's library.
+    """Some rows of one file. It can be pickled, and read in a task that lacks the kit.
 
     Attributes:
         path: The file, as the table names it.

@@ -81,7 +81,7 @@ class DeltaTable(Table):
         if log is None or log.folder is not self._folder or not log.advance():
             log = Log(self._folder)
         if log.newest is None:
-            remedy = "Check the path, or create the table first."
+            remedy = "Check the path, which must be the folder of one table, or create the table."
             refusal = self._failures.refusal(f"there is no commit in {url}/{LOG}", remedy)
             raise refusal.may_be(Outage.MISSING)
         self._loaded = log

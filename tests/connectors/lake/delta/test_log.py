@@ -226,7 +226,7 @@ def test_an_unknown_feature_is_refused_also_after_it_was_dropped(tmp_path, actio
 
 def test_a_missing_table_is_read_once_it_exists(tmp_path):
     table = opened(tmp_path / "orders")
-    with pytest.raises(LakeUnreadable, match="create the table first"):
+    with pytest.raises(LakeUnreadable, match="or create the table"):
         table.head()
     assert not list(tmp_path.iterdir())
     HandWritten(tmp_path / "orders").append(1)
