@@ -151,6 +151,7 @@ class IntoDelta:
         self._source = servers.connect(url)
         self._models = []
         self._checked_versions = Counter()
+        self._whole_writes = Counter()
         self._last_rows = {}
         self.words = [url, "delta:lake/", "--changes", "--table", "public.*"]
         self._create("orders")
@@ -191,11 +192,17 @@ class IntoDelta:
             table = pyarrow.table(DeltaTable(path, int(commit.stem)).scan())
             rows = sorted((row["id"], row["stamp"]) for row in table.to_pylist())
             model.check(rows)
-            writes_rows = '"dataChange":true' in commit.read_text()
-            if writes_rows and rows == self._last_rows.get(model.name):
-                raise Violation(f"Table {model.name} has got rows twice, in {commit.name}.")
+            if '"dataChange":true' in commit.read_text():
+                self._check_is_news(model, rows, commit)
             self._last_rows[model.name] = rows
         self._checked_versions[model.name] = len(commits)
+
+    def _check_is_news(self, model, rows, commit):
+        """The first write after a copy may have changes that the copy has already seen."""
+        follows_copy = self._whole_writes[model.name] == 1
+        if rows == self._last_rows.get(model.name) and not follows_copy:
+            raise Violation(f"Table {model.name} has got rows twice: {commit.read_text()}")
+        self._whole_writes[model.name] += dict(rows) in model.states[1:]
 
     def close(self):
         """A server has only a few slots."""

@@ -44,6 +44,7 @@ def test_the_check_of_a_lake_notices_them_too(tmp_path, postgresql_url, fault):
     path = tmp_path / "lake/orders"
     with closing(lake_mirrors.IntoDelta(tmp_path, random.Random(1), postgresql_url)) as mirror:
         write_deltalake(path, rows)
+        write_deltalake(path, rows, mode="overwrite")  # The changes catch up with the copy.
         mirror.check(finished=False)
         if fault == "has lost":
             DeltaTable(path).delete("id = 7")
