@@ -464,7 +464,10 @@ class Writer:
             if arrow.is_temporal(arrow_type(kind)) and name not in (*mode.key, mode.order_by)
         ]
         times.sort(key=lambda name: not re.search("(?i)updat|modif|chang", name))
-        return [Fix(f"keep the row with the latest {n}", target={"order_by": n}) for n in times[:2]]
+        return [
+            Fix(f"keep only each key's row with the latest {n}", target={"order_by": n})
+            for n in times[:2]
+        ]
 
     def _terms(
         self, connection: Connection, source: str, window: Window, *, repeats: bool = True

@@ -33,6 +33,7 @@ ALLOWED = {
     "lake_sink/delta/sink.py": 1,
     "lake_sink/delta/spark.py": 2,
     "lake_sink/delta/spark_ledger.py": 3,
+    "connectors/lake/iceberg/spark.py": 1,
     "lake_sink/iceberg/spark.py": 1,
     "windowed/jobs/checkpoint.py": 1,
     "windowed/writers/formats.py": 1,

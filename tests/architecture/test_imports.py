@@ -38,6 +38,7 @@ CLASSIC_ONLY = (
 WITH_FALLBACK = (
     Path("connectors/local_copy.py"),
     Path("lake_sink/iceberg/spark.py"),
+    Path("windowlog/spark_catalogs.py"),
     Path("lake_sink/spark/table.py"),
     Path("windowed/spark/classic.py"),
     Path("windowed/spark/labels.py"),

@@ -168,12 +168,14 @@ def as_pieces(changes: Iterable[FileChange], columns: Columns, storage: Storage)
 
     @cache
     def as_delete(entry: Entry) -> Delete:
+        """Describe a delete file once, for all data files that it applies to."""
         _check_format(entry)
         file = StoredFile(entry.path, entry.size_bytes, {})
         ids = entry.equality_ids
         return Delete(file, entry.offset, compared(ids) if ids else None)
 
     def as_piece(change: FileChange) -> FilePiece:
+        """Describe a data file with its deletes before and after the change."""
         file, before, after = change
         _check_format(file)
         return FilePiece(
