@@ -91,7 +91,7 @@ def _find_locator(pipeline: Pipeline) -> tuple[str, str]:
             importable = _import_name(module)
             if importable is not None:
                 return f"{importable}:{name}", locator_note(importable)
-            without_file = True
+            without_file |= module is sys.modules.get("__main__")
     if not without_file:
         return PIPELINE, _NO_VARIABLE
     locator = locator_in_process(pipeline)
