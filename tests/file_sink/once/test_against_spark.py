@@ -68,7 +68,7 @@ def describe(folder):
             content = [column.physical_type for column in file.schema], file.read().to_pylist()
         elif name.endswith(".orc"):
             content = pyarrow.orc.read_table(folder / name).to_pylist()
-        files.append((re.sub(r"part-[-\w]+(\.c\d+|\.r?[0-9a-f]{8,})?", "", name), str(content)))
+        files.append((re.sub(r"part-[-\w]+(\.r?[0-9a-f]{8,}|\.c\d+)?", "", name), str(content)))
     return sorted(files)
 
 

@@ -59,7 +59,6 @@ def test_the_files_do_not_carry_the_key_of_the_source(tmp_path):
 @pytest.mark.parametrize(
     ("options", "later"),
     [
-        ({"format": "json"}, {"n": [2], "window_id": [7]}),
         ({"format": "csv"}, {"n": [2], "tags": [["a"]]}),
         ({"format": "json", "evolve": "fail"}, {"n": [2], "note": ["x"]}),
         ({"format": "csv"}, {"n": [2.5]}),
@@ -76,6 +75,18 @@ def test_the_advised_arguments_load_the_rows(tmp_path, options, later):
     first, second = ((out / name).read_text() for name in paths(out))
     assert "1" in first
     assert str(later["n"][0]) in second
+
+
+def test_the_advised_layout_keeps_a_window_id_that_sorts_the_rows(tmp_path):
+    source = Tables({"window_id": [7]})
+    out = tmp_path / "out"
+    options = {"format": "json", "sort_by": ["window_id"]}
+    with pytest.raises(FrameUnsuitable) as refused:
+        copy(source, FileSink(out, **options), tmp_path)
+    sink = FileSink(out, **options | refused.value.fixes[0].target)
+    start_over(source, sink, tmp_path)
+    copy(source, sink, tmp_path)
+    assert [(out / name).read_text().strip() for name in paths(out)] == ['{"window_id":7}']
 
 
 @pytest.mark.parametrize("damage", ["none", "manifest", "staging"])
