@@ -113,8 +113,8 @@ def test_files_that_a_roll_up_has_joined_are_not_read_again_silently(copy):
     copy("landing out")
     copy(line := f"out {LITE} --table orders -s quiet_s=0")
     copy(".windowed/out/job.py --apply", verb="rollup")
-    with pytest.warns(UserWarning, match="roll-up or redo"):
-        copy(line)
+    assert "[FI33]" in copy(line, 1)
+    assert rows() == [*FIRST, (3, "pad")]
 
 
 def test_a_table_by_its_cursor(copy):
