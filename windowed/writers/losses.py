@@ -11,6 +11,7 @@ import pyarrow
 
 from windowlog.contracts import Presence
 from windowlog.spark.batches import collected
+from windowlog.spark.casts import quoted
 
 if TYPE_CHECKING:
     from pyspark.sql import Column
@@ -119,7 +120,7 @@ class Partitions:
 
         texts = []
         for field in self._fields:
-            column = functions.col("`" + field.name.replace("`", "``") + "`")
+            column = functions.col(quoted(field.name))
             if _name_kind(field.type) == "instant":
                 column = functions.unix_micros(column)  # Its text depends on the session's zone.
             elif _name_kind(field.type) == "binary":
