@@ -49,80 +49,80 @@ plugins:
 nav:
   - Home: index.md
   - Start:
-      - Tutorial: tutorial.md
-      - Recipes: recipes.md
-      - Changing one line of a job: once.md
-      - Streaming queries: existing_jobs.md
-      - Batch jobs: batch_jobs.md
-      - Moving from Kafka Connect: from_connect.md
-      - Why this kit exists: why.md
-      - Guarantees: guarantees.md
+      - Tutorial: start/tutorial.md
+      - Recipes: tasks/recipes.md
+      - Changing one line of a job: tasks/once.md
+      - Streaming queries: tasks/existing_jobs.md
+      - Batch jobs: tasks/batch_jobs.md
+      - Moving from Kafka Connect: tasks/from_connect.md
+      - Why this kit exists: start/why.md
+      - Guarantees: start/guarantees.md
   - Inputs:
-      - CSV, JSON and lines: file_input.md
-      - Parquet, ORC and Avro: binary_input.md
-      - JSON values: json_values.md
-      - Kafka: kafka.md
-      - Avro in Kafka: kafka_avro.md
-      - Debezium: debezium.md
-      - SQL tables: table_input.md
-      - PostgreSQL's changes: change_input.md
-      - Lake tables: lake_input.md
-      - RabbitMQ: rabbitmq.md
-      - Your own input: adding_an_input.md
+      - CSV, JSON and lines: connectors/file_input.md
+      - Parquet, ORC and Avro: connectors/binary_input.md
+      - JSON values: reference/json_values.md
+      - Kafka: connectors/kafka.md
+      - Avro in Kafka: connectors/kafka_avro.md
+      - Debezium: connectors/debezium.md
+      - SQL tables: connectors/table_input.md
+      - PostgreSQL's changes: connectors/change_input.md
+      - Lake tables: connectors/lake_input.md
+      - RabbitMQ: connectors/rabbitmq.md
+      - Your own input: tasks/adding_an_input.md
   - Sinks:
-      - SQL databases: sql.md
-      - Files: file_sink.md
-      - Chaining two jobs: chains.md
-      - File formats: file_formats.md
-      - Kafka: kafka_sink.md
-      - Delta Lake and Iceberg: lake.md
-      - Many tables in a lake: many_tables.md
-      - Row histories: history.md
-      - Your own sink: adding_a_sink.md
-      - Connectors in a package: connector_packages.md
+      - SQL databases: connectors/sql.md
+      - Files: connectors/file_sink.md
+      - Chaining two jobs: tasks/chains.md
+      - File formats: reference/file_formats.md
+      - Kafka: connectors/kafka_sink.md
+      - Delta Lake and Iceberg: connectors/lake.md
+      - Many tables in a lake: tasks/many_tables.md
+      - Row histories: tasks/history.md
+      - Your own sink: tasks/adding_a_sink.md
+      - Connectors in a package: tasks/connector_packages.md
   - Databases:
-      - Connecting: connecting.md
-      - PostgreSQL: postgresql.md
-      - MySQL and MariaDB: mysql.md
-      - Other databases: other_databases.md
-      - Column types: column_types.md
-      - Large windows: sql_loads.md
+      - Connecting: connectors/connecting.md
+      - PostgreSQL: connectors/postgresql.md
+      - MySQL and MariaDB: connectors/mysql.md
+      - Other databases: connectors/other_databases.md
+      - Column types: reference/column_types.md
+      - Large windows: connectors/sql_loads.md
   - Transforms:
-      - Testing: testing_your_pipeline.md
-      - Joining two inputs: two_inputs.md
-      - State: state.md
-      - Random values and services: recordings.md
+      - Testing: tasks/testing_your_pipeline.md
+      - Joining two inputs: tasks/two_inputs.md
+      - State: connectors/state.md
+      - Random values and services: tasks/recordings.md
   - Operations:
-      - Commands: commands.md
-      - Checking a job: check.md
-      - Running: running.md
-      - Notebooks: notebooks.md
-      - Running as a service: service.md
-      - Deploying: deploy.md
-      - Monitoring: monitoring.md
-      - Memory: memory.md
-      - Scaling: scaling.md
-      - Recovery: recovery.md
-      - What the kit deletes: deleting.md
-      - Redoing windows: redo.md
-      - Speed: performance.md
+      - Commands: reference/commands.md
+      - Checking a job: operating/check.md
+      - Running: operating/running.md
+      - Notebooks: tasks/notebooks.md
+      - Running as a service: operating/service.md
+      - Deploying: operating/deploy.md
+      - Monitoring: operating/monitoring.md
+      - Memory: operating/memory.md
+      - Scaling: operating/scaling.md
+      - Recovery: operating/recovery.md
+      - What the kit deletes: operating/deleting.md
+      - Redoing windows: operating/redo.md
+      - Speed: reference/performance.md
   - Storage:
-      - Buckets: cloud.md
-      - HDFS: hdfs.md
-      - The log in a database: database_log.md
-      - A second copy of the log: log_copy.md
-      - The log's format: log_format.md
+      - Buckets: operating/cloud.md
+      - HDFS: operating/hdfs.md
+      - The log in a database: operating/database_log.md
+      - A second copy of the log: operating/log_copy.md
+      - The log's format: reference/log_format.md
   - API reference:
-      - Pipelines: reference/pipeline.md
-      - Existing jobs: reference/jobs.md
-      - Inputs: reference/inputs.md
-      - Sinks: reference/sinks.md
-      - Declarations: reference/declarations.md
-      - Log and storage: reference/storage.md
-      - Monitoring: reference/monitoring.md
-      - Testing: reference/testing.md
+      - Pipelines: reference/api/pipeline.md
+      - Existing jobs: reference/api/jobs.md
+      - Inputs: reference/api/inputs.md
+      - Sinks: reference/api/sinks.md
+      - Declarations: reference/api/declarations.md
+      - Log and storage: reference/api/storage.md
+      - Monitoring: reference/api/monitoring.md
+      - Testing: reference/api/testing.md
   - Appendix:
-      - Error codes: errors.md
-      - Glossary: glossary.md
-      - Versions: versions.md
-      - What was tested: tested.md
+      - Error codes: reference/errors.md
+      - Glossary: reference/glossary.md
+      - Versions: reference/versions.md
+      - What was tested: reference/tested.md

@@ -139,7 +139,7 @@ class FileSink(
 
     In a pipeline with one sink, each window is published exactly once, whatever the input and the
     transform do. Readers never see unfinished files: those and the sink's ledger are kept in
-    `<path>.staging`. See docs/file_sink.md.
+    `<path>.staging`. See docs/connectors/file_sink.md.
 
     Args:
         path: A local folder, a folder that the driver and all executors have mounted, a folder in
@@ -174,7 +174,7 @@ class FileSink(
         by: For "overwrite", the columns whose partitions are replaced.
         allow_empty: For "overwrite", whether a frame without rows is accepted.
         storage_options: The endpoint, credentials and other settings of a bucket; see
-            docs/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
         single_file: Whether `path` is one file, locally or in a bucket, which the driver writes.
             Its name gives the format, and CSV gets a header. Default: False.
         table_names: With `{table}` or `{topic}`, a dict of other names for some frames' folders.

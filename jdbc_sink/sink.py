@@ -165,7 +165,7 @@ class JdbcSink(
     """Writes each window to SQL tables, in one transaction with its ledger row.
 
     In a pipeline with one sink, each window takes effect exactly once, whatever the input and the
-    transform do. See docs/sql.md for modes, types and database settings.
+    transform do. See docs/connectors/sql.md for modes, types and database settings.
 
     Args:
         database: A URL (`postgresql://user@host/shop`, `jdbc:mysql://host/shop`,
@@ -202,7 +202,7 @@ class JdbcSink(
             pipeline without a transform, for a table that such a pipeline has created.
         load: How rows leave Spark. "driver" sends them through this process. "executors" uses a
             staging table of PostgreSQL or MySQL, or else to `spool`. "auto" (default) chooses by
-            the window's size. See docs/sql_loads.md.
+            the window's size. See docs/connectors/sql_loads.md.
         spool: A folder that driver and executors share, or `webhdfs://namenode:9870/spool`.
             Default: `FILE.spool` beside the database file, or else a temporary folder. If it is
             set, no staging tables are used.

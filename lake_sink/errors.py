@@ -24,7 +24,7 @@ class TableUnsuitable(KitError):
 class NeedsSpark(TableUnsuitable):
     """{table} cannot be written without Spark: {reason}. No rows were written. Run the job in an
     active Spark session that has the format's jars and can see this table, and the sink writes
-    through that session. Iceberg needs a classic session, not Spark Connect. See docs/lake.md."""
+    through that session. Iceberg needs a classic session, not Spark Connect. See docs/connectors/lake.md."""
 
     code = "LS5"
 
@@ -65,7 +65,7 @@ class LongHistory(KitWarning):
             f"{table} has {count:,} snapshots. Each commit rewrites their list, so commits get"
             f" slower. With {one_hour}, this job expires them after an hour. That sets the table's"
             " property history.expire.max-snapshot-age-ms, by default 5 days, which Iceberg's"
-            " expire_snapshots also follows. See docs/lake.md."
+            " expire_snapshots also follows. See docs/connectors/lake.md."
         )
 
 
@@ -121,6 +121,6 @@ class WrittenByDriver(KitWarning):
         """Build the warning for what a task has found."""
         return cls(
             f"{table}: the executors cannot write it ({reason}), so the driver does, which is"
-            " slower. Give every executor access to the table and the packages that docs/lake.md"
+            " slower. Give every executor access to the table and the packages that docs/connectors/lake.md"
             ' lists, or pass load="driver" to turn this warning off.'
         )

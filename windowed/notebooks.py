@@ -14,7 +14,7 @@ def run_command(pipeline: Pipeline, command: str) -> int:
     """Run one of the kit's commands on a Pipeline object, as in a notebook.
 
     It prints what the command line prints, and returns its exit status. A repair is a dry run until
-    you add `--apply`. See docs/notebooks.md.
+    you add `--apply`. See docs/tasks/notebooks.md.
 
     Args:
         pipeline: The pipeline. Stop its run first.

@@ -463,7 +463,7 @@ class Pipeline:
     def check(self, spark: SparkSession | None = None) -> Findings:
         """Try connections, rights, settings and the next window's rows, and return all findings.
 
-        It changes nothing, and another driver may run meanwhile. See docs/check.md.
+        It changes nothing, and another driver may run meanwhile. See docs/operating/check.md.
 
         Args:
             spark: The session. Default: none, and frames are pyarrow tables.

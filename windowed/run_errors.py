@@ -131,7 +131,7 @@ class StreamingFrame(KitError):
     """{what} is a streaming DataFrame, which only a streaming query can read. Nothing was written.
     For a stream, use stream.writeStream.foreachBatch(windowed.exactly_once(NAME, sinks=…)). For a
     batch job, use spark.read and windowed.write_once(frame, NAME, run=…, sinks=…). See
-    docs/existing_jobs.md."""
+    docs/tasks/existing_jobs.md."""
 
     code = "WD32"
 
@@ -146,7 +146,7 @@ class DecisionRefused(KitError):
 class TooLargeToShare(KitError):
     """Several sinks or tables of {name!r} need the same rows, but this Spark refuses persist(), and
     they are more than the {rows} rows or {size} MiB that the driver keeps in its place. They were
-    not written. Pass deterministic=False, which records the outputs first (docs/recordings.md), or
+    not written. Pass deterministic=False, which records the outputs first (docs/tasks/recordings.md), or
     make the batches smaller."""
 
     code = "WD49"

@@ -36,7 +36,7 @@
 
 A subclass's docstring is its message template. Errors can be pickled and never contain a password.
 `windowlog.words` has the terms that a template can name.
-docs/errors.md gives the cause and remedy for each code.
+docs/reference/errors.md gives the cause and remedy for each code.
 """
 
 from __future__ import annotations
@@ -81,7 +81,7 @@ class KitError(Exception):
     """The base class of all errors of this kit.
 
     Attributes:
-        code: The error's entry in docs/errors.md.
+        code: The error's entry in docs/reference/errors.md.
         passing: Whether the error is transient, so that `forever()` retries.
         outage: Set if `forever()` retries the error only after the run has worked.
         values: The values in the message, by name.

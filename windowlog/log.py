@@ -55,7 +55,7 @@ from windowlog.wiring import Header
 logger = logging.getLogger(__name__)
 
 # ----------------------------------------------------------------------------
-# The state of a log (see docs/recovery.md)
+# The state of a log (see docs/operating/recovery.md)
 #
 # 1. Records below the low-water mark are ignored (I8).
 # 2. The highest attempt at a window is the valid one. Lower attempts were torn.
@@ -170,8 +170,8 @@ class WindowLog:
 
     Args:
         where: A local folder (created with the first window), a URL on HDFS or an object store
-            (docs/cloud.md), a database URL or engine (docs/database_log.md), or a Storage.
-        mirror: A second location that gets every record; see docs/log_copy.md. Default: none.
+            (docs/operating/cloud.md), a database URL or engine (docs/operating/database_log.md), or a Storage.
+        mirror: A second location that gets every record; see docs/operating/log_copy.md. Default: none.
         mirror_required: If False, runs continue while the mirror is unavailable. Default: True.
 
     Raises:

@@ -1,4 +1,4 @@
-"""Files as an input, read by byte ranges as they grow. See docs/file_input.md."""
+"""Files as an input, read by byte ranges as they grow. See docs/connectors/file_input.md."""
 
 from connectors.files.input import FileInput
 

@@ -78,7 +78,7 @@ class FileInput(
 
     A replay returns exactly the same rows as long as files only grow, are renamed, rotated,
     compressed or restored within the folder, or are deleted after they were read. An edit stops
-    the run, unless `on_change` or `scope` says to read the file again. See docs/file_input.md.
+    the run, unless `on_change` or `scope` says to read the file again. See docs/connectors/file_input.md.
 
     The format "lines" has the columns `value` (the line without its terminator), `path` (relative
     to the folder) and `offset` (of the line's first byte). None of them is ever null. The other
@@ -107,7 +107,7 @@ class FileInput(
             chooses by the size of the window and the kind of session.
         clock: Returns the time as an aware datetime. Default: the system clock.
         storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
-            result of `windowlog.access.hdfs.paths.name_nodes`. See docs/hdfs.md.
+            result of `windowlog.access.hdfs.paths.name_nodes`. See docs/operating/hdfs.md.
         encoding: The encoding of files without a byte order mark. Default: UTF-8.
         schema: The columns, as DDL, a StructType or a pyarrow.Schema. Default: inferred, kept in
             the log, and widened when later values need it.
@@ -125,7 +125,7 @@ class FileInput(
         on_committed: "keep" (default) or None, "delete" or "move:FOLDER": what happens to a file
             that was read to its end, once no replay can need it. A bucket supports only "keep".
         storage_options: For a bucket, the endpoint, credentials and other settings; see
-            docs/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
         epoch_unit: The same as the option "epochUnit".
         time_zone: The same as the option "timeZone".
         truncate_nanos: The same as the option "truncateNanos".
@@ -144,7 +144,7 @@ class FileInput(
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` and `by` take the new names, and `schema` and `types` those of the files.
         dimension: True gives a transform the rows of all files in every window, for a join. It
-            implies scope="all". For False and "may_be_empty", see docs/two_inputs.md.
+            implies scope="all". For False and "may_be_empty", see docs/tasks/two_inputs.md.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.

@@ -191,14 +191,14 @@ class KafkaInput(
     offsets of the same topics, and only committed records. If records are deleted before they are
     read, the run stops with an error that says how many. Only a compacted topic may return fewer
     rows in a replay. The columns are those of Spark's Kafka source, including `headers`,
-    unless `flatten` is set. See docs/kafka.md.
+    unless `flatten` is set. See docs/connectors/kafka.md.
 
     With `primary_key`, the rows are changes for `apply_changes()` or `history()`, in which the
     latest record of a key wins: by offset within a partition, and by timestamp between partitions.
 
     With value="debezium", each topic gives a frame of changes as from ChangeInput. `topics`,
     `schema` and `key_schema` may then be dicts by the frames' names. The schemas are for topics
-    that are still empty. See docs/debezium.md.
+    that are still empty. See docs/connectors/debezium.md.
 
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list. A prefix such as
@@ -241,7 +241,7 @@ class KafkaInput(
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
         schema_registry: For "avro", "json", and "debezium" in Avro, the registry's URL, or a dict
             with "url" and optionally "username", "password" and "ssl_cafile". With value="avro",
-            a topic whose subject has a JSON schema is read as JSON. See docs/kafka_avro.md.
+            a topic whose subject has a JSON schema is read as JSON. See docs/connectors/kafka_avro.md.
         key_schema: Like `schema`, or one type such as "bigint". Default: from the records, or
             from subject TOPIC-key.
         options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.

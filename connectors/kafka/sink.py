@@ -104,7 +104,7 @@ class KafkaSink(Sink, TakesWideWindows):
     Consumers with `isolation.level=read_committed` get every record exactly once. The columns are
     those of Spark's Kafka sink: `value`, and optionally `key`, `headers`, `topic`, `partition` and
     `timestamp`. A NULL value is a tombstone. Keys go to the same partitions as in Java, in
-    the frame's order. A large window waits in a temporary file. See docs/kafka_sink.md.
+    the frame's order. A large window waits in a temporary file. See docs/connectors/kafka_sink.md.
 
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list.

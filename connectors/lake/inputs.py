@@ -24,7 +24,7 @@ class DeltaInput(LakeInput):
 
     A window is a logged range of versions, or some files of one version. Updates and deletes are
     found with or without a change feed. It needs the extra `delta`, but no jars. See
-    docs/lake_input.md.
+    docs/connectors/lake_input.md.
 
     Args:
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
@@ -42,13 +42,13 @@ class DeltaInput(LakeInput):
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` takes the new names, and `key` those of the table.
         dimension: True gives a transform all rows in every window, for a join. It implies
-            scope="all". For False and "may_be_empty", see docs/two_inputs.md.
+            scope="all". For False and "may_be_empty", see docs/tasks/two_inputs.md.
         max_records_per_window: About the most rows in a window. A larger file, or a larger commit
             that updates or deletes, still comes whole. Default: 10,000,000.
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set
             neither limit, windows grow with a cluster.
         reader: "driver", "executors", or "auto" (default), which chooses by the window's size.
-        storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
+        storage_options: The endpoint and credentials of an object store; see docs/operating/cloud.md.
             Default: those in the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
 
@@ -103,7 +103,7 @@ class IcebergInput(LakeInput):
     """Reads an Apache Iceberg table: its appended rows, its changes, or all of it.
 
     A window is a logged range of snapshots, or some files of one snapshot. It needs the extra
-    `iceberg`, but no jars. See docs/lake_input.md.
+    `iceberg`, but no jars. See docs/connectors/lake_input.md.
 
     Args:
         catalog: A dict of pyiceberg's catalog properties, the name of a catalog in pyiceberg's
@@ -125,7 +125,7 @@ class IcebergInput(LakeInput):
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` takes the new names, and `key` those of the table.
         dimension: True gives a transform all rows in every window, for a join. It implies
-            scope="all". For False and "may_be_empty", see docs/two_inputs.md.
+            scope="all". For False and "may_be_empty", see docs/tasks/two_inputs.md.
         max_records_per_window: About the most rows in a window. A larger file, or a larger commit
             that updates or deletes, still comes whole. Default: 10,000,000.
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set

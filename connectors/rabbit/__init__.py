@@ -1,4 +1,4 @@
-"""RabbitInput, which reads a queue of RabbitMQ. See docs/rabbitmq.md."""
+"""RabbitInput, which reads a queue of RabbitMQ. See docs/connectors/rabbitmq.md."""
 
 from connectors.rabbit.errors import (
     DeliveryLimit,

@@ -118,7 +118,7 @@ class RabbitInput(
 
     Messages are recorded in the window log, and acknowledged when every sink holds their window. A
     replay reads the recording. A message whose id was seen before is acknowledged and dropped.
-    docs/rabbitmq.md describes the columns, and how long ids are kept.
+    docs/connectors/rabbitmq.md describes the columns, and how long ids are kept.
 
     Args:
         url: amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, with any of pika's URL options.

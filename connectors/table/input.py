@@ -129,7 +129,7 @@ class TableInput(
     With a cursor, the position is the (cursor, key) of the last row, so rows with equal cursors are
     neither repeated nor lost. A window's rows are recorded in the log, and a replay reads that
     copy. Every insert and update must raise the row's cursor. Deletes are not seen, and of several
-    updates between two windows only the last is. docs/table_input.md lists the assumptions.
+    updates between two windows only the last is. docs/connectors/table_input.md lists the assumptions.
 
     Without a cursor, each run has one window with all rows, for a sink that overwrites.
 
@@ -170,7 +170,7 @@ class TableInput(
         rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
             `columns` takes the new names, and `cursor` and `key` those of the source.
         dimension: Without a cursor, True gives a transform all rows in every window, for a join.
-            For False and "may_be_empty", see docs/two_inputs.md.
+            For False and "may_be_empty", see docs/tasks/two_inputs.md.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.

@@ -6,12 +6,12 @@ import griffe
 
 _EXAMPLE = re.compile(r"^Example:$", re.MULTILINE)
 _CODE = re.compile(r"(`[^`]+`|^ *>>> .*(?:\n.+)*)", re.MULTILINE)
-_PAGE = re.compile(r"\bdocs/(\w+\.md)(#[\w-]+)?")
+_PAGE = re.compile(r"\bdocs/([\w/]+\.md)(#[\w-]+)?")
 
 
 def _prose(text: str) -> str:
     # Markdown would swallow the stars in "sasl_* and ssl_*".
-    return _PAGE.sub(r"[\1](../\1\2)", text.replace("_*", r"_\*"))
+    return _PAGE.sub(r"[\1](../../\1\2)", text.replace("_*", r"_\*"))
 
 
 class AsMarkdown(griffe.Extension):

@@ -35,7 +35,7 @@ class FileState(StateStore):
     The state can be larger than the driver's memory. Every `checkpoint_every` windows, its changes
     are written, synced, read back (on HDFS: checksummed) and recorded as a checkpoint. Each log has
     its own subfolder, so pipelines can share a path. Nothing is created before the first state is
-    written. See docs/state.md.
+    written. See docs/connectors/state.md.
 
     On an object store, the driver writes and reads the files, through its temporary folder.
 
@@ -52,7 +52,7 @@ class FileState(StateStore):
             after a pause. Default: True, except for a state that had expiry before version 0.5.0.
         compression: The Parquet codec. Default: Spark's default.
         storage: How the driver reaches HDFS, as for `FileSink`.
-        storage_options: The endpoint and credentials of an object store; see docs/cloud.md.
+        storage_options: The endpoint and credentials of an object store; see docs/operating/cloud.md.
             Default: those in the cloud's usual variables and files.
 
     Raises:

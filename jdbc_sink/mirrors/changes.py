@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 # Does repeatable work in a transaction.
 Transact = Callable[[Callable[["Connection"], Any]], Any]
-SEE_EXISTING = "See docs/change_input.md#existing-tables"
+SEE_EXISTING = "See docs/connectors/change_input.md#existing-tables"
 # A source leaves values out because they are large, so only few are fetched at a time.
 _UNCHANGED_AT_ONCE = 64
 

@@ -144,7 +144,7 @@ class StoredRows:
         self._run_on(rows, update, Work.WRITE)
         if missing := len(rows) - sum(counts):
             finding = f"{missing} version(s) have {' or '.join(key)} in another form"
-            raise BadChanges(finding, "Convert them to the form in docs/sql.md#types.")
+            raise BadChanges(finding, "Convert them to the form in docs/connectors/sql.md#types.")
 
     def set_digests(self, rows: pyarrow.Table) -> None:
         """Set the digest of the versions with these keys, which include valid_from."""

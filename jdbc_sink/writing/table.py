@@ -467,7 +467,7 @@ class TargetTable:
                     f"Sink {self.sink}: column {column.name} of table {self.name} has the value"
                     f" {value!r}, and the sink writes times as another text. It will add rows for"
                     " such times, and not replace the stored ones. Convert the stored values (see"
-                    " docs/sql.md), or format the frame's column as the same text."
+                    " docs/connectors/sql.md), or format the frame's column as the same text."
                 )
                 logged = f"Sink {self.sink}: {self.name}.{column.name} has times in another form."
                 warn(KeyFormDiffers(text), logged=logged)

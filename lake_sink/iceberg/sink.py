@@ -55,7 +55,7 @@ class IcebergSink(LakeSink, WritesFiles):
     exactly once, and readers see all of its rows or none. The table and its namespace are created
     if they are missing. Other programs may write to it and compact it. With a catalog it needs the
     extra `iceberg`, but no jars. Spark writes the table without one, or if it has features that
-    pyiceberg lacks. See docs/lake.md.
+    pyiceberg lacks. See docs/connectors/lake.md.
 
     Args:
         catalog: A dict of pyiceberg's catalog properties, the name of a catalog in pyiceberg's

@@ -6,7 +6,7 @@ from setuptools import setup  # type: ignore[import-untyped]
 from setuptools.command.build_py import build_py  # type: ignore[import-untyped]
 
 DOCS = Path(__file__).resolve().parents[2] / "docs"
-PAGE_BY_MODULE = {"input.py": "adding_an_input.md", "sink.py": "adding_a_sink.md"}
+PAGE_BY_MODULE = {"input.py": "tasks/adding_an_input.md", "sink.py": "tasks/adding_a_sink.md"}
 
 
 class BuildWithManual(build_py):  # type: ignore[misc]

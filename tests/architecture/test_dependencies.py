@@ -69,13 +69,13 @@ def test_required_packages_have_permissive_licences():
 def test_other_licences_in_extras_are_weak_copyleft_and_documented():
     found = not_permissive(installed_with(*USER_EXTRAS))
     none_of([f"{name}: {text}" for name, text in found.items() if not WEAK_COPYLEFT.search(text)])
-    section = (ROOT / "docs/versions.md").read_text().partition("## Licences")[2]
+    section = (ROOT / "docs/reference/versions.md").read_text().partition("## Licences")[2]
     documented = dict(re.findall(r"^\| `([\w-]+)` \| (\w+)", section, re.MULTILINE))
     assert documented == {name: WEAK_COPYLEFT.search(text)[1] for name, text in found.items()}
 
 
 def test_packages_with_private_calls_are_bounded_by_their_next_minor_version():
-    section = (ROOT / "docs/versions.md").read_text().partition("## Upper bounds")[2]
+    section = (ROOT / "docs/reference/versions.md").read_text().partition("## Upper bounds")[2]
     names = re.findall(r"^\| `([\w-]+)` ", section.partition("\n## ")[0], re.MULTILINE)
     text = "\n".join([SETUP["options"]["install_requires"], *map(EXTRAS.get, USER_EXTRAS)])
     declared = [Requirement(line) for line in text.splitlines() if line]

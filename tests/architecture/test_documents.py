@@ -80,7 +80,7 @@ def test_every_example_is_tested() -> None:
 
 def test_the_log_format_fits_on_a_page() -> None:
     """At most 80 lines, the worked example among them."""
-    assert len(_text(Path("docs/log_format.md")).splitlines()) <= LOG_FORMAT_LINES_MAX
+    assert len(_text(Path("docs/reference/log_format.md")).splitlines()) <= LOG_FORMAT_LINES_MAX
 
 
 def test_every_page_is_in_the_navigation_and_the_contents() -> None:
@@ -106,7 +106,10 @@ def test_no_page_links_to_a_file_that_the_site_lacks() -> None:
 
 @pytest.mark.parametrize("name", CONNECTORS)
 def test_a_connectors_page_has_the_six_sections_in_order(name: str) -> None:
-    assert re.findall(r"^## (.*)$", _text(Path(f"docs/{name}.md")), re.MULTILINE) == SECTIONS
+    assert (
+        re.findall(r"^## (.*)$", _text(Path(f"docs/connectors/{name}.md")), re.MULTILINE)
+        == SECTIONS
+    )
 
 
 def test_no_page_for_users_names_a_test() -> None:

@@ -86,7 +86,7 @@ def test_every_package_is_typed(package: str) -> None:
     assert (ROOT / package / "py.typed").is_file()
 
 
-@pytest.mark.parametrize("page", ["adding_an_input.md", "adding_a_sink.md"])
+@pytest.mark.parametrize("page", ["tasks/adding_an_input.md", "tasks/adding_a_sink.md"])
 def test_a_connector_needs_only_windowed(page: str) -> None:
     """The examples, which tests/docs runs, import no other package of the kit."""
     imported = re.findall(

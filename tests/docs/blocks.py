@@ -7,17 +7,19 @@ import sys
 from pathlib import Path
 from types import ModuleType
 
+from tests.docs.openings import opening_of
+
 DOCS = Path(__file__).parents[2] / "docs"
 _BLOCK = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 
 
-def module_of(document: str) -> ModuleType:
+def module_of(document: str, *, with_opening: bool = True) -> ModuleType:
     """The module that the blocks of `docs/DOCUMENT` make together. Errors name the document's own
     lines."""
     path = DOCS / document
     text = path.read_text()
     code, end = "", 0
-    for block in _BLOCK.finditer(text):
+    for block in _BLOCK.finditer(text, 0 if with_opening else len(opening_of(text))):
         code += "\n" * text.count("\n", end, block.start(1)) + block[1]
         end = block.end(1)
     module = ModuleType(f"docs_{path.stem}")

@@ -9,7 +9,7 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
-_BLOCK = re.compile(r"^```(python|sh|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+BLOCK = re.compile(r"^```(python|sh|text)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 _SECONDS = re.compile(r"\d+(?:\.\d+)? ?m?s\b(?: \(\d+:\d\d:\d\d\))?")
 _NEXT = "-- next block --"
 HANG_S = 900
@@ -58,7 +58,7 @@ def matches(shown, printed):
 
 def follow(text):
     """Run the blocks in one shell. A `text` block has the output since the previous one."""
-    blocks = _BLOCK.findall(text)
+    blocks = BLOCK.findall(text)
     typed = {"python": saving, "sh": str, "text": lambda _: f"echo {_NEXT}\n"}
     output = shell("".join(typed[language](code) for language, code in blocks))
     sys.stdout.write(output)

@@ -1,4 +1,4 @@
-"""docs/adding_a_sink.md: its sink passes the contract that the page tells authors to use."""
+"""docs/tasks/adding_a_sink.md: its sink passes the contract that the page tells authors to use."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from tests.docs.blocks import module_of
 from windowed import Pipeline, WindowLog
 from windowed.testing import CRASH, Crash, RowsInput
 
-PAGE = module_of("adding_a_sink.md")
+PAGE = module_of("tasks/adding_a_sink.md")
 TestSqliteSink = PAGE.TestSqliteSink
 
 

@@ -1,4 +1,4 @@
-"""The alerts of docs/monitoring.md, evaluated by Prometheus on the metrics of running jobs."""
+"""The alerts of docs/operating/monitoring.md, evaluated by Prometheus on the metrics of running jobs."""
 
 import json
 import re
@@ -25,7 +25,9 @@ from windowed.monitoring import PrometheusListener
 from windowed.testing.services import ServiceUnavailable
 from windowed.testing.services.programs import find_program
 
-[RULES] = re.findall(r"```yaml\n(.*?)```", (DOCS / "monitoring.md").read_text(), re.DOTALL)
+[RULES] = re.findall(
+    r"```yaml\n(.*?)```", (DOCS / "operating/monitoring.md").read_text(), re.DOTALL
+)
 SCRAPE_EVERY_S = 240
 LENGTH_S = 2400
 STALLED = ["PipelineUnwell", "PipelineStuck", "PipelineFallsBehind"]

@@ -1,4 +1,4 @@
-"""docs/batch_jobs.md: its programs and its schedulers' commands, against PostgreSQL."""
+"""docs/tasks/batch_jobs.md: its programs and its schedulers' commands, against PostgreSQL."""
 
 import ast
 import re
@@ -13,7 +13,7 @@ from tests.servers import ask
 
 pytestmark = pytest.mark.spark
 
-PAGE = (DOCS / "batch_jobs.md").read_text()
+PAGE = (DOCS / "tasks/batch_jobs.md").read_text()
 AFTER, PRINTED, OVERWRITE, DAG, CRON, REDO = re.findall(r"(?ms)^```\w+\n(.*?)^```$", PAGE)
 DAY = "2026-12-24"
 

@@ -1,4 +1,4 @@
-"""The example in docs/change_input.md runs."""
+"""The example in docs/connectors/change_input.md runs."""
 
 from tests.connectors.table.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
 from tests.connectors.table.gear import ask
@@ -10,13 +10,13 @@ def test_the_mirror(source, tmp_path, monkeypatch):  # noqa: F811
     ask(source, *(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in ("orders", "customers")))
     for statement in ("INSERT INTO orders VALUES (1), (2)", "DELETE FROM orders WHERE id = 1"):
         ask(source, statement)
-        module_of("change_input.md").mirror(source).run(progress=False)
+        module_of("connectors/change_input.md").mirror(source).run(progress=False)
     assert ask("duckdb:///copy.duckdb", "SELECT * FROM orders") == [(2,)]
 
 
 def test_the_filter(mirror, spark):  # noqa: F811
     def transform(orders):
-        return {"copy": {"orders": module_of("change_input.md").only_open(orders)}}
+        return {"copy": {"orders": module_of("connectors/change_input.md").only_open(orders)}}
 
     mirror.change("INSERT INTO orders VALUES (1, 'open'), (2, 'open'), (3, 'paid'), (4, NULL)")
     mirror.run(spark, transform)

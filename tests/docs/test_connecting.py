@@ -1,4 +1,4 @@
-"""docs/connecting.md: its example runs, and its URLs are accepted."""
+"""docs/connectors/connecting.md: its example runs, and its URLs are accepted."""
 
 import re
 
@@ -7,12 +7,12 @@ from tests.docs.blocks import DOCS, module_of
 
 
 def test_the_example_is_shown_as_the_page_says():
-    sink = module_of("connecting.md").sink
+    sink = module_of("connectors/connecting.md").sink
     assert repr(sink) == "JdbcSink('postgresql://db/shop', table='orders')"
 
 
 def test_every_url_is_accepted():
-    urls = re.findall(r"`([\w:+]+://[^`]+)`", (DOCS / "connecting.md").read_text())
+    urls = re.findall(r"`([\w:+]+://[^`]+)`", (DOCS / "connectors/connecting.md").read_text())
     assert len(urls) > 10
     for url in urls:
         assert "/shop'" in repr(JdbcSink(url, table="orders"))

@@ -1,4 +1,4 @@
-"""docs/connector_packages.md: pip installs the sample package, and `copy` uses its connectors."""
+"""docs/tasks/connector_packages.md: pip installs the sample package, and `copy` uses its connectors."""
 
 import os
 import re
@@ -13,7 +13,7 @@ from tests.docs.blocks import DOCS
 from tests.windowed_copy.gear import FIRST, SHOP, Terminal, put, rows
 
 SAMPLE = "samples/connector_package"
-PAGE = (DOCS / "connector_packages.md").read_text()
+PAGE = (DOCS / "tasks/connector_packages.md").read_text()
 BOTH = "numbered://inbox litetable://lines.sqlite --table lines"
 LINES = "sqlite:///lines.sqlite"
 

@@ -1,4 +1,4 @@
-"""Pipelines and commands whose log is in a database, and the examples of docs/database_log.md."""
+"""Pipelines and commands whose log is in a database, and the examples of docs/operating/database_log.md."""
 
 import os
 import re
@@ -173,7 +173,7 @@ def report(event, arguments):
 sys.addaudithook(report)
 resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))  # This also stops libraries written in C.
 for _ in range(2):
-    module_of("database_log.md").orders(os.environ["URL"]).run(None, progress=False)
+    module_of("operating/database_log.md").orders(os.environ["URL"]).run(None, progress=False)
 """
 
 
@@ -190,9 +190,11 @@ def test_the_documents_pipeline_writes_nothing_to_disk(postgresql_url, tmp_path)
 
 def test_the_documents_tables_and_password_function_work(server_url):
     """The table is created by hand, under another name."""
-    tables = re.findall(r"(?s)```sql\n(.*?)```", (DOCS / "database_log.md").read_text())
+    tables = re.findall(r"(?s)```sql\n(.*?)```", (DOCS / "operating/database_log.md").read_text())
     ask(server_url, tables["mysql" in server_url].replace("window_log", "pipeline_logs"))
     url = sqlalchemy.make_url(server_url)
-    log = module_of("database_log.md").log_with_tokens(url.set(password=""), lambda: url.password)
+    log = module_of("operating/database_log.md").log_with_tokens(
+        url.set(password=""), lambda: url.password
+    )
     with closing(begun(log, 2)):
         assert ask(server_url, "SELECT count(*) FROM pipeline_logs") == [(3,)]

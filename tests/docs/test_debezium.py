@@ -1,4 +1,4 @@
-"""docs/kafka.md: its Debezium example, on a real broker and a real PostgreSQL server.
+"""docs/connectors/kafka.md: its Debezium example, on a real broker and a real PostgreSQL server.
 
 The events follow the documentation of Debezium's PostgreSQL connector. No connector runs.
 """
@@ -16,7 +16,11 @@ from tests.docs.blocks import DOCS, module_of
 from tests.servers import ask
 from windowed import drained
 
-SECTION = (DOCS / "kafka.md").read_text().partition("\n### Mirroring a table from Debezium\n")[2]
+SECTION = (
+    (DOCS / "connectors/kafka.md")
+    .read_text()
+    .partition("\n### Mirroring a table from Debezium\n")[2]
+)
 EXAMPLE = re.search(r"(?s)```python\n(.*?)```", SECTION)[1]
 
 
@@ -149,5 +153,5 @@ def test_the_example_mirrors_a_table(spark, code, source, postgresql_url):
 
 def test_the_example_without_a_transform_has_a_table_for_each_frame():
     """tests/connectors/kafka/debezium runs it on the events of the real Debezium."""
-    pipeline = module_of("debezium.md").mirror("127.0.0.1:1")
+    pipeline = module_of("connectors/debezium.md").mirror("127.0.0.1:1")
     assert set(pipeline.inputs["changes"].named_frames) == set(pipeline.sinks["copy"].tables)

@@ -1,4 +1,4 @@
-"""docs/existing_jobs.md: each program, before and after, against PostgreSQL."""
+"""docs/tasks/existing_jobs.md: each program, before and after, against PostgreSQL."""
 
 import re
 from urllib.parse import urlsplit
@@ -14,7 +14,7 @@ from windowed.testing.services.daemon import fetch_jars
 
 pytestmark = pytest.mark.spark
 
-BLOCKS = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / "existing_jobs.md").read_text())
+BLOCKS = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / "tasks/existing_jobs.md").read_text())
 ONCE, STREAM_BEFORE, STREAM_AFTER, BATCH_BEFORE, BATCH_AFTER, TRANSFORM, OWN_FUNCTION = BLOCKS
 
 

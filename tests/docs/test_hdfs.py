@@ -1,4 +1,4 @@
-"""docs/hdfs.md: its examples, and that it names each option."""
+"""docs/operating/hdfs.md: its examples, and that it names each option."""
 
 from __future__ import annotations
 
@@ -10,12 +10,12 @@ from tests.docs.blocks import DOCS, module_of
 from windowlog.access.hdfs.paths import PATIENCE_S, TIMEOUT_S
 from windowlog.storage import HdfsStorage
 
-TEXT = (DOCS / "hdfs.md").read_text()
+TEXT = (DOCS / "operating/hdfs.md").read_text()
 
 
 def test_the_examples_are_logs() -> None:
     """Made, and nothing touched."""
-    page = module_of("hdfs.md")
+    page = module_of("operating/hdfs.md")
     assert page.log.describe() == "webhdfs://namenode:9870/state/wordcount"
     assert page.several.describe() == "webhdfs://nn1:9870,nn2:9870/state/wordcount"
 
@@ -31,4 +31,4 @@ def test_each_option_stands_there() -> None:
 @pytest.mark.parametrize("code", ["WL8", "WL13", "WL15"])
 def test_each_failure_leads_to_its_error(code: str) -> None:
     """By a link."""
-    assert f"[{code}](errors.md#{code.lower()}-" in TEXT
+    assert f"[{code}](../reference/errors.md#{code.lower()}-" in TEXT

@@ -1,11 +1,11 @@
-"""docs/history.md: its example gives the table below it."""
+"""docs/tasks/history.md: its example gives the table below it."""
 
 import re
 from pathlib import Path
 
 from tests.jdbc_sink.windows import ask
 
-TEXT = (Path(__file__).parents[2] / "docs" / "history.md").read_text()
+TEXT = (Path(__file__).parents[2] / "docs" / "tasks/history.md").read_text()
 
 
 def test_the_example_gives_its_table(tmp_path, monkeypatch):

@@ -1,4 +1,4 @@
-"""docs/kafka.md: its examples can be built."""
+"""docs/connectors/kafka.md: its examples can be built."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def test_there_is_an_example_for_each_protocol(monkeypatch: pytest.MonkeyPatch) 
     """None connects when it is made, nor shows the password."""
     password = secrets.token_urlsafe()
     monkeypatch.setenv("KAFKA_PASSWORD", password)
-    page = module_of("kafka.md")
+    page = module_of("connectors/kafka.md")
     made = [page.plaintext, page.sasl, page.tls, page.mutual, page.sasl_over_tls]
     assert {security_protocol(one._settings.client) for one in made} == set(PROTOCOLS)
     assert password not in repr([vars(one) for one in made])
@@ -23,5 +23,5 @@ def test_there_is_an_example_for_each_protocol(monkeypatch: pytest.MonkeyPatch) 
 def test_what_it_shows_can_be_built(monkeypatch: pytest.MonkeyPatch) -> None:
     """The transform takes what is set aside, and its sinks are those of the pipeline."""
     monkeypatch.setenv("KAFKA_PASSWORD", secrets.token_urlsafe())
-    shown = module_of("kafka.md").pipeline
+    shown = module_of("connectors/kafka.md").pipeline
     assert shown.sinks["tables"].tables == ("orders", "orders_bad")

@@ -1,4 +1,4 @@
-"""The example in docs/lake.md runs."""
+"""The example in docs/connectors/lake.md runs."""
 
 import pytest
 
@@ -11,7 +11,7 @@ def test_the_example_fills_both_tables(spark, tmp_path, monkeypatch, capsys):
     (tmp_path / "landing").mkdir()
     lines = ["id,state,changed", "7,paid,2026-12-24 10:00:00", "7,new,2026-12-24 09:00:00", ""]
     (tmp_path / "landing/a.csv").write_text("\n".join(lines))
-    example = module_of("lake.md")
+    example = module_of("connectors/lake.md")
     for _ in range(2):
         example.pipeline.run(spark, progress=False)
     example.show()

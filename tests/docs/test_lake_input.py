@@ -1,4 +1,4 @@
-"""docs/lake_input.md: its command and its program run."""
+"""docs/connectors/lake_input.md: its command and its program run."""
 
 import re
 
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 
 def test_the_command_mirrors_a_delta_table(tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    [line] = re.findall(r"(?m)^windowed copy (.*)", (DOCS / "lake_input.md").read_text())
+    [line] = re.findall(r"(?m)^windowed copy (.*)", (DOCS / "connectors/lake_input.md").read_text())
     lake = SourceLake("delta", "lake")
     for state in (BEFORE, AFTER):
         lake.overwrite(state)
@@ -27,7 +27,7 @@ def test_the_command_mirrors_a_delta_table(tmp_path, monkeypatch, capsys):
 
 def test_the_program_keeps_the_history_of_an_iceberg_table(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    pipeline = module_of("lake_input.md").pipeline
+    pipeline = module_of("connectors/lake_input.md").pipeline
     lake = IcebergLake(tmp_path)
     lake.create(BEFORE.schema)
     lake.append(BEFORE)

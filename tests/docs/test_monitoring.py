@@ -1,4 +1,4 @@
-"""docs/monitoring.md: its examples run, and it names the metrics that exist."""
+"""docs/operating/monitoring.md: its examples run, and it names the metrics that exist."""
 
 import re
 from pathlib import Path
@@ -10,7 +10,7 @@ from tests.windowed.monitoring.jobs import build, lines_of, write
 from windowed.monitoring import PrometheusListener
 from windowed.testing.services.daemon import free_port
 
-TEXT = (DOCS / "monitoring.md").read_text()
+TEXT = (DOCS / "operating/monitoring.md").read_text()
 
 
 def test_the_examples_run(tmp_path, monkeypatch, capsys):

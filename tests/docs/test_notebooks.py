@@ -1,4 +1,4 @@
-"""docs/notebooks.md: its cells are run, and the first one twice."""
+"""docs/tasks/notebooks.md: its cells are run, and the first one twice."""
 
 import re
 
@@ -11,7 +11,7 @@ from tests.docs.blocks import DOCS
 def test_the_cells_load_each_line_once_and_skip_the_rest(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "in").mkdir()
-    text = (DOCS / "notebooks.md").read_text()
+    text = (DOCS / "tasks/notebooks.md").read_text()
     start, stop, skip = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
     variables = {}
     try:

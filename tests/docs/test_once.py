@@ -1,4 +1,4 @@
-"""docs/once.md: its functions, and what they print."""
+"""docs/tasks/once.md: its functions, and what they print."""
 
 import re
 
@@ -9,7 +9,7 @@ from tests.docs.blocks import DOCS, module_of
 from windowed.writers.rules import forget_appends
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-page = module_of("once.md")
+page = module_of("tasks/once.md")
 
 
 def test_the_examples_for_a_database(spark, tmp_path, capsys):
@@ -18,7 +18,7 @@ def test_the_examples_for_a_database(spark, tmp_path, capsys):
         forget_appends()
         page.save_day(spark.range(2), "2026-12-24", url)
         page.save_customers(spark.range(1), url)
-    [printed] = re.findall(r"```text\n(.*)\n", (DOCS / "once.md").read_text())
+    [printed] = re.findall(r"```text\n(.*)\n", (DOCS / "tasks/once.md").read_text())
     assert printed in capsys.readouterr().err
     (tmp_path / "in").mkdir()
     (tmp_path / "in/a.csv").write_text("7\n")

@@ -1,4 +1,4 @@
-"""docs/rabbitmq.md: its example runs."""
+"""docs/connectors/rabbitmq.md: its example runs."""
 
 import duckdb
 import pytest
@@ -12,7 +12,7 @@ def test_the_example_loads_each_order_once(rabbitmq, spark, tmp_path):
     tea, jam = ("1", '{"item": "tea", "amount": 2}'), ("2", '{"item": "jam", "amount": 5}')
     rabbitmq.publish(queue, [tea, jam, tea])
     database = tmp_path / "shop.duckdb"
-    make = module_of("rabbitmq.md").orders_pipeline
+    make = module_of("connectors/rabbitmq.md").orders_pipeline
     make(rabbitmq.url, queue, f"duckdb:///{database}", tmp_path / "log").run(spark, progress=False)
     with duckdb.connect(database) as connection:
         rows = connection.execute("SELECT id, item, amount FROM orders ORDER BY id").fetchall()

@@ -1,4 +1,4 @@
-"""Each job of docs/recipes.md runs as it stands, and does what its text says."""
+"""Each job of docs/tasks/recipes.md runs as it stands, and does what its text says."""
 
 import os
 import runpy
@@ -18,7 +18,7 @@ from tests.docs.blocks import DOCS
 from tests.docs.terminal import follow, shell
 
 pytestmark = pytest.mark.slow
-RECIPES = (DOCS / "recipes.md").read_text().split("\n## ")[1:]
+RECIPES = (DOCS / "tasks/recipes.md").read_text().split("\n## ")[1:]
 
 
 def run(name):

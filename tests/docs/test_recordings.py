@@ -1,4 +1,4 @@
-"""docs/recordings.md: both examples leave the same tickets in the folder and in the table."""
+"""docs/tasks/recordings.md: both examples leave the same tickets in the folder and in the table."""
 
 import re
 
@@ -16,7 +16,7 @@ def test_the_examples(spark, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "in").mkdir()
     (tmp_path / "in/a.txt").write_text("one\ntwo\n")
-    blocks = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / "recordings.md").read_text())
+    blocks = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / "tasks/recordings.md").read_text())
     exec("\n".join(blocks), {"spark": spark})
     for folder, table, count in (("archive", "tickets", 2), ("exports", "exports", 3)):
         with duckdb.connect("shop.duckdb") as database:

@@ -1,4 +1,4 @@
-"""docs/recovery.md explains every refusal, and advises commands that the refusal offers."""
+"""docs/operating/recovery.md explains every refusal, and advises commands that the refusal offers."""
 
 import re
 
@@ -8,7 +8,7 @@ from tests.docs.blocks import DOCS
 from tests.windowed.all_cases import CASES
 from windowed.recovery.table import TABLE
 
-TEXT = (DOCS / "recovery.md").read_text()
+TEXT = (DOCS / "operating/recovery.md").read_text()
 SECTIONS = dict(re.findall(r"(?ms)^### ([A-Z] \(.*?)\n(.*?)(?=^##)", TEXT))
 SHOWN = {"counts": "SINK", "words": "SINK", "more": "SINK", "lines": "INPUT", "extra": "INPUT"}
 

@@ -1,4 +1,4 @@
-"""The example and the commands of docs/redo.md."""
+"""The example and the commands of docs/operating/redo.md."""
 
 import os
 import re
@@ -16,8 +16,8 @@ def test_the_commands_correct_the_example(tmp_path, monkeypatch):
     for number in (1, 2, 3):
         (path := tmp_path / f"landing/{number}.csv").write_text(f"id,euros\n{number},{number}\n")
         os.utime(path, (number, number))
-        module_of("redo.md").pipeline.run(progress=False)
-    page = (DOCS / "redo.md").read_text()
+        module_of("operating/redo.md").pipeline.run(progress=False)
+    page = (DOCS / "operating/redo.md").read_text()
     code = page.split("```python\n")[1].split("```")[0]
     (tmp_path / "job.py").write_text(code.replace(", 10)", ", 100)"))
     for line in re.findall(r"^windowed ([^#\n]+)", page, re.MULTILINE):

@@ -15,7 +15,7 @@ PUBLIC = (
     *PRODUCT, "windowed.monitoring", "windowed.testing", "windowed.testing.services",
     "windowlog.declarations", "windowlog.storage",
 )  # fmt: skip
-TEXT = "".join(page.read_text() for page in sorted(DOCS.glob("reference/*.md")))
+TEXT = "".join(page.read_text() for page in sorted(DOCS.glob("reference/api/*.md")))
 ENTRIES = dict(re.findall(r"^::: (\S+)\n(?:    options: (.*))?", TEXT, re.MULTILINE))
 
 

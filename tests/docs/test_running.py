@@ -1,4 +1,4 @@
-"""docs/running.md: each example runs, here on Arrow tables."""
+"""docs/operating/running.md: each example runs, here on Arrow tables."""
 
 import logging
 import re
@@ -14,7 +14,7 @@ from tests.docs.blocks import DOCS
 from windowed import Pipeline
 from windowed.testing import ListSink
 
-TEXT = (DOCS / "running.md").read_text()
+TEXT = (DOCS / "operating/running.md").read_text()
 WORDS = ["to", "be", "or", "not", "to", "be"]
 
 

@@ -1,4 +1,4 @@
-"""docs/sql.md: its Python runs, and its SQL says where everything stands."""
+"""docs/connectors/sql.md: its Python runs, and its SQL says where everything stands."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowlog import WindowLog
 
-TEXT = (DOCS / "sql.md").read_text()
+TEXT = (DOCS / "connectors/sql.md").read_text()
 LEDGER = re.findall(r"^```sql\n(.*?)^```$", TEXT, re.MULTILINE | re.DOTALL)[0]
 
 
@@ -71,7 +71,7 @@ def test_a_ledger_in_another_schema_is_shared_as_well(tmp_path: Path) -> None:
 
 def test_the_pages_python_runs(tmp_path: Path) -> None:
     """Both tables are filled, and the user's statement and function do what they say."""
-    page = module_of("sql.md")
+    page = module_of("connectors/sql.md")
     path = tmp_path / "x.duckdb"
     with duckdb.connect(str(path)) as connection:
         connection.execute("CREATE TABLE words (word TEXT, n BIGINT, seen_in BIGINT)")

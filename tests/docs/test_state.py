@@ -1,4 +1,4 @@
-"""docs/state.md: its examples are made and run."""
+"""docs/connectors/state.md: its examples are made and run."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 def test_the_examples_are_made() -> None:
     """And touch nothing."""
-    page = module_of("state.md")
+    page = module_of("connectors/state.md")
     assert isinstance(page.pipeline, Pipeline)
     assert isinstance(page.pipeline.state, FileState)
     assert page.on_hdfs.folders() == ("webhdfs://namenode:9870/state/new_users",)
@@ -32,7 +32,7 @@ def test_a_user_is_new_again_after_an_hour(
 ) -> None:
     """The first example's transform, with the state of the second."""
     monkeypatch.chdir(tmp_path)
-    page, sink, clock = module_of("state.md"), ListSink(), ManualClock()
+    page, sink, clock = module_of("connectors/state.md"), ListSink(), ManualClock()
     source = RowsInput([], schema="value string")
     pipeline = Pipeline(
         "users",

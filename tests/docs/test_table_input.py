@@ -1,4 +1,4 @@
-"""The examples in docs/table_input.md run."""
+"""The examples in docs/connectors/table_input.md run."""
 
 import duckdb
 
@@ -18,7 +18,7 @@ def test_the_copy_follows_an_update(postgresql_url, tmp_path, monkeypatch):
         "UPDATE orders SET state = 'paid', updated_at = now() WHERE id = 1",
     ):
         ask(postgresql_url, change)
-        module_of("table_input.md").copy_orders(postgresql_url).run(None, progress=False)
+        module_of("connectors/table_input.md").copy_orders(postgresql_url).run(None, progress=False)
     with duckdb.connect("copy.duckdb") as copy:
         rows = copy.execute("SELECT id, state FROM orders ORDER BY id").fetchall()
     assert rows == [(1, "paid"), (2, "new")]
@@ -28,7 +28,7 @@ def test_the_outbox_is_emptied(postgresql_url, tmp_path):
     ask(postgresql_url, "CREATE TABLE outbox (id serial)")
     ask(postgresql_url, "INSERT INTO outbox VALUES (DEFAULT), (DEFAULT), (DEFAULT)")
     sink = ListSink()
-    inputs = {"outbox": module_of("table_input.md").outbox(postgresql_url)}
+    inputs = {"outbox": module_of("connectors/table_input.md").outbox(postgresql_url)}
     Pipeline(
         "relay", inputs=inputs, transform=lambda outbox: outbox, sinks={"out": sink}, log=tmp_path
     ).run(None, progress=False)

@@ -1,4 +1,4 @@
-"""docs/testing_your_pipeline.md: its tests are tests."""
+"""docs/tasks/testing_your_pipeline.md: its tests are tests."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import pytest
 
 from tests.docs.blocks import module_of
 
-_page = module_of("testing_your_pipeline.md")
+_page = module_of("tasks/testing_your_pipeline.md")
 
 test_words_of_all_windows_add_up = pytest.mark.spark(_page.test_words_of_all_windows_add_up)
 test_each_order = pytest.mark.slow(pytest.mark.spark(_page.test_each_order_is_stored_once))

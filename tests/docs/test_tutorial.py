@@ -1,4 +1,4 @@
-"""docs/tutorial.md works from its first step to its last, and prints what it shows."""
+"""docs/start/tutorial.md works from its first step to its last, and prints what it shows."""
 
 import os
 from pathlib import Path
@@ -16,7 +16,7 @@ def test_every_step_prints_what_the_page_shows(postgresql, tmp_path, monkeypatch
     programs = postgresql.program.parent
     monkeypatch.setenv("PATH", str(programs), prepend=os.pathsep)
     try:
-        follow((DOCS / "tutorial.md").read_text())
+        follow((DOCS / "start/tutorial.md").read_text())
     finally:
         stop(tmp_path / ".services")
     assert "Last run succeeded" in Path("status.html").read_text()

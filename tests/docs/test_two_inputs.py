@@ -1,4 +1,4 @@
-"""The example of docs/two_inputs.md."""
+"""The example of docs/tasks/two_inputs.md."""
 
 from tests.docs.blocks import module_of
 from tests.jdbc_sink.windows import ask
@@ -10,6 +10,6 @@ def test_the_orders_of_every_run_get_their_region(tmp_path, monkeypatch):
     export("shops/shops.csv", "shop,region\n1,north\n")
     for number in (1, 2):
         export(f"orders/{number}.csv", f"id,shop\n{number},1\n")
-        module_of("two_inputs.md")
+        module_of("tasks/two_inputs.md")
     stored = ask(tmp_path / "shop.duckdb", "duckdb", "SELECT id, region FROM sales ORDER BY id")
     assert stored == [(1, "north"), (2, "north")]

@@ -17,7 +17,7 @@ KINDS = [
     for kind in vars(errors).values()
     if isinstance(kind, type) and issubclass(kind, KitError) and kind is not KitError
 ]
-PAGES = Path(__file__).parents[2] / "docs" / "errors.md"
+PAGES = Path(__file__).parents[2] / "docs" / "reference/errors.md"
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)

@@ -112,5 +112,5 @@ def _warning(name: str, targets: Sequence[str], left: pyarrow.Table) -> ChangesD
         f"The transform dropped {len(left):,} change(s) of {name} whose {OPERATION} is {kinds}, so"
         f" {' or '.join(targets)} may keep rows that the source has changed or deleted. To leave a"
         f" row out, set its {OPERATION} to 'delete' instead of filtering it, and let truncations"
-        " through. See docs/change_input.md#filtering."
+        " through. See docs/connectors/change_input.md#filtering."
     )

@@ -1,4 +1,4 @@
-"""The steps of one window. docs/guarantees.md states what they guarantee.
+"""The steps of one window. docs/start/guarantees.md states what they guarantee.
 
     step           what happens                                       what is durable afterwards
      0 recover     read ledgers, then the log; refuse or continue     nothing new

@@ -143,7 +143,7 @@ def write_once(
 
     Each sink gets all of the run's rows or none. After any failure, call it again: it completes
     what is missing, and computes nothing if nothing is. Runs may come in any order and at the same
-    time. See docs/batch_jobs.md.
+    time. See docs/tasks/batch_jobs.md.
 
     Args:
         frame: The run's rows, as a DataFrame or a pyarrow.Table.
@@ -165,7 +165,7 @@ def write_once(
             `uuid()`. They are then recorded before any sink commits, so that all sinks agree.
             Default: True.
         record_in: The folder, bucket or database for those recordings. Required with
-            `deterministic=False`. See docs/recordings.md.
+            `deterministic=False`. See docs/tasks/recordings.md.
 
     Raises:
         BadArgument: An argument is invalid, or the call is made inside `foreachBatch`.

@@ -84,7 +84,7 @@ def exactly_once(
 
     A sink commits the batch's id with its rows, and skips the batch if Spark runs it again. If the
     checkpoint and a sink do not belong together, the query fails with a BatchRefused error that
-    lists the choices. Nothing is opened before the first batch. See docs/existing_jobs.md.
+    lists the choices. Nothing is opened before the first batch. See docs/tasks/existing_jobs.md.
 
     Args:
         name: The stream's key in the ledgers. Give each query its own, and never change it.
@@ -100,7 +100,7 @@ def exactly_once(
             `uuid()`. They are then recorded before any sink commits, so that all sinks agree.
             Default: True.
         record_in: The folder, bucket or database for those recordings. Required with
-            `deterministic=False`. See docs/recordings.md.
+            `deterministic=False`. See docs/tasks/recordings.md.
 
     Raises:
         BadArgument: An argument is invalid.

@@ -1,4 +1,4 @@
-"""Listeners that export what a pipeline or job does. See docs/monitoring.md."""
+"""Listeners that export what a pipeline or job does. See docs/operating/monitoring.md."""
 
 from windowed.monitoring.health import Health
 from windowed.monitoring.json_lines import JsonLinesListener

@@ -37,7 +37,7 @@ _servers: dict[tuple[str, int | None, CollectorRegistry | None], WSGIServer] = {
 
 @known_arguments
 class PrometheusListener(Listener):
-    """Exports the metrics that docs/monitoring.md lists, with the label `pipeline`.
+    """Exports the metrics that docs/operating/monitoring.md lists, with the label `pipeline`.
 
     Pipelines in one process may share a listener, a registry and a port. Without `registry`, the
     listener can be pickled, as Spark Connect requires.

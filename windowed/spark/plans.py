@@ -45,7 +45,7 @@ def warn_if_not_deterministic(name: str, outputs: Sequence[Any], inputs: Sequenc
             f"Spark marks the plan of {name!r} as nondeterministic, because it uses"
             f" {', '.join(sorted(functions))}. A replay would compute other rows, so after a crash"
             " the sinks could disagree with each other or with the state. Pass deterministic=False"
-            " to record the rows before any sink commits them; see docs/recordings.md."
+            " to record the rows before any sink commits them; see docs/tasks/recordings.md."
         )
         warn(NotDeterministic(text))
         _warned.add(name)

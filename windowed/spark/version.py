@@ -14,7 +14,7 @@ from windowlog.errors import KitError
 
 class SparkTooOld(KitError):
     """The job runs on PySpark {version} from {path}, but {need}. Nothing was changed. {remedy} See
-    docs/versions.md.
+    docs/reference/versions.md.
     """
 
     code = "WD45"

@@ -193,7 +193,7 @@ class InputPlace:
 class InputContract(InputPlace):
     """Tests an implementation of `windowlog.contracts.Input`, with or without Spark.
 
-    Subclass it in a test module and define `make` and `add`. docs/adding_an_input.md has an
+    Subclass it in a test module and define `make` and `add`. docs/tasks/adding_an_input.md has an
     example.
     """
 

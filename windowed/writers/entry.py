@@ -57,7 +57,7 @@ def once(
 ) -> OnceWriter:
     """Return a writer like `frame.write` or `frame.writeStream`, whose rows take effect once.
 
-    After any failure, run the program again. See docs/once.md.
+    After any failure, run the program again. See docs/tasks/once.md.
 
     Args:
         frame: A Spark DataFrame, static or streaming.

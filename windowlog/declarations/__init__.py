@@ -1,4 +1,4 @@
-"""What a connector tells `windowed copy` about itself. See docs/connector_packages.md."""
+"""What a connector tells `windowed copy` about itself. See docs/tasks/connector_packages.md."""
 
 from windowlog.declarations.abilities import (
     DetectsFormat,

@@ -218,7 +218,7 @@ def apply_changes(key: Columns = (), *, order_by: str | None = None) -> WriteMod
 
 @known_arguments
 def history(key: Columns = (), *, order_by: str | None = None) -> WriteMode:
-    """Keep every version of each key, with `valid_from` and `valid_to`. See docs/history.md.
+    """Keep every version of each key, with `valid_from` and `valid_to`. See docs/tasks/history.md.
 
     A row that changes nothing adds no version, and a late row is put in its place. The current
     version has NULL in `valid_to`. Deletes and truncations close versions.

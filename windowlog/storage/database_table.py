@@ -153,9 +153,11 @@ _SQLITE = {
 _NO_RIGHTS = Trouble(
     False,
     "Grant this user SELECT, INSERT, UPDATE and DELETE on the table, and the right to create it if"
-    " it does not exist; see docs/database_log.md.",
+    " it does not exist; see docs/operating/database_log.md.",
 )
-_UNKNOWN = Trouble(False, "Check the database, and compare the table with docs/database_log.md.")
+_UNKNOWN = Trouble(
+    False, "Check the database, and compare the table with docs/operating/database_log.md."
+)
 
 
 def _trouble(error: DBAPIError | PasswordUnavailable, dialect: str) -> Trouble:

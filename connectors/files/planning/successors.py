@@ -275,7 +275,7 @@ class Successors:
         elif lacks_overwrite:
             remedy = "mode=overwrite(by=…) to the sink"
         text += (
-            ", so they count twice unless this job replaces the earlier rows (see docs/chains.md)."
+            ", so they count twice unless this job replaces the earlier rows (see docs/tasks/chains.md)."
             f" To replace them, pass {remedy}. Then start over, which deletes all rows of the"
             f" target and loads the files that are there now: {start_over}"
         )

@@ -92,7 +92,7 @@ class ChangeInput(
     """Copies tables of PostgreSQL 14 or later, and then reads their inserts, updates and deletes.
 
     A window has a frame for each table, and ends at a commit of the source. Its rows are recorded
-    in the log, and a replay reads that copy. docs/change_input.md describes the frames and the
+    in the log, and a replay reads that copy. docs/connectors/change_input.md describes the frames and the
     server's settings.
 
     Args:
@@ -436,7 +436,7 @@ class ChangeInput(
                 f" {', '.join(sorted(rows.unchanged))}, which they have not changed. The transform"
                 " gets NULL, and their names in _unchanged. apply_changes() keeps the stored values"
                 " of these columns, but not if they are renamed, nor what is computed from them."
-                " See docs/change_input.md for how to get all values."
+                " See docs/connectors/change_input.md for how to get all values."
             )
             warn(UnchangedValues(text))
 

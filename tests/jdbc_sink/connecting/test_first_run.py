@@ -39,7 +39,8 @@ def documented_statements(url, user):
     """Take the user's rights away, and return the page's statements for this server."""
     ask(url, f"REVOKE ALL ON {either(url, 'SCHEMA public', '*')} FROM {user.name}")
     text = either(
-        url, *re.findall(r"(?s)```sql\n(.*?);\n```", (DOCS / "connecting.md").read_text())
+        url,
+        *re.findall(r"(?s)```sql\n(.*?);\n```", (DOCS / "connectors/connecting.md").read_text()),
     )
     if "MariaDB" not in ask(url, "SELECT version()")[0][0]:
         text = text.replace("nopad_bin", "0900_bin")

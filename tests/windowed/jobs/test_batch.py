@@ -135,7 +135,7 @@ def test_the_slower_of_two_calls_for_one_run_skips(place, step):
 
 @on("sqlite")
 def test_a_sink_for_the_released_contract_outlasts_a_lost_race(place):
-    kind, path = module_of("adding_a_sink.md").SqliteSink, place.removeprefix("sqlite:///")
+    kind, path = module_of("tasks/adding_a_sink.md").SqliteSink, place.removeprefix("sqlite:///")
     slow = kind(path, table="t")
     before_first(slow, "hold", lambda: write(kind(path, table="t"), "quick", [2]))
     assert str(write(slow, "slow", [1])) == "job, run slow: wrote its rows to out"

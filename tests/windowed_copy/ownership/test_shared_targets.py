@@ -290,7 +290,7 @@ def test_a_folder_loses_only_the_files_of_this_copy_and_of_spark(copy, flags):
 
 
 def test_the_example_in_the_manual_prints_what_it_shows(copy):
-    page = (Path(__file__).parents[3] / "docs/deleting.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/operating/deleting.md").read_text()
     script, shown = re.findall(r"(?s)```(?:sh|text)\n(.*?)\n```", page)
     setup, first, second = script.split("\nwindowed copy ")
     subprocess.run(["sh", "-ec", setup], check=True)

@@ -88,7 +88,9 @@ NO_DATABASE = Trouble(
     False, "Check the database's name in the URL, or create the database.", outage=Outage.MISSING
 )
 NO_SCHEMA = Trouble(False, "Create the schema and grant this user USAGE on it, or name another.")
-RIGHTS = Trouble(False, "Grant this user the missing right; docs/connecting.md lists the rights.")
+RIGHTS = Trouble(
+    False, "Grant this user the missing right; docs/connectors/connecting.md lists the rights."
+)
 TEMPORARY_RIGHT = Trouble(False, "Grant this user CREATE TEMPORARY TABLES on the database.")
 TLS = Trouble(
     False,

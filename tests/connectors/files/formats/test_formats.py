@@ -37,7 +37,7 @@ class Pairs(Format):
 FORMAT = Pairs()
 """
 # The example of the manual: a JSON array of numbers, read whole.
-NUMBERS = (DOCS / "file_input.md").read_text().split("```python\n")[-1].split("```")[0]
+NUMBERS = (DOCS / "connectors/file_input.md").read_text().split("```python\n")[-1].split("```")[0]
 
 
 @pytest.fixture(autouse=True)

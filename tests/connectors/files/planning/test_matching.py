@@ -1,4 +1,4 @@
-"""Which files count as one: the rows of the table in docs/file_input.md."""
+"""Which files count as one: the rows of the table in docs/connectors/file_input.md."""
 
 import gzip
 import os

@@ -292,7 +292,7 @@ def test_the_example_of_the_manual(shop, topics, broker, monkeypatch):
     for table in ("orders", "customers"):
         topics.names[table] = broker.create(name=shop.records[table][0]["topic"])
         topics.send(table, shop.records[table])
-    module_of("debezium.md").mirror(broker.bootstrap).run(progress=False)
+    module_of("connectors/debezium.md").mirror(broker.bootstrap).run(progress=False)
     for table in topics.names:
         topics.check(shop.url, table)
 
