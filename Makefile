@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount mirror demo test test-rest test-all \
 	cover check kill bench oldest newest-python thin-client lake-spark spark-versions server-versions mysql soak services \
-	services-stop long-run docs wheel platform-wheel lock warm clean
+	services-stop long-run docs pictures wheel platform-wheel lock warm clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
@@ -41,6 +41,7 @@ help:
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
 	@echo "make docs                  build the manual into .run/site, and fail on a broken link"
+	@echo "make pictures              draw the chart of speeds and the status page for the README"
 	@echo "make kill                  kill drivers at named and random points: ROUNDS=$(ROUNDS) SEED=$(SEED)"
 	@echo "make bench                 run the benchmarks"
 	@echo "make oldest                run the core tests with the lowest dependency versions that setup.cfg allows"
@@ -108,6 +109,9 @@ check: .venv/ready
 docs: .venv/ready
 	$(BIN)/zensical build --clean --strict
 	@echo "To read it at http://localhost:8000, run $(BIN)/zensical serve"
+
+pictures: .venv/ready
+	$(BIN)/python -m tests.docs.pictures
 
 kill: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.kill --rounds $(ROUNDS) --seed $(SEED)

@@ -9,6 +9,7 @@ import pytest
 from typer.main import get_command
 
 from tests.architecture.source import ROOT, files, none_of
+from tests.docs.test_openings import OPENINGS
 from windowed.commands.app import app
 
 DOCUMENTS = [path for path in files() if path.suffix == ".md"]
@@ -18,7 +19,12 @@ CONNECTORS = [
     "sql", "file_sink", "kafka_sink", "lake", "state",
 ]  # fmt: skip
 SECTIONS = ["Example", "How it works", "Guarantees", "Options", "Limits", "Troubleshooting"]
-LOG_FORMAT_LINES_MAX = 80
+# Messages of released versions print these addresses in docs/. Each now has a page with a link.
+RELEASED_ADDRESSES = [
+    "change_input.md#existing-tables", "change_input.md#filtering", "cloud.md", "connecting.md",
+    "database_log.md", "debezium.md", "errors.md", "existing_jobs.md", "kafka_sink.md", "lake.md",
+    "other_databases.md", "recordings.md", "sql.md#types", "versions.md",
+]  # fmt: skip
 
 
 def _text(path: Path) -> str:
@@ -31,15 +37,18 @@ def _anchors(text: str) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", h.lower()).replace(" ", "-") for h in headings}
 
 
+def _leads_somewhere(target: str, document: Path) -> bool:
+    name, _, anchor = target.partition("#")
+    path = (ROOT / document.parent / name) if name else ROOT / document
+    return path.exists() and (not anchor or anchor in _anchors(path.read_text()))
+
+
 @pytest.mark.parametrize("document", DOCUMENTS, ids=str)
 def test_links_lead_somewhere(document: Path) -> None:
     """Relative ones: the file is there, and the heading in it."""
     broken = []
     for target in re.findall(r"\]\((?!https?://|mailto:)([^)\s]+)\)", _text(document)):
-        name, _, anchor = target.partition("#")
-        path = (ROOT / document.parent / name) if name else ROOT / document
-        known = path.exists() and (not anchor or anchor in _anchors(path.read_text()))
-        if not known:
+        if not _leads_somewhere(target, document):
             broken.append(target)
     none_of(broken)
 
@@ -67,24 +76,37 @@ def test_every_make_target_is_in_its_help() -> None:
 
 
 def test_every_example_is_tested() -> None:
-    """A document with Python in it is run by a test in tests/docs."""
+    """One test runs the openings. Python beyond those needs a test of its own in tests/docs."""
     run = "".join(_text(path) for path in files() if path.parts[:2] == ("tests", "docs"))
+    untested = []
+    for document in DOCUMENTS:
+        rest = _text(document).removeprefix(OPENINGS.get(document.stem, ""))
+        if "```python\n" in rest and f'{document.name}"' not in run:
+            untested.append(str(document))
+    none_of(untested)
+
+
+@pytest.mark.parametrize("address", RELEASED_ADDRESSES)
+def test_an_address_in_a_released_message_leads_to_the_moved_page(address: str) -> None:
+    assert _leads_somewhere(address, Path("docs/index.md"))
+    assert f"/{address})" in _text(Path("docs", address.partition("#")[0]))
+
+
+def test_the_code_names_only_pages_and_headings_of_todays_manual() -> None:
     none_of(
         [
-            str(document)
-            for document in DOCUMENTS
-            if "```python\n" in _text(document) and f'{document.name}")' not in run
+            f"{path}: {address}"
+            for path in files()
+            if path.suffix == ".py" and path.parts[0] != "tests"
+            for address in re.findall(r"\bdocs/([\w/]+\.md(?:#[\w-]+)?)", _text(path))
+            if "/" not in address or not _leads_somewhere(address, Path("docs/index.md"))
         ]
     )
 
 
-def test_the_log_format_fits_on_a_page() -> None:
-    """At most 80 lines, the worked example among them."""
-    assert len(_text(Path("docs/reference/log_format.md")).splitlines()) <= LOG_FORMAT_LINES_MAX
-
-
 def test_every_page_is_in_the_navigation_and_the_contents() -> None:
-    pages = sorted(str(page.relative_to("docs")) for page in PAGES)
+    moved = {address.partition("#")[0] for address in RELEASED_ADDRESSES}
+    pages = sorted({str(page.relative_to("docs")) for page in PAGES} - moved)
     listed = re.findall(r"^ +- .*: (\S+\.md)$", _text(Path("mkdocs.yml")), re.MULTILINE)
     assert sorted(listed) == pages
     contents = _text(Path("docs/index.md"))

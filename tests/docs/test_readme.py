@@ -8,11 +8,14 @@ import shlex
 import subprocess
 import sys
 from pathlib import Path
+from types import ModuleType
 
 import duckdb
 import pytest
 
 from tests.docs.blocks import DOCS
+from tests.docs.pictures import CHART, draw_chart, read_races
+from tests.docs.terminal import matches
 from windowed.commands.app import main
 from windowed.writers.rules import forget_appends
 
@@ -21,7 +24,7 @@ README = (DOCS.parent / "README.md").read_text()
 PROGRAM = Path("counts.py")
 
 
-def _block(language: str, heading: str = "A pipeline") -> str:
+def _block(language: str, heading: str = "Count words in a pipeline") -> str:
     section = README.partition(f"# {heading}\n")[2]
     found = re.search(rf"^```{language}\n(.*?)^```$", section, re.MULTILINE | re.DOTALL)
     assert found is not None
@@ -67,26 +70,25 @@ def test_the_example_counts_and_then_only_what_is_new(capfd: pytest.CaptureFixtu
     for line in lines:
         _type(line)
     assert _counts() == {"to": 3, "be": 3, "or": 1, "not": 2, "found": 1}
-    assert "│ found" in capfd.readouterr().out
+    assert matches(_block("text"), capfd.readouterr().out)
 
 
 @pytest.mark.spark
-def test_the_existing_jobs_write_their_rows_once(spark, folder):
-    (folder / "in").mkdir()
-    (folder / "in/a.txt").write_text("streamed\n")
-    stream = spark.readStream.text(str(folder / "in"))
-    names = {"stream": stream, "frame": spark.sql("SELECT 'nightly' AS value")}
-    # The shared JVM has another working directory.
-    program = _block("python", "An existing job").replace('"state/', f'"{folder}/state/')
+def test_the_existing_job_writes_its_rows_once(spark, folder):
     for _ in range(2):
         forget_appends()
-        exec(program, names)
-        try:
-            names["query"].processAllAvailable()
-        finally:
-            names["query"].stop()
+        exec(_block("python", "Change one line of an existing job"), {})
     with duckdb.connect("shop.duckdb") as connection:
-        assert connection.sql("FROM orders ORDER BY 1").fetchall() == [("nightly",), ("streamed",)]
+        assert connection.sql("FROM orders ORDER BY 1").fetchall() == [(1, "north"), (2, "south")]
+
+
+def test_the_unit_test_passes(windowed_spark, windowed_duckdb, windowed_log, folder, monkeypatch):
+    counts = ModuleType("counts")
+    exec(PROGRAM.read_text(), vars(counts))
+    monkeypatch.setitem(sys.modules, "counts", counts)
+    names = {}
+    exec(_block("python", "Test the pipeline on DuckDB"), names)
+    names["test_a_restart_counts_no_word_twice"](windowed_spark, windowed_duckdb, windowed_log)
 
 
 @pytest.mark.slow
@@ -108,9 +110,13 @@ def test_the_first_screen_has_the_two_commands() -> None:
     assert "make test" in "\n".join(screen)
 
 
-def test_the_first_example_loads_its_rows_once(folder, capsys):
-    for line in _block("sh", "windowed-connectors").splitlines():
+def test_the_copy_loads_its_rows_once(folder, capsys):
+    for line in _block("sh", "Copy without code").splitlines():
         _type(line)
     assert capsys.readouterr().out.endswith("copy-orders: nothing new\n")
-    with duckdb.connect("shop.duckdb") as connection:
+    with duckdb.connect("sales.duckdb") as connection:
         assert connection.sql("FROM orders").fetchall() == [(1, "north", 9.5), (2, "south", 12.25)]
+
+
+def test_the_chart_shows_the_figures_of_the_manual():
+    assert CHART.read_text() == draw_chart(read_races()), "Run `make pictures`."
