@@ -20,7 +20,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from benchmarks.harness.command import alone
+from benchmarks.harness.command import Options, alone
 from benchmarks.harness.memory import watched
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median, percentile
@@ -31,6 +31,7 @@ from benchmarks.wordcount.corpus import WORD_BYTES, Corpus, check_counts, write_
 from benchmarks.wordcount.programs import CPU_REPORT, DATABASE, FOLLOWERS, WINDOW_BYTES
 
 PROGRAMS = {"kit": "this kit", "stream": "foreachBatch", "bare": "bare loop", "plain": "plain job"}
+PARTS = ("short", "long", "start", "arrivals", "cpu")
 ROWS = {
     "short": "backlog of short lines, MB/s",
     "long": "backlog of long lines, MB/s",
@@ -72,9 +73,11 @@ class Sizes:
     idle_files: int
     idle_s: int
     rounds: int = 1
+    parts: Sequence[str] = PARTS
 
 
-OPTIONS = {
+OPTIONS: Options = {
+    "parts": {"nargs": "+", "choices": PARTS, "help": "`short` and `long` are the backlogs"},
     "megabytes": "the size of each backlog",
     "arrivals": "how many small files are timed",
     "idle_files": "how many files are in the folder of the idle program",
@@ -98,6 +101,7 @@ def measure(sizes: Sizes, folder: Path) -> Result:
     }
     tasks["start"] = partial(_start, _small_files(folder / "start", 1))
     tasks["arrivals"] = partial(time_arrivals, sizes)
+    tasks = {task: work for task, work in tasks.items() if task in sizes.parts}
     samples: dict[tuple[str, str], list[float]] = defaultdict(list)
 
     def note(row: str, name: str, value: float) -> None:
@@ -113,9 +117,10 @@ def measure(sizes: Sizes, folder: Path) -> Result:
                 place.mkdir()
                 for row, value in work(name, place).items():
                     note(row, name, value)
-    for kind, corpus in backlogs.items():
-        for name, seconds in _cpu_together(corpus, folder).items():
-            note(f"{kind}_cpu", name, seconds)
+    if "cpu" in sizes.parts:
+        for kind, corpus in backlogs.items():
+            for name, seconds in _cpu_together(corpus, folder).items():
+                note(f"{kind}_cpu", name, seconds)
     return summarize(sizes, samples)
 
 
@@ -188,12 +193,16 @@ def summarize(sizes: Sizes, samples: Mapping[tuple[str, str], Sequence[float]]) 
     medians = {key: median(values) for key, values in samples.items()}
     figures = []
     for row, rival, limit, at_least in _RATIOS:
+        if (row, "kit") not in medians:
+            continue
         what, _unit = ROWS[row].rsplit(", ", 1)
         ratio = medians[row, "kit"] / medians[row, rival]
         figures.append(Figure(f"{what}, against {PROGRAMS[rival]}", ratio, "x", limit, at_least))
-    added_s = medians["start", "kit"] - medians["start", "plain"]
-    figures.append(Figure("start, more than the plain job", added_s, "s", 0.5))
-    figures.append(Figure("idle CPU", medians["idle", "kit"], "% of a core", 1.0))
+    if "start" in sizes.parts:
+        added_s = medians["start", "kit"] - medians["start", "plain"]
+        figures.append(Figure("start, more than the plain job", added_s, "s", 0.5))
+    if "arrivals" in sizes.parts:
+        figures.append(Figure("idle CPU", medians["idle", "kit"], "% of a core", 1.0))
     rows: list[tuple[str | float, ...]] = [
         (label, *(medians.get((row, name), "") for name in PROGRAMS)) for row, label in ROWS.items()
     ]
