@@ -81,9 +81,10 @@ def photograph_status_page():
         assert main(["copy", "landing/", "duckdb:///shop.duckdb", "--table", "orders"]) == 0
     assert main(["show", "copy-orders", "--html", "status.html"]) == 0
     with open_tab(Path("browser").absolute()) as tab:
-        tab.resize(1100, 720)
+        tab.resize(1100, 616)
         tab.visit(Path("status.html").absolute().as_uri())
         tab.wait_for("Last run succeeded")
+        tab.evaluate("document.documentElement.style.overflow = 'hidden'")
         return tab.screenshot()
 
 
