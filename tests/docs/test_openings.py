@@ -11,6 +11,8 @@ from tests.docs.openings import opening_of, run_example, working_in
 
 # The tutorial has a test of its own. The others are lists and figures to look up.
 WITHOUT_OPENING = {"tutorial", "glossary", "tested", "performance"}
+# Its own test installs the package that its opening needs.
+WITHOUT_OPENING.add("connector_packages")
 PAGES = [DOCS / "index.md", *sorted(DOCS.glob("*/*.md"))]
 OPENINGS = {
     page.stem: opening_of(page.read_text()) for page in PAGES if page.stem not in WITHOUT_OPENING
