@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.docs.blocks import DOCS
+from tests.docs.openings import opening_of, run_example
 from tests.windowed_copy.gear import FIRST, SHOP, Terminal, put, rows
 
 SAMPLE = "samples/connector_package"
@@ -55,8 +56,14 @@ def test_the_page_quotes_the_package(language, file):
     assert block in (DOCS.parent / SAMPLE / file).read_text()
 
 
+def test_the_opening_prints_what_the_page_shows(site, tmp_path, monkeypatch, capfd):
+    monkeypatch.setenv("PYTHONPATH", str(site), prepend=os.pathsep)
+    monkeypatch.chdir(tmp_path)
+    run_example(opening_of(PAGE), capfd)
+
+
 def test_the_commands_copy_each_row_once_in_both_directions(copy):
-    from_package, into_package = re.findall(r"(?m)^windowed copy (.*)", PAGE)
+    _, from_package, into_package = re.findall(r"(?m)^windowed copy (.*)", PAGE)
     copy(from_package)
     copy(into_package)
     assert lines_in(SHOP) == lines_in(LINES) == [(1, "hello")]
