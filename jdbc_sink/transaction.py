@@ -168,7 +168,8 @@ class Committer:
         except DatabaseUnusable as error:
             remedy = (
                 f"{error.values['remedy']} The sink needs the table {self.ledger.name}. It can also"
-                " be created by hand (see docs/connectors/connecting.md), or put elsewhere with ledger_table=."
+                " be created by hand (see docs/connectors/connecting.md), or put elsewhere with"
+                " ledger_table=."
             )
             database, reason = error.values["database"], error.values["reason"]
             explained = DatabaseUnusable(database=database, reason=reason, remedy=remedy)

@@ -24,7 +24,8 @@ class TableUnsuitable(KitError):
 class NeedsSpark(TableUnsuitable):
     """{table} cannot be written without Spark: {reason}. No rows were written. Run the job in an
     active Spark session that has the format's jars and can see this table, and the sink writes
-    through that session. Iceberg needs a classic session, not Spark Connect. See docs/connectors/lake.md."""
+    through that session. Iceberg needs a classic session, not Spark Connect. See
+    docs/connectors/lake.md."""
 
     code = "LS5"
 
@@ -121,6 +122,6 @@ class WrittenByDriver(KitWarning):
         """Build the warning for what a task has found."""
         return cls(
             f"{table}: the executors cannot write it ({reason}), so the driver does, which is"
-            " slower. Give every executor access to the table and the packages that docs/connectors/lake.md"
-            ' lists, or pass load="driver" to turn this warning off.'
+            " slower. Give every executor access to the table and the packages that"
+            ' docs/connectors/lake.md lists, or pass load="driver" to turn this warning off.'
         )

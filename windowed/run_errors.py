@@ -146,8 +146,8 @@ class DecisionRefused(KitError):
 class TooLargeToShare(KitError):
     """Several sinks or tables of {name!r} need the same rows, but this Spark refuses persist(), and
     they are more than the {rows} rows or {size} MiB that the driver keeps in its place. They were
-    not written. Pass deterministic=False, which records the outputs first (docs/tasks/recordings.md), or
-    make the batches smaller."""
+    not written. Pass deterministic=False, which records the outputs first
+    (docs/tasks/recordings.md), or make the batches smaller."""
 
     code = "WD49"
 

@@ -170,8 +170,10 @@ class WindowLog:
 
     Args:
         where: A local folder (created with the first window), a URL on HDFS or an object store
-            (docs/operating/cloud.md), a database URL or engine (docs/operating/database_log.md), or a Storage.
-        mirror: A second location that gets every record; see docs/operating/log_copy.md. Default: none.
+            (docs/operating/cloud.md), a database URL or engine (docs/operating/database_log.md), or
+            a Storage.
+        mirror: A second location that gets every record; see docs/operating/log_copy.md. Default:
+            none.
         mirror_required: If False, runs continue while the mirror is unavailable. Default: True.
 
     Raises:

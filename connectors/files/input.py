@@ -78,7 +78,8 @@ class FileInput(
 
     A replay returns exactly the same rows as long as files only grow, are renamed, rotated,
     compressed or restored within the folder, or are deleted after they were read. An edit stops
-    the run, unless `on_change` or `scope` says to read the file again. See docs/connectors/file_input.md.
+    the run, unless `on_change` or `scope` says to read the file again. See
+    docs/connectors/file_input.md.
 
     The format "lines" has the columns `value` (the line without its terminator), `path` (relative
     to the folder) and `offset` (of the line's first byte). None of them is ever null. The other

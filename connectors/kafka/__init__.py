@@ -1,4 +1,4 @@
-"""Kafka topics as an input and as a sink. See docs/connectors/kafka.md and docs/connectors/kafka_sink.md."""
+"""Kafka topics as an input and as a sink. See kafka.md and kafka_sink.md in docs/connectors."""
 
 from connectors.kafka.input import KafkaInput
 from connectors.kafka.sink import KafkaSink

@@ -241,7 +241,8 @@ class KafkaInput(
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
         schema_registry: For "avro", "json", and "debezium" in Avro, the registry's URL, or a dict
             with "url" and optionally "username", "password" and "ssl_cafile". With value="avro",
-            a topic whose subject has a JSON schema is read as JSON. See docs/connectors/kafka_avro.md.
+            a topic whose subject has a JSON schema is read as JSON. See
+            docs/connectors/kafka_avro.md.
         key_schema: Like `schema`, or one type such as "bigint". Default: from the records, or
             from subject TOPIC-key.
         options: "epochUnit", "timeZone" and "truncateNanos", as FileInput spells these arguments.

@@ -48,8 +48,8 @@ class DeltaInput(LakeInput):
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set
             neither limit, windows grow with a cluster.
         reader: "driver", "executors", or "auto" (default), which chooses by the window's size.
-        storage_options: The endpoint and credentials of an object store; see docs/operating/cloud.md.
-            Default: those in the cloud's usual variables and files.
+        storage_options: The endpoint and credentials of an object store; see
+            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
 
     Raises:

@@ -129,7 +129,8 @@ class TableInput(
     With a cursor, the position is the (cursor, key) of the last row, so rows with equal cursors are
     neither repeated nor lost. A window's rows are recorded in the log, and a replay reads that
     copy. Every insert and update must raise the row's cursor. Deletes are not seen, and of several
-    updates between two windows only the last is. docs/connectors/table_input.md lists the assumptions.
+    updates between two windows only the last is. docs/connectors/table_input.md lists the
+    assumptions.
 
     Without a cursor, each run has one window with all rows, for a sink that overwrites.
 

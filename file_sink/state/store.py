@@ -52,8 +52,8 @@ class FileState(StateStore):
             after a pause. Default: True, except for a state that had expiry before version 0.5.0.
         compression: The Parquet codec. Default: Spark's default.
         storage: How the driver reaches HDFS, as for `FileSink`.
-        storage_options: The endpoint and credentials of an object store; see docs/operating/cloud.md.
-            Default: those in the cloud's usual variables and files.
+        storage_options: The endpoint and credentials of an object store; see
+            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
 
     Raises:
         BadArgument: An argument is invalid. DDL is checked when the pipeline starts.

@@ -485,7 +485,8 @@ _MICROSECONDS = {
     "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXXXX",
     "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
 }
-# These replace Spark's defaults that change values. docs/reference/file_formats.md has the reason for each.
+# These replace Spark's defaults that change values. docs/reference/file_formats.md has the reason
+# for each.
 _FAITHFUL = {
     "csv": {
         **_MICROSECONDS,

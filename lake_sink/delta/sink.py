@@ -44,7 +44,8 @@ class DeltaSink(LakeSink, WritesFiles):
     The commit also moves the table's transaction number for this sink, so each window takes effect
     exactly once, and readers see all of its rows or none. The table is created if it is missing.
     Other programs may write to it and compact it. With a path it needs the extra `delta`, but no
-    jars. Spark writes a table that has a name, or features that deltalake lacks. See docs/connectors/lake.md.
+    jars. Spark writes a table that has a name, or features that deltalake lacks. See
+    docs/connectors/lake.md.
 
     Args:
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`. With
@@ -73,8 +74,8 @@ class DeltaSink(LakeSink, WritesFiles):
             history after the retention. Default: only in a table that this copy has created.
         retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
             and makes True the default of `upkeep`. Default: the table's own, or else 7 days.
-        storage_options: The endpoint and credentials of an object store; see docs/operating/cloud.md.
-            Default: those in the cloud's usual variables and files.
+        storage_options: The endpoint and credentials of an object store; see
+            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For "apply_changes" and "history", whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.

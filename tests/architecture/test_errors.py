@@ -74,7 +74,7 @@ def test_no_code_is_used_twice() -> None:
 
 
 def test_errors_and_their_page_agree() -> None:
-    """docs/reference/errors.md has one entry for each error that can be raised, under its code and name."""
+    """The page has one entry for each error that can be raised, under its code and name."""
     expected = {(kind.code, kind.__name__) for kind in KINDS}
     none_of([f"no entry: ## {code} {name}" for code, name in sorted(expected - set(PAGES))])
     none_of([f"no such error: ## {code} {name}" for code, name in sorted(set(PAGES) - expected)])

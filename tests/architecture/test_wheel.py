@@ -50,7 +50,8 @@ print(windowlog.__file__)
 """
 
 
-# A project of a user's own: what docs/tasks/testing_your_pipeline.md promises, without a conftest.py.
+# A project of a user's own: what docs/tasks/testing_your_pipeline.md promises, without a
+# conftest.py.
 TEST = """
 from importlib.util import find_spec
 

@@ -43,7 +43,8 @@ class Health:
 
     Attributes:
         pipeline: The job's name.
-        state: What the job is doing. It equals a text such as "stalled"; see docs/operating/monitoring.md.
+        state: What the job is doing. It equals a text such as "stalled"; see
+            docs/operating/monitoring.md.
         since: When that state began.
         reason: Why the job is paused or not well, in full sentences.
         advice: What to do about it, in full sentences.

@@ -120,7 +120,8 @@ class SinkContract(FencingContract):
     """Tests an implementation of `windowlog.contracts.Sink` on rows of `word string, n bigint`.
 
     Subclass it in a test module and define the fixture `place` and the methods `sink` and `rows`.
-    docs/tasks/adding_a_sink.md has an example. Set `overwrites = True` if each window replaces all rows.
+    docs/tasks/adding_a_sink.md has an example. Set `overwrites = True` if each window replaces all
+    rows.
     """
 
     def test_it_is_a_sink_and_knows_its_identity_unopened(self, place: Any) -> None:

@@ -21,7 +21,10 @@ logger = logging.getLogger(__name__)
 REMOVE, KEEP = "remove", "keep"
 REQUESTS = {None: Request.NONE, KEEP: Request.KEEP, REMOVE: Request.CONFIRMED}
 KEEPING = Fix("keep these rows and their values, now and later", target={"other_rows": KEEP})
-_COPY_AGAIN = "To correct this job's own rows, copy the table again as in docs/connectors/change_input.md#shared-tables."
+_COPY_AGAIN = (
+    "To correct this job's own rows, copy the table again as in"
+    " docs/connectors/change_input.md#shared-tables."
+)
 
 
 @dataclass(frozen=True, slots=True)

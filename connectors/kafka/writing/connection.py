@@ -13,7 +13,10 @@ from connectors.kafka.errors import AccessDenied, BrokerNotTrusted, BrokerUnavai
 from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
 from windowlog.errors import KitError
 
-GRANT = "Correct the credentials in client=, or grant the ACLs that docs/connectors/kafka_sink.md lists."
+GRANT = (
+    "Correct the credentials in client=, or grant the ACLs that"
+    " docs/connectors/kafka_sink.md lists."
+)
 # Brokers give the same answer whether or not they are about to create a topic.
 _AUTO_CREATE_WAIT_MS = 10_000
 

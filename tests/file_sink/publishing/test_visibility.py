@@ -91,7 +91,7 @@ def test_the_rest_of_a_window_follows_before_anything_newer(tmp_path: Path, rena
 
 
 def test_files_appear_one_by_one_and_all_of_them(tmp_path: Path) -> None:
-    """What docs/connectors/file_sink.md says of layout `files`: for a moment some of them are seen."""
+    """What the manual says of layout `files`: for a moment some of them are seen."""
     path = tmp_path / "out"
     seen: list[int] = []
 

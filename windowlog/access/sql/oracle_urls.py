@@ -63,7 +63,10 @@ _REMEDIES = {
     "encryption|checksum": "python-oracledb has no native encryption. Use TLS, with @tcps://",
     "(key|trust)store": "Export the store as ewallet.pem, and pass its folder as wallet_location",
     "tns_admin": "Put the settings from that folder into the URL, and a wallet in wallet_location",
-    "": "Remove it, or pass SQLAlchemy's URL; docs/connectors/other_databases.md lists the properties",
+    "": (
+        "Remove it, or pass SQLAlchemy's URL;"
+        " docs/connectors/other_databases.md lists the properties"
+    ),
 }
 _SWITCH = dict.fromkeys(("true", "yes", "on"), "true") | dict.fromkeys(
     ("false", "no", "off"), "false"

@@ -236,7 +236,10 @@ def _options(query: str, kind: _Kind, scheme: str) -> Options:
 
 def _unknown(name: str, previous: str, kind: _Kind) -> str:
     if re.fullmatch(r"(?i)\w*(key|trust)store\w*", name):
-        return f"The option {name} needs Java. Use PEM files instead, as docs/connectors/connecting.md shows"
+        return (
+            f"The option {name} needs Java. Use PEM files instead, as"
+            " docs/connectors/connecting.md shows"
+        )
     close = difflib.get_close_matches(name.lower(), kind.names, n=1, cutoff=0.8)
     advice = f"Did you mean {close[0]}? If not, remove it" if close else "Remove it"
     if re.search("password|secret", previous) or not re.fullmatch(r"[\w.-]+", name):
@@ -244,7 +247,10 @@ def _unknown(name: str, previous: str, kind: _Kind) -> str:
             f"The option after {previous or '?'} is not supported. {advice}, or if it is part of a"
             " password, write & as %26"
         )
-    return f"The option {name} is not supported. {advice}; docs/connectors/connecting.md lists the options"
+    return (
+        f"The option {name} is not supported. {advice};"
+        " docs/connectors/connecting.md lists the options"
+    )
 
 
 def _place_hosts(text: str, options: Options, kind: _Kind) -> tuple[str | None, int | None]:

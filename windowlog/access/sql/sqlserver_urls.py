@@ -128,7 +128,10 @@ def _known(written: str, shown: str) -> str:
     name = _SYNONYMS.get(written.lower(), written.lower())
     if name in _KNOWN:
         return name
-    remedy = "Remove it, or pass SQLAlchemy's URL; docs/connectors/other_databases.md lists the properties"
+    remedy = (
+        "Remove it, or pass SQLAlchemy's URL;"
+        " docs/connectors/other_databases.md lists the properties"
+    )
     if name.startswith("truststore"):
         remedy = "Add the certificates of Java's trust store to those of the system, and remove it"
     raise BadUrl(f"The property {shown} is not supported. {remedy}")
