@@ -341,7 +341,8 @@ def _check_state_folders(
     log: WindowLog,
     sinks: Mapping[str, Sink],
 ) -> None:
-    others = [(f"the {argument}", [folder]) for argument, folder in _log_folders(log)]
+    names = {"log": "the log", "mirror": "the log's second copy"}
+    others = [(names[argument], [folder]) for argument, folder in _log_folders(log)]
     others += [(f"sink {name!r}", list(written_folders(sink))) for name, sink in sinks.items()]
     for name, source in with_ability(inputs, ReadsFiles).items():
         others.append((f"input {name!r}", list(source.folders())))

@@ -20,8 +20,8 @@
     │   └── ExecutorLost              WL29  rows that an executor stored are gone (transient)
     ├── FolderAway                    WL30  a folder that a service has used is not there now
     ├── MirrorMismatch                WL16  the two sides of a log do not belong together
-    ├── MirrorNotAdopted              WL17  this folder is not the one that the mirror names
-    ├── MirrorUnnamed                 WL18  one side of a log with a mirror, opened alone
+    ├── MirrorNotAdopted              WL17  this folder is not the one that the log copy names
+    ├── MirrorUnnamed                 WL18  one side of a log with a second copy, opened alone
     ├── SinkUsedAlone                 WL19  a sink was called directly
     ├── SinkNotPicklable (TypeError)  WL20  a sink depends on an object of this process
     ├── NoCloudCredentials            WL21  no credentials for an object store were found
@@ -305,8 +305,8 @@ class StorageFailed(KitError, OSError):
 
 
 class ExecutorLost(StorageFailed):
-    """Spark's executors: {reason}. Nothing was damaged or partly written. Find out from Spark's log
-    why they end, and run again."""
+    """Spark's executors: {reason}. Nothing was damaged or partly written. Find out from Spark's
+    output why they end, and run again."""
 
     code = "WL29"
 
@@ -324,22 +324,22 @@ class FolderAway(KitError):
 
 
 class MirrorMismatch(KitError):
-    """The window log {where} and the mirror {mirror} do not belong together: {reason}. Nothing was
-    changed. {remedy}"""
+    """The window log {where} and the log copy {mirror} do not belong together: {reason}. Nothing
+    was changed. {remedy}"""
 
     code = "WL16"
 
 
 class MirrorNotAdopted(KitError):
-    """The mirror {mirror} belongs to the folder {owner}, which may have logged windows while the
-    mirror was unavailable; {now}. Nothing was changed."""
+    """The log copy {mirror} belongs to the folder {owner}, which may have logged windows while the
+    copy was unavailable; {now}. Nothing was changed."""
 
     code = "WL17"
 
 
 class MirrorUnnamed(KitError):
-    """{where} is one side of a mirrored window log ({sides}), but was opened without the other
-    side, which would fall behind. Nothing was changed."""
+    """{where} is one side of a window log with a second copy ({sides}), but was opened without
+    the other side, which would fall behind. Nothing was changed."""
 
     code = "WL18"
 
@@ -430,7 +430,7 @@ class TableOutOfStep(KitError):
 class KitWarning(UserWarning):
     """The base class of all warnings of this kit.
 
-    Each one is also logged, and passed to `Listener.warned`. If a filter makes it an error, the job
+    Each one also goes to `logging` and to `Listener.warned`. If a filter makes it an error, the job
     stops as after a crash: no row is lost or repeated, and the next start continues.
 
     Example:
@@ -501,11 +501,11 @@ class OtherRowsKept(KitWarning):
 
 
 class MirrorAway(KitWarning):
-    """The log's mirror is unavailable, and the run continues without it."""
+    """The log's second copy is unavailable, and the run continues without it."""
 
 
 class MirrorBack(KitWarning):
-    """The log's mirror is available again and in sync."""
+    """The log's second copy is available again and in sync."""
 
 
 # ----------------------------------------------------------------------------

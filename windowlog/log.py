@@ -172,12 +172,12 @@ class WindowLog:
         where: A local folder (created with the first window), a URL on HDFS or an object store
             (docs/operating/cloud.md), a database URL or engine (docs/operating/database_log.md), or
             a Storage.
-        mirror: A second location that gets every record; see docs/operating/log_copy.md. Default:
-            none.
-        mirror_required: If False, runs continue while the mirror is unavailable. Default: True.
+        mirror: The location of the log's second copy, which gets every record; see
+            docs/operating/log_copy.md. Default: none.
+        mirror_required: If False, runs continue while that copy is unavailable. Default: True.
 
     Raises:
-        BadArgument: A location is invalid, or the log and its mirror overlap.
+        BadArgument: A location is invalid, or the log and its second copy overlap.
 
     Example:
         >>> log = WindowLog("state/wordcount", mirror="backup/wordcount")

@@ -38,8 +38,8 @@ def warn_of_unread_days(input_name: str, schema: pyarrow.Schema, target: TargetC
     timestamps = [column.name for column in schema if types.is_timestamp(column.type)]
     if names := [name for name in timestamps if name.lower() in dates]:
         text = (
-            f"Input {input_name}: an earlier version logged this window, so it reads numbers in"
-            f" {', '.join(names)} as timestamps. If they count days, as Debezium's dates do, the"
+            f"Input {input_name}: a version before 0.5.0 logged this window, so it reads numbers"
+            f" in {', '.join(names)} as timestamps. If they count days, as Debezium's dates do, the"
             " target gets 1970-01-01 or 1969-12-31 for them. Later windows read days correctly."
             " To correct the stored rows, run once with --start-over."
         )

@@ -117,7 +117,7 @@ class FileInput(
             is the default unless a copy's target takes new columns. "ignore_extra" leaves extra
             columns out, "allow_missing" fills missing ones with NULL, and "any" does both.
             "add_columns" and "widen" add extra columns and fill missing ones. "widen" also widens
-            a schema that an earlier version of the kit inferred.
+            a schema that version 0.2.0 of the kit inferred.
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that a usual window may set aside. The driver holds them in

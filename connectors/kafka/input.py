@@ -729,7 +729,9 @@ class KafkaInput(
         if plan.empty or not decoding.roles(JSON, AVRO):
             return None
         if end.get("rules", 0) < _RULES:
-            return "an earlier version planned it, and the rules for decoding records have changed"
+            return (
+                "a version before 0.4.0 planned it, and the rules for decoding records have changed"
+            )
         is_same = end.get("decoding") == self._checksum
         return None if is_same else "its schema or another argument for decoding has changed"
 

@@ -592,7 +592,7 @@ class RabbitInput(
         is_older = any(part.id == PART and "rule" not in part.detail for part in plan.parts)
         if self._decoding.value != JSON or not is_older:
             return None
-        return "an earlier version planned it, and the rules for decoding JSON have changed"
+        return "version 0.2.0 planned it, and the rules for decoding JSON have changed"
 
     def may_lack_records(self, plan: Plan, skips: Sequence[Skip]) -> str | None:
         """Return None, because a replay reads the whole recording or fails."""

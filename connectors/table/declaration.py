@@ -57,7 +57,7 @@ class DatabaseSource(ReadsManyTables):
             offers.append(("replace all rows of the target at each run", replacing))
         raise UsageError(
             "The copy cannot tell which rows are new. For that, add --cursor with a column that"
-            " every insert and update raises, or --changes for PostgreSQL's change log.",
+            " every insert and update raises, or --changes for PostgreSQL's write-ahead log.",
             *offers,
         )
 

@@ -115,8 +115,8 @@ def check_logs(tree: Tree, places: Places, settings: Settings, sink: str) -> Non
                 continue
         owner, remedy = _LOGS[name]
         reason = (
-            f"it contains {name}, the log of {owner}. Readers that go by this log do not see the"
-            " sink's files"
+            f"it contains {name}, which lists the files of {owner}. Readers that go by this list"
+            " do not see the sink's files"
         )
         if settings.overwrites or settings.spark_writer or isinstance(tree, BucketTree):
             raise FolderUnsuitable(sink=sink, path=places.path, reason=reason, remedy=remedy)

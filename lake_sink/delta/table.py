@@ -873,7 +873,9 @@ class Delta(Table):
         elif isinstance(error, OSError | CommitFailedError):
             return TableUnavailable(table=name, reason=reason)
         else:
-            remedy = "Check that the table's log and data files are complete and can be read."
+            remedy = (
+                "Check that the table's transaction log and data files are complete and readable."
+            )
         return TableUnsuitable(table=name, reason=reason, remedy=remedy)
 
     def _renew_login(self, bucket: ObjectPlace) -> bool:

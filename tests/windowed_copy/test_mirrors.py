@@ -90,7 +90,7 @@ GAPS = {
     "CREATE TABLE late (PRIMARY KEY (id)) INHERITS (orders)": "UNION ALL: late",
     "CREATE TABLE keyless () INHERITS (orders)": "not read: keyless",
     "ALTER TABLE orders ADD twice int GENERATED ALWAYS AS (id * 2) STORED": "twice of table orders",
-    "CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY)": "scratch is not logged",
+    "CREATE UNLOGGED TABLE scratch (id int PRIMARY KEY)": "scratch is UNLOGGED",
     "CREATE FOREIGN TABLE remote (id int) SERVER far": "leaves out remote",
     "CREATE UNLOGGED TABLE one PARTITION OF days FOR VALUES IN (1)": "partition one of days",
     "CREATE FOREIGN TABLE two PARTITION OF days FOR VALUES IN (2) SERVER far": "two of days",

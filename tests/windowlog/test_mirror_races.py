@@ -34,7 +34,7 @@ def test_two_machines_begin_at_once(
     slow.pair.start()
     world.run(1, "two")
     if races == 1:
-        with pytest.raises(Fenced, match="it keeps pairing this log's folder and mirror"):
+        with pytest.raises(Fenced, match="it keeps pairing the two sides of this log"):
             slow.begin()
         return
     slow.begin()
@@ -85,7 +85,7 @@ def test_a_rename_waits_for_the_mirror() -> None:
     world.switch[0] = True
     with pytest.warns(MirrorAway):
         storage.create("a", b"data")
-    with pytest.raises(StorageFailed, match="the mirror is unavailable"):
+    with pytest.raises(StorageFailed, match="the log copy is unavailable"):
         storage.rename("a", "b")
     assert world.near().list() == ["a"]
 

@@ -137,7 +137,7 @@ def test_a_mirror_with_an_older_pairing_is_an_older_copy() -> None:
     world.required = False
     world.driver()
     world.far.within("pairings").delete(name)
-    with pytest.raises(MirrorMismatch, match="older copy"):
+    with pytest.raises(MirrorMismatch, match="old backup"):
         world.driver()
 
 
@@ -146,7 +146,7 @@ def test_a_log_that_was_never_paired_does_not_join() -> None:
     world = World()
     world.run(2)
     begun(world.near("two"), 1)
-    with pytest.raises(MirrorMismatch, match="contains a different log than the mirror"):
+    with pytest.raises(MirrorMismatch, match="contains a different log than the log copy"):
         world.driver("two")
     assert windows(world.near("two")) == [1]
 

@@ -379,12 +379,13 @@ _EmptyState = Annotated[
     bool, typer.Option("--empty-state", help="Replace a lost state with an empty one.")
 ]
 _Folder = Annotated[
-    bool, typer.Option("--folder", help="Restore the empty local log folder from the mirror.")
+    bool, typer.Option("--folder", help="Restore the empty local log folder from its second copy.")
 ]
 _Mirror = Annotated[
     bool,
     typer.Option(
-        "--mirror", help="Fill the mirror from the local log. Without mirror=, detach it."
+        "--mirror",
+        help="Fill the log's second copy from the local folder. Without mirror=, give the copy up.",
     ),
 ]
 

@@ -31,17 +31,17 @@ if TYPE_CHECKING:
 
 
 # ----------------------------------------------------------------------------
-# The mirror
+# The log's second copy
 
 
 def differences(opened: Opened) -> Iterator[str]:
-    """Yield the differences between the log and its mirror, if it has one."""
+    """Yield the differences between the log and its second copy, if it has one."""
     storage = opened.parts.log.storage
     pair = pair_of(storage)
     if pair is None:
         return
     if pair.away is not None:
-        yield f"the mirror is unreachable and was not checked: {pair.away}"
+        yield f"the log copy is unreachable and was not checked: {pair.away}"
         return
     mirrored = cast("MirroredStorage", storage)
     for path in _folders(opened):
@@ -260,8 +260,8 @@ def verify(pipeline: Locator) -> None:
     Exits with status 1 if it finds a problem. Stop the job first, or its changes may be reported as
     problems.
 
-    Changes nothing, except that a log and its mirror are synchronized first, as at the start of a
-    run. Records that this copies are not reported.
+    Changes nothing, except that a log and its second copy are synchronized first, as at the start
+    of a run. Records that this copies are not reported.
     """
     with opened_pipeline(pipeline, observes=True) as opened:
         report = inspect(opened)

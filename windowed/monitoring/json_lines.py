@@ -44,8 +44,9 @@ HISTORY_FILE = ".history.jsonl"
 class JsonLinesListener(Listener):
     """Appends a line of JSON to a file for each window, warning, stall, failure and end of a run.
 
-    A line that cannot be written, as on a full disk, is dropped with a logged warning and never
-    fails the run. Lines are not synced. Several pipelines and processes may share a local file.
+    A line that cannot be written, as on a full disk, is dropped with a message to `logging`, and
+    never fails the run. Lines are not synced. Several pipelines and processes may share a local
+    file.
 
     Args:
         path: The local file. Missing folders are created.
@@ -83,7 +84,7 @@ def history_path(parts: Parts) -> Path | None:
     """Return the file with a pipeline's recent events, or None unless its log is a local folder.
 
     It bypasses the log's storage, whose writes are durable and whose failures stop the run. The dot
-    hides it from the log's listing, from a mirror and from FileInput.
+    hides it from the log's listing, from its second copy and from FileInput.
     """
     folder = Storage.adapt(parts.log.storage).folder
     return Path(folder, HISTORY_FILE) if folder and os.path.isabs(folder) else None

@@ -64,7 +64,7 @@ def local_session(
 ) -> SparkSession:
     """Return the active Spark session, or start a quiet one on this machine.
 
-    A new session logs only errors, has no web UI, and runs Python workers with this Python. It
+    A new session prints only errors, has no web UI, and runs Python workers with this Python. It
     starts from a cached archive of Spark's classes, which the first call writes in the background.
     Your own Spark and Java configuration takes precedence. Under spark-submit, with Spark Connect
     or with a cluster as the master, none of these defaults is added.

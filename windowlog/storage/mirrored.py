@@ -1,4 +1,4 @@
-"""MirroredStorage: the records of a log on two sides, a local one and its mirror."""
+"""MirroredStorage: the records of a log on two sides, a local one and its second copy."""
 
 from __future__ import annotations
 
@@ -155,7 +155,7 @@ class Pair:
             if self.kept:
                 # Earlier reads saw only one side, because the sides were not paired yet.
                 self.level_all()
-        raise taken_over_error(*self._snapshots(), "it keeps pairing this log's folder and mirror")
+        raise taken_over_error(*self._snapshots(), "it keeps pairing the two sides of this log")
 
     def _ensure_pairing(self) -> bool:
         made = self._pairing
@@ -185,7 +185,7 @@ class Pair:
         if not create_exclusively(self._mirror.within(records.PAIRINGS), name, data):
             return False
         self._newest = made
-        logger.info("Paired %s with the mirror %s", local.where, mirror.where)
+        logger.info("Paired %s with the log copy %s", local.where, mirror.where)
         if self._relation is not Relation.NEW:
             # Copy what other drivers wrote so far. Their later writes will see our pairing.
             self.level_all()
@@ -257,7 +257,7 @@ class Pair:
         if theirs is not None and (ours is None or _follows(ours, theirs)):
             known = ours.number if ours is not None else 0
             evidence = (
-                f"pairing {theirs.number} of folder and mirror has replaced this driver's pairing "
+                f"pairing {theirs.number} of the two sides has replaced this driver's pairing "
                 f"{known}"
             )
             raise taken_over_error(*self._snapshots(), evidence)
@@ -345,21 +345,21 @@ def _follows(ours: Pairing, theirs: Pairing) -> bool:
 class MirroredStorage(Storage):
     """Stores each record in two storages. `WindowLog(…, mirror=…)` creates one.
 
-    A write returns when both sides have it, except during an outage of an optional mirror. The
+    A write returns when both sides have it, except during an outage of an optional log copy. The
     constructor does no I/O. Errors of either side pass through. Not thread-safe.
 
     Args:
         local: The side on the driver's machine.
-        mirror: The side that outlives that machine.
-        required: If False, an outage of the mirror is a MirrorAway warning instead of an error.
-            Nothing is deleted until the mirror has caught up. Default: True.
+        mirror: The log's second copy, which outlives that machine.
+        required: If False, an outage of the log copy is a MirrorAway warning instead of an error.
+            Nothing is deleted until the log copy has caught up. Default: True.
         clock_s: Returns the time in seconds. Default: `time.monotonic`.
 
     Raises:
         BadArgument: The two locations overlap.
         MirrorMismatch: The sides do not belong to the same log.
-        MirrorNotAdopted: An optional mirror is paired with another folder.
-        Fenced: Another folder or mirror has been adopted since.
+        MirrorNotAdopted: An optional log copy is paired with another folder.
+        Fenced: Another folder or log copy has been adopted since.
 
     Example:
         >>> from windowlog.storage import LocalStorage
@@ -378,8 +378,8 @@ class MirroredStorage(Storage):
     ) -> None:
         if _overlap(local.describe(), mirror.describe()):
             allowed = (
-                "The log and its mirror must not be the same folder or contain each other. Pass a"
-                " location on another disk or cluster"
+                "The log and its second copy must not be the same folder or contain each other."
+                " Pass a location on another disk or cluster"
             )
             raise BadArgument(argument="mirror", value=mirror.describe(), allowed=allowed)
         self.local: Storage = local
@@ -439,7 +439,7 @@ class MirroredStorage(Storage):
         return self._deciding_side().list()
 
     def rename(self, source: str, target: str) -> None:
-        """Move a record to a free name, on both sides. Not while the mirror is away."""
+        """Move a record to a free name, on both sides. Not while the log copy is away."""
         check_name(source)
         check_name(target)
         self.pair.begin()
@@ -484,7 +484,7 @@ class MirroredStorage(Storage):
 
     def describe(self) -> str:
         """Return the locations of both sides."""
-        return f"{self.local.describe()} (mirror {self.mirror.describe()})"
+        return f"{self.local.describe()} (log copy {self.mirror.describe()})"
 
     def close(self) -> None:
         """Close both sides. The next call reads and checks them again."""

@@ -85,12 +85,12 @@ def _unsupported(where: object) -> BadArgument:
 
 @known_arguments
 def open_sides(where: Place, mirror: Place | None, *, required: object) -> Storage:
-    """Return the storage of a log, mirrored if `mirror` is given. Does no I/O.
+    """Return the storage of a log, with a second copy if `mirror` is given. Does no I/O.
 
     Args:
         where: The log's location, as for `open_storage`.
         mirror: A second location, or None.
-        required: If False, runs continue while the mirror is unavailable.
+        required: If False, runs continue while the second copy is unavailable.
     """
     if not isinstance(required, bool):
         allowed = "Pass True or False"
@@ -101,6 +101,6 @@ def open_sides(where: Place, mirror: Place | None, *, required: object) -> Stora
             second = open_storage(mirror)
         return MirroredStorage(first, second, required=required)
     if not required:
-        allowed = "This log has no mirror. Add mirror=, or leave out mirror_required="
+        allowed = "This log has no second copy. Add mirror=, or leave out mirror_required="
         raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
     return open_storage(where)

@@ -805,6 +805,6 @@ def _tell_replaced(notices: Notices, path: str) -> None:
     text = (
         f"{printable(path)} has replaced a file that was read, and is read from its beginning. If"
         " it is an edited version, its records are repeated unless the sink upserts by key. Give"
-        " each delivery its own name, and keep rotated logs in the folder."
+        " each delivery its own name, and keep rotated files in the folder."
     )
     notices.give(FileInDoubt, path, text, finding="replaced")

@@ -733,8 +733,8 @@ class Planner(Cutter):
             return replace(candidate, entry=replace(entry, unchecked=True))
         if self.edits.cannot_tell(file, entry):
             text = (
-                f"{printable(file.path)} has changed since an earlier version of the kit read it,"
-                " so only the start and the end of what was read could be compared. If it was"
+                f"{printable(file.path)} has changed since a version of the kit before 0.4.0 read"
+                " it, so only the start and the end of what was read could be compared. If it was"
                 f" edited in between, read it again: {self._reset(file.path, 0)}"
             )
             self.notices.give(FileInDoubt, file.path, text, finding="no checksum")

@@ -261,7 +261,7 @@ class WindowReader:
         if self.schemas is None or plan.empty or end.get("rules", 0) >= RULES:
             return None
         name = self._settings.format.name
-        return f"an earlier version planned it, and the rules for reading {name} have changed"
+        return f"a version before 0.4.0 planned it, and the rules for reading {name} have changed"
 
     def adding_advice(self) -> AbstractContextManager[None]:
         """Add to the block's errors about a file the arguments that would read that file."""

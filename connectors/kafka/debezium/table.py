@@ -50,7 +50,7 @@ _PLACEHOLDER = (
     " Have Debezium take a snapshot of those rows"
 )
 _GOES_BACK = (
-    "the position in the source's log has gone back, but the changes are not sure to be repeats, so"
+    "the position in the source has gone back, but the changes are not sure to be repeats, so"
     " they are applied. If Debezium has sent them twice, a history may have false versions, and a"
     " changed key another row's large values. Compare the sink with the source"
 )

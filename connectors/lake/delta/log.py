@@ -105,7 +105,7 @@ class Log:
         try:
             return CommitFile(self.folder, number)
         except FileNotFoundError:
-            raise VersionGone(f"version {number} is not in its log") from None
+            raise VersionGone(f"version {number} is not in its transaction log") from None
 
     def version(self, number: int) -> Version:
         """Return a version. It has no mark if only its checkpoint is left."""
@@ -161,7 +161,7 @@ class Log:
             protocol = protocol or source.action("protocol")
             if metadata and protocol:
                 return Definition(metadata, protocol)
-        reason = f"its log lacks the action {'protocol' if metadata else 'metaData'}"
+        reason = f"its transaction log lacks the action {'protocol' if metadata else 'metaData'}"
         raise Unreadable(reason, f"Restore the folder {LOG} from a backup.")
 
     def keep_ranges(self, names: tuple[str, ...]) -> None:
@@ -203,7 +203,9 @@ class Log:
         try:
             return find(number)
         except FileNotFoundError:
-            raise VersionGone(f"its log no longer has all files for version {number}") from None
+            raise VersionGone(
+                f"its transaction log no longer has all files for version {number}"
+            ) from None
 
 
 def has_file(files: Mapping[str, DataFile], file: DataFile) -> bool:

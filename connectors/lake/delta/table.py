@@ -112,7 +112,9 @@ class DeltaTable(Table):
             numbers = range(min(log.oldest, log.newest.number), log.newest.number + 1)
             count = bisect_left(numbers, time_us, key=lambda n: log.version(n).committed_at_us)
         if count == 0 and numbers.start > 0:
-            raise VersionGone(f"its log begins after that time, with version {numbers.start}")
+            raise VersionGone(
+                f"its transaction log begins after that time, with version {numbers.start}"
+            )
         return self.version(numbers.start + count - 1)
 
     def columns(self, version: Version) -> pyarrow.Schema:

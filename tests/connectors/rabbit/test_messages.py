@@ -207,7 +207,7 @@ def test_messages_of_debezium_are_read_by_their_own_schema(world):
 def test_a_plan_of_an_earlier_version_may_be_decoded_differently():
     source = RabbitInput("amqp://rabbit", queue="q", **JSON)
     older, newer = (Plan((Part("messages", one),), None) for one in ({}, {"rule": "id='value'"}))
-    assert "earlier version" in source.reads_differently(older)
+    assert "version 0.2.0" in source.reads_differently(older)
     assert source.reads_differently(newer) is None
 
 

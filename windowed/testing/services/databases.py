@@ -280,7 +280,7 @@ class PostgresService(DatabaseService):
     stopped, killed, paused and restarted without losing data or changing `url`.
 
     Args:
-        folder: The folder for data and logs. Default: a temporary one, deleted on stop.
+        folder: The folder for data and output. Default: a temporary one, deleted on stop.
         programs: The folder that has `postgres`. Default: $WINDOWED_SERVICES_POSTGRESQL_PROGRAMS,
             else the machine's PostgreSQL, which root installs with apt if it is missing.
         settings: Additional server settings, named as in postgresql.conf.
@@ -345,7 +345,7 @@ class MariaDbService(DatabaseService):
     stopped, killed, paused and restarted without losing data or changing `url`.
 
     Args:
-        folder: The folder for data and logs. Default: a temporary one, deleted on stop.
+        folder: The folder for data and output. Default: a temporary one, deleted on stop.
         programs: The folder that has `mariadbd`, or MySQL's `mysqld`. Default:
             $WINDOWED_SERVICES_MARIADB_PROGRAMS, else the machine's MariaDB, which root installs
             with apt if it is missing.

@@ -17,7 +17,7 @@ class ServiceUnavailable(KitError):
 
 
 class ServiceFailed(KitError):
-    """The {daemon} {reason}. Look for the cause in {log}, fix it and try again. The log ends with:
+    """The {daemon} {reason}. Look for the cause in {log}, fix it and try again. The file ends with:
     {lines}
     """
 

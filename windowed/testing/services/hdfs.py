@@ -110,7 +110,7 @@ class HdfsService(LocalService):
     or changing the URLs.
 
     Args:
-        folder: The folder for data, settings and logs. Default: a temporary one, deleted on stop.
+        folder: The folder for data, settings and output. Default: a temporary one, deleted on stop.
         more: Additional Hadoop settings.
         java_options: Additional JVM options for the daemons.
         ca_file: The CA that signed the daemons' certificate for localhost, if `more` sets

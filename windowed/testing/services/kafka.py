@@ -127,7 +127,7 @@ class KafkaService(LocalService):
     addresses. Topics are not created automatically.
 
     Args:
-        folder: The folder for data, settings and logs. Default: a temporary one, deleted on stop.
+        folder: The folder for data, settings and output. Default: a temporary one, deleted on stop.
         more: Additional broker settings.
         listeners: Listeners besides the plaintext one, as a mapping from name to protocol.
         stays: Keep it running after this process exits. Default: False.

@@ -39,7 +39,7 @@ class RabbitService(LocalService):
     installs RabbitMQ with apt if it is missing.
 
     Args:
-        folder: The folder for data and logs. Default: a temporary one, deleted on stop.
+        folder: The folder for data and output. Default: a temporary one, deleted on stop.
         settings: Additional broker settings, named as in rabbitmq.conf.
         stays: Keep it running after this process exits. Default: False.
 

@@ -33,7 +33,7 @@ class S3Service(LocalService):
     micromamba, mamba or conda.
 
     Args:
-        folder: Where its data and its log go. Default: a temporary folder, which `stop` deletes.
+        folder: Where its data and its output go. Default: a temporary folder, which `stop` deletes.
         stays: Keep it running after this process exits. Default: False.
 
     Raises:

@@ -144,7 +144,7 @@ class SparkClusterService(_SparkService):
     has the packages of the current one, except this kit and editable installations.
 
     Args:
-        folder: The folder for settings and logs. Default: a temporary one, deleted on stop.
+        folder: The folder for settings and output. Default: a temporary one, deleted on stop.
         cores: The task slots of each worker, which may exceed the machine's cores. Default: 2.
 
     Raises:
@@ -241,7 +241,7 @@ class SparkConnectService(_SparkService):
     restarted. There is no login, so every user of this machine can run code on it.
 
     Args:
-        folder: Its working directory, with the log. Default: a temporary one, deleted on stop.
+        folder: Its working directory, with its output. Default: a temporary one, deleted on stop.
         settings: Additional Spark settings, such as those of a SparkClusterService.
         python: An interpreter with PySpark, for tasks and `foreachBatch`. Default: this one.
 

@@ -64,7 +64,7 @@ def start(folder: Path, names: Sequence[str] = ()) -> dict[str, str]:
 
 
 def stop(folder: Path, names: Sequence[str] = ()) -> list[str]:
-    """Stop the named services (default: all) and return those that ran. Their logs are kept."""
+    """Stop the named services (default: all) and return those that ran. Their output is kept."""
     chosen = [name for name in names or SERVICES if running_daemons(folder / name)]
     for name in chosen:
         (folder / name / "running").unlink(missing_ok=True)

@@ -39,7 +39,7 @@ READ_ONLY = Trouble(
 )
 CROWDED = Trouble(True, "Close other connections, or raise the server's limit on connections.")
 FULL = Trouble(True, "Free disk space or memory on the server.")
-DISK = Trouble(True, "Check the server's disks and its log.")
+DISK = Trouble(True, "Check the server's disks and its error messages.")
 OLD_SNAPSHOT = Trouble(True, "If this repeats, raise the server's old_snapshot_threshold.")
 CONFLICT = Trouble(
     True, "Another transaction changed the same rows. If this repeats, find the other writer."

@@ -74,7 +74,7 @@ class Notices:
             # Before that, the first copy fails with the same remedy.
             if has_begun and table.is_secured:
                 text = (
-                    f"table {table.name} now has row-level security, which the change log ignores."
+                    f"table {table.name} now has row-level security, which replication ignores."
                     " The sinks get the changes of all rows, and a new copy would fail. Exclude the"
                     f" table, or run: ALTER ROLE {self._server.role} BYPASSRLS"
                 )
@@ -98,7 +98,7 @@ class Notices:
         """Name what a pattern would match if it had a change log."""
         names = list(map(str, self._selection.views_in_patterns(relations)))
         text = (
-            f"Input {self._server.input}: views and foreign tables have no change log, so a"
+            f"Input {self._server.input}: views and foreign tables cannot be replicated, so a"
             f" wildcard leaves out {_some(names)}. Only a full load can copy them."
         )
         if names and text not in self._warned_keys:

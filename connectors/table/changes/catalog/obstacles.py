@@ -81,7 +81,7 @@ def find_partition_obstacle(
     logs_whole_rows = partition.identity == "f"
     has_key_of_table = bool(table.key) and set(partition.key) == set(table.key)
     if logs_nothing or not (has_key_of_table or logs_whole_rows):
-        reason = "does not log its table's key" if table.key else "has no key"
+        reason = "lacks its table's key in its replica identity" if table.key else "has no key"
         identity = "DEFAULT" if table.key and table.identity != "i" else "FULL"
         remedy = f"{_RUN}ALTER TABLE {partition.sql_name} REPLICA IDENTITY {identity}"
         return Obstacle(reason, remedy, blocks_writes=logs_nothing or not partition.key)
@@ -101,7 +101,7 @@ def _kind_obstacle(table: Table) -> Obstacle | None:
     if "." in relation.schema or "." in relation.name:
         return Obstacle("has a dot in its name or that of its schema", "Rename it.")
     if not table.is_logged:
-        return Obstacle("is not logged", f"Run: ALTER TABLE {table.sql_name} SET LOGGED")
+        return Obstacle("is UNLOGGED", f"Run: ALTER TABLE {table.sql_name} SET LOGGED")
     return None
 
 

@@ -121,7 +121,7 @@ def map_columns(table: TableState, relation: Relation, commit_lsn: int) -> Colum
     oldest = backlog.oldest if backlog and backlog.oldest and is_in_backlog else newest
     numbers = match_column_numbers(relation, oldest, newest)
     if numbers is None:
-        return _copy_instead(table, "the change log does not prove which column is which")
+        return _copy_instead(table, "the write-ahead log does not prove which column is which")
     index_by_number = {number: index for index, number in enumerate(numbers) if number is not None}
     if backlog is not None:
         table = _add_and_drop_columns(table, relation, index_by_number)

@@ -62,8 +62,8 @@ class MigrationDetector:
             if not column.generated:
                 continue
             text = (
-                f"column {column.name} of table {table.name} is generated, and the change log does"
-                " not have such columns. It is left out. Compute it in the transform or the sink."
+                f"column {column.name} of table {table.name} is generated, and the slot does"
+                " not send such columns. It is left out. Compute it in the transform or the sink."
             )
             if text not in self._warned:
                 warn(ColumnLeftOut(f"Input {self._server.input}: {text}"))

@@ -247,7 +247,8 @@ class Server(Link):
     def flushed_lsn(self) -> int:
         """Return the end of the log that is on disk, up to which changes can be read."""
         return self.run(
-            "read the log's position", lambda connection: _current_lsn(connection, "flush")
+            "read the write-ahead log's position",
+            lambda connection: _current_lsn(connection, "flush"),
         )
 
     def clock_us(self) -> int:
@@ -260,7 +261,8 @@ class Server(Link):
         A commit with synchronous_commit=off is visible earlier, and a crash takes it back.
         """
         lsn = self.run(
-            "read the log's position", lambda connection: _current_lsn(connection, "insert")
+            "read the write-ahead log's position",
+            lambda connection: _current_lsn(connection, "insert"),
         )
         if self.flushed_lsn() < lsn:
             self._commit_empty_transaction()  # The server flushes its log up to each commit.
@@ -268,7 +270,7 @@ class Server(Link):
         return lsn
 
     def _await_flush(self, lsn: int) -> None:
-        with waiting_for(self.name, "its log is not on disk yet") as wait:
+        with waiting_for(self.name, "its write-ahead log is not on disk yet") as wait:
             while self.flushed_lsn() < lsn:
                 try:
                     current_waits().check_request(wait)
@@ -363,7 +365,9 @@ class Server(Link):
                 raise self.unavailable(0, reason, "Run again, or stop the other one first.")
             raise self.loss_error(reason)
         if slot.end_lsn < lsn:
-            raise self.loss_error(f"the server's log ends before the position {lsn_text(lsn)}")
+            raise self.loss_error(
+                f"the server's write-ahead log ends before the position {lsn_text(lsn)}"
+            )
         return slot
 
     def check_position(self, connection: sql.Connection, position: Position) -> Slot:
@@ -397,8 +401,8 @@ class Server(Link):
         if fork_lsn < seen_lsn:
             remedy = "Its synchronized_standby_slots should name the standbys that may take over"
             raise self.loss_error(
-                f"after a failover, the server lacks the log from {lsn_text(fork_lsn)} to"
-                f" {lsn_text(seen_lsn)}, which was read already. {remedy}"
+                f"after a failover, the server lacks the write-ahead log from {lsn_text(fork_lsn)}"
+                f" to {lsn_text(seen_lsn)}, which was read already. {remedy}"
             )
 
     def check_unused(self, name: str) -> None:
@@ -546,7 +550,9 @@ class Server(Link):
             yield messages
             messages.is_cut = stream.reached_lsn < up_to
             if stream.is_late:
-                messages.waiting.append("the server, which decodes its log or waits for a standby")
+                messages.waiting.append(
+                    "the server, which decodes its write-ahead log or waits for a standby"
+                )
             if messages.is_cut and (committed_us := stream.next_commit_us()) is not None:
                 messages.unread_since_s = time.monotonic() - age_s(connection, committed_us)
             stream.rest()

@@ -182,7 +182,7 @@ def test_an_index_without_checksums_gains_them_with_its_next_window(make_world, 
     world.run.drain()
     world.run.stop().start()
     world.append(grown, json_lines(rows(1)))
-    with pytest.warns(match="earlier version") if grown == "export" else nullcontext():
+    with pytest.warns(match="kit before 0.4.0") if grown == "export" else nullcontext():
         assert world.run.drain() == rows(1)
     world.run.stop().start()
     data = (world.folder / "export").read_bytes()

@@ -418,6 +418,6 @@ def test_a_plan_of_an_earlier_version_may_be_read_differently(topic):
         plan = run.plan()
         older = replace(plan, end={key: one for key, one in plan.end.items() if key != "rules"})
         assert run.input.reads_differently(plan) is None
-        assert "earlier version" in run.input.reads_differently(older)
+        assert "version before 0.4.0" in run.input.reads_differently(older)
     with topic.running(schema="id string") as run:
         assert "schema or another argument" in run.input.reads_differently(plan)

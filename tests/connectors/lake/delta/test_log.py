@@ -172,7 +172,7 @@ def test_a_clean_up_that_overtakes_the_reader_is_noticed(tmp_path, deleted):
     for number in deleted:
         (lake.folder / f"_delta_log/{number:020}.json").unlink()
     assert sorted(all_rows(table)) == [(0,), (1,), (2,)]
-    with pytest.raises(VersionGone, match="version 1 is not in its log"):
+    with pytest.raises(VersionGone, match="version 1 is not in its transaction log"):
         list(table.commits(after, table.head().version))
     with pytest.raises(VersionGone, match="begins after that time"):
         table.version_before(0)
