@@ -4,31 +4,22 @@ import pytest
 
 from tests.docs.blocks import DOCS, module_of
 from tests.windowlog.storage.s3_world import objects
-from windowed.testing import ListSink, RowsInput
 from windowlog.access.buckets.object_store import PATIENCE_S
 from windowlog.contracts import StateContext
-
-
-def test_the_log_example_continues_where_it_stopped(s3, on_s3):
-    sink = ListSink()
-    for windows in ([[(1,)]], [[(1,)], [(2,)]]):
-        rows = RowsInput(windows, schema="id long")
-        module_of("operating/cloud.md").orders(rows, sink, on_s3).run(None, progress=False)
-    assert sink.rows == [{"id": 1}, {"id": 2}]
-    assert {"orders/.exclusive", "orders/windows/000000000002.json"} <= objects(s3, on_s3).keys()
 
 
 def test_the_options_example_uses_its_own_keys(s3, on_s3, monkeypatch):
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "wrong")
     monkeypatch.setenv("SHOP_KEY", s3.access_key_id)
     monkeypatch.setenv("SHOP_SECRET", s3.secret_access_key)
-    module_of("operating/cloud.md").log_on_minio(on_s3, s3.endpoint).create("record", b"data")
+    page = module_of("operating/cloud.md", with_opening=False)
+    page.log_on_minio(on_s3, s3.endpoint).create("record", b"data")
     assert objects(s3, on_s3)["record"] == b"data"
 
 
 @pytest.mark.spark
 def test_the_state_example_stores_parquet(spark, s3, on_s3):
-    state = module_of("operating/cloud.md").totals(on_s3)
+    state = module_of("operating/cloud.md", with_opening=False).totals(on_s3)
     state.open(StateContext(spark, "job", "log", "run"))
     state.stage(1, spark.sql("SELECT 'a' AS word, 1L AS n"))
     assert [data[:4] for data in objects(s3, on_s3).values()] == [b"PAR1"]

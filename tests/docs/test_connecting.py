@@ -7,7 +7,7 @@ from tests.docs.blocks import DOCS, module_of
 
 
 def test_the_example_is_shown_as_the_page_says():
-    sink = module_of("connectors/connecting.md").sink
+    sink = module_of("connectors/connecting.md", with_opening=False).sink
     assert repr(sink) == "JdbcSink('postgresql://db/shop', table='orders')"
 
 

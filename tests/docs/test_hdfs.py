@@ -15,7 +15,7 @@ TEXT = (DOCS / "operating/hdfs.md").read_text()
 
 def test_the_examples_are_logs() -> None:
     """Made, and nothing touched."""
-    page = module_of("operating/hdfs.md")
+    page = module_of("operating/hdfs.md", with_opening=False)
     assert page.log.describe() == "webhdfs://namenode:9870/state/wordcount"
     assert page.several.describe() == "webhdfs://nn1:9870,nn2:9870/state/wordcount"
 

@@ -71,13 +71,13 @@ def test_a_ledger_in_another_schema_is_shared_as_well(tmp_path: Path) -> None:
 
 def test_the_pages_python_runs(tmp_path: Path) -> None:
     """Both tables are filled, and the user's statement and function do what they say."""
-    page = module_of("connectors/sql.md")
+    page = module_of("connectors/sql.md", with_opening=False)
     path = tmp_path / "x.duckdb"
     with duckdb.connect(str(path)) as connection:
         connection.execute("CREATE TABLE words (word TEXT, n BIGINT, seen_in BIGINT)")
-        connection.execute("CREATE TABLE firsts (number BIGINT, n BIGINT)")
+        connection.execute("CREATE TABLE sizes (number BIGINT, n BIGINT)")
     run("merge", {"out": JdbcSink(f"duckdb:///{path}", table="words", mode=page.merge)}, 2)
-    run("call", {"out": JdbcSink(f"duckdb:///{path}", table="firsts", mode=page.function)}, 2)
+    run("call", {"out": JdbcSink(f"duckdb:///{path}", table="sizes", mode=page.sizes)}, 2)
     assert ask(path, "duckdb", "SELECT * FROM words") == [("a", 2, 2)]
-    assert ask(path, "duckdb", "SELECT * FROM firsts") == [(1, 1), (2, 1)]
-    assert page.counts.tables == tuple(page.both(None)["counts"])
+    assert ask(path, "duckdb", "SELECT * FROM sizes") == [(1, 1), (2, 1)]
+    assert page.counts.tables == tuple(page.transform(None)["counts"])
