@@ -13,6 +13,8 @@ from tests.docs.openings import opening_of, run_example, working_in
 WITHOUT_OPENING = {"tutorial", "glossary", "tested", "performance"}
 # Its own test installs the package that its opening needs.
 WITHOUT_OPENING.add("connector_packages")
+# Its own test runs its opening on a dialect that the kit does not know.
+WITHOUT_OPENING.add("other_databases")
 PAGES = [DOCS / "index.md", *sorted(DOCS.glob("*/*.md"))]
 OPENINGS = {
     page.stem: opening_of(page.read_text()) for page in PAGES if page.stem not in WITHOUT_OPENING
