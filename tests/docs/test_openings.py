@@ -11,10 +11,9 @@ from tests.docs.openings import opening_of, run_example, working_in
 
 # The tutorial has a test of its own. The others are lists and figures to look up.
 WITHOUT_OPENING = {"tutorial", "glossary", "tested", "performance"}
-# Its own test installs the package that its opening needs.
-WITHOUT_OPENING.add("connector_packages")
-# Its own test runs its opening on a dialect that the kit does not know.
-WITHOUT_OPENING.add("other_databases")
+# Their own tests run these openings, which need a package, logical replication, Debezium, a
+# registry or an unknown dialect.
+RUN_ELSEWHERE = {"connector_packages", "change_input", "debezium", "kafka_avro", "other_databases"}
 PAGES = [DOCS / "index.md", *sorted(DOCS.glob("*/*.md"))]
 OPENINGS = {
     page.stem: opening_of(page.read_text()) for page in PAGES if page.stem not in WITHOUT_OPENING
@@ -53,7 +52,10 @@ def folder(tmp_path, monkeypatch):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("page", "broker", "store", "session"), list(map(_case, OPENINGS)))
+@pytest.mark.parametrize(
+    ("page", "broker", "store", "session"),
+    [_case(page) for page in OPENINGS if page not in RUN_ELSEWHERE],
+)
 def test_the_example_prints_what_the_page_shows(page, broker, store, session, request):
     fixture = request.getfixturevalue
     opening = OPENINGS[page]
