@@ -1,22 +1,28 @@
 """The example in docs/connectors/change_input.md runs."""
 
+import sys
+
 from tests.connectors.table.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
-from tests.connectors.table.gear import ask
-from tests.docs.blocks import module_of
+from tests.docs.blocks import DOCS, module_of
+from tests.docs.openings import opening_of, run_example
 
 
-def test_the_mirror(source, tmp_path, monkeypatch):  # noqa: F811
+def test_the_mirror(source, tmp_path, monkeypatch, capfd):  # noqa: F811
     monkeypatch.chdir(tmp_path)
-    ask(source, *(f"CREATE TABLE {name} (id int PRIMARY KEY)" for name in ("orders", "customers")))
-    for statement in ("INSERT INTO orders VALUES (1), (2)", "DELETE FROM orders WHERE id = 1"):
-        ask(source, statement)
-        module_of("connectors/change_input.md").mirror(source).run(progress=False)
-    assert ask("duckdb:///copy.duckdb", "SELECT * FROM orders") == [(2,)]
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("POSTGRESQL_URL", source)
+    monkeypatch.delitem(sys.modules, "shop", raising=False)
+    try:
+        run_example(opening_of((DOCS / "connectors/change_input.md").read_text()), capfd)
+    finally:
+        sys.modules.pop("shop", None)
 
 
 def test_the_filter(mirror, spark):  # noqa: F811
+    page = module_of("connectors/change_input.md", with_opening=False)
+
     def transform(orders):
-        return {"copy": {"orders": module_of("connectors/change_input.md").only_open(orders)}}
+        return {"copy": {"orders": page.only_open(orders)}}
 
     mirror.change("INSERT INTO orders VALUES (1, 'open'), (2, 'open'), (3, 'paid'), (4, NULL)")
     mirror.run(spark, transform)

@@ -8,6 +8,7 @@ import random
 import re
 from contextlib import closing
 
+import pyarrow
 import pytest
 
 from connectors.kafka.errors import BadRecord
@@ -151,7 +152,8 @@ def test_the_example_mirrors_a_table(spark, code, source, postgresql_url):
         mirrored()
 
 
-def test_the_example_without_a_transform_has_a_table_for_each_frame():
-    """tests/connectors/kafka/debezium runs it on the events of the real Debezium."""
-    pipeline = module_of("connectors/debezium.md").mirror("127.0.0.1:1")
-    assert set(pipeline.inputs["changes"].named_frames) == set(pipeline.sinks["copy"].tables)
+def test_the_repair_leaves_out_only_the_incomplete_changes_of_its_row():
+    """tests/connectors/kafka/debezium runs it in a pipeline, and also that page's opening."""
+    page = module_of("connectors/debezium.md", with_opening=False)
+    orders = pyarrow.table({"id": [7, 7, 8], "_unchanged": [["note"], None, ["note"]]})
+    assert page.without_order_7(orders=orders)["copy"]["orders"] == orders.slice(1)

@@ -14,7 +14,8 @@ from connectors.kafka.errors import BadRecord, ChangesInDoubt, TableUnknown
 from tests.connectors.kafka.broker import until
 from tests.connectors.kafka.debezium.conftest import frames_of
 from tests.connectors.table.gear import Killed
-from tests.docs.blocks import module_of
+from tests.docs.blocks import DOCS
+from tests.docs.openings import opening_of, run_example
 from tests.windowed.worlds import command
 from windowed import forever
 from windowlog.errors import BadArgument
@@ -287,12 +288,13 @@ def test_markers_of_transactions_are_passed(shop, topics, broker):
     source.close()
 
 
-def test_the_example_of_the_manual(shop, topics, broker, monkeypatch):
+def test_the_example_of_the_manual(shop, topics, broker, monkeypatch, capfd):
     monkeypatch.chdir(topics.folder)
     for table in ("orders", "customers"):
         topics.names[table] = broker.create(name=shop.records[table][0]["topic"])
         topics.send(table, shop.records[table])
-    module_of("connectors/debezium.md").mirror(broker.bootstrap).run(progress=False)
+    monkeypatch.setenv("KAFKA_BOOTSTRAP", broker.bootstrap)
+    run_example(opening_of((DOCS / "connectors/debezium.md").read_text()), capfd)
     for table in topics.names:
         topics.check(shop.url, table)
 
