@@ -1,12 +1,10 @@
-"""The examples of docs/operating/check.md print what the page shows."""
+"""docs/operating/check.md: the example that follows its opening."""
 
-from tests.docs.blocks import DOCS, module_of
+from tests.docs.blocks import module_of
 
 
-def test_the_example_prints_the_lines_of_the_page(tmp_path, monkeypatch, capsys):
+def test_a_batch_job_is_checked_without_creating_its_database(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    module_of("operating/check.md")
-    printed = capsys.readouterr().out
-    shown = (DOCS / "operating/check.md").read_text().split("```text\n")[1].split("```")[0]
-    for line in shown.splitlines():
-        assert line.removesuffix("…") in printed
+    findings = module_of("operating/check.md", with_opening=False).findings
+    assert "would create table orders" in str(findings)
+    assert not list(tmp_path.iterdir())

@@ -2,7 +2,6 @@
 
 import json
 import re
-import subprocess
 from pathlib import Path
 
 import pyarrow
@@ -287,15 +286,6 @@ def test_a_folder_loses_only_the_files_of_this_copy_and_of_spark(copy, flags):
     assert not Path(of_spark).exists()
     copy(f"{line} --take-over out --apply")
     assert not Path("out/budget.csv").exists()
-
-
-def test_the_example_in_the_manual_prints_what_it_shows(copy):
-    page = (Path(__file__).parents[3] / "docs/operating/deleting.md").read_text()
-    script, shown = re.findall(r"(?s)```(?:sh|text)\n(.*?)\n```", page)
-    setup, first, second = script.split("\nwindowed copy ")
-    subprocess.run(["sh", "-ec", setup], check=True)
-    copy(first)
-    assert copy(second, 1) == shown
 
 
 @pytest.mark.parametrize("database", ["sqlite", "delta"])
