@@ -71,6 +71,10 @@ tests/connectors/kafka/cluster/test_batches.py
 tests/connectors/kafka/reading/test_decoding.py::test_columns_are_the_same_by_each_reader
 tests/connectors/decoding/test_json_values.py
 tests/connectors/kafka/test_pipeline.py
+tests/connectors/lake/delta/test_pieces.py
+tests/connectors/lake/iceberg/test_deletes.py
+tests/connectors/lake/rows/test_reading.py
+tests/connectors/lake/test_inputs.py
 tests/docs/test_database_log.py
 tests/docs/test_readme.py
 tests/samples/test_wordcount.py::test_one_run_with_input_log_staging_and_output_on_hdfs
