@@ -89,15 +89,6 @@ def refuse_options(request: WriteRequest, refusals: Mapping[str, tuple[str, str]
             raise NotHonoured(setting=f"the option {name}", reason=reason, remedy=remedy)
 
 
-def read_flag(request: WriteRequest, name: str, *, default: bool = False) -> bool:
-    """Return an option that is true or false."""
-    value = request.get_option(name)
-    if value is None:
-        return default
-    check_choice(name, value.lower(), ("true", "false"))
-    return value.lower() == "true"
-
-
 def is_dynamic(request: WriteRequest, spark: Any = None) -> bool:
     """Tell whether partitionOverwriteMode is dynamic, in the option or else in this session."""
     value = request.get_option("partitionOverwriteMode")

@@ -157,9 +157,9 @@ def _translate_mode(request: WriteRequest, dialect: str) -> dict[str, Any]:
     if request.mode != "overwrite":
         return {"mode": "append"}
     arguments = {"mode": "overwrite", "allow_empty": True}
-    if not _parse_flag(request, "truncate"):
+    if not request.get_flag("truncate"):
         return {**arguments, "evolve": WIDEN}
-    if _parse_flag(request, "cascadeTruncate") and dialect in ("postgresql", "oracle"):
+    if request.get_flag("cascadeTruncate") and dialect in ("postgresql", "oracle"):
         raise NotHonoured(
             setting="the option cascadeTruncate",
             reason="it would also empty tables that this write does not name",
@@ -175,13 +175,6 @@ def _translate_limits(request: WriteRequest) -> dict[str, int]:
         "lock_wait_s": _parse_count(request, "queryTimeout"),
     }
     return {argument: limit for argument, limit in limits.items() if limit}
-
-
-def _parse_flag(request: WriteRequest, name: str) -> bool:
-    value = request.get_option(name) or "false"
-    if value.lower() not in ("true", "false"):
-        raise BadArgument(argument=name, value=value, allowed="Pass true or false")
-    return value.lower() == "true"
 
 
 def _parse_count(request: WriteRequest, name: str) -> int:

@@ -19,7 +19,6 @@ from lake_sink.writes import (
     LakeWrite,
     build_sink_arguments,
     is_dynamic,
-    read_flag,
     refuse_options,
     select_other_options,
 )
@@ -78,7 +77,7 @@ def translate_delta_write(request: WriteRequest, frame: DataFrame) -> LakeWrite:
     _refuse_settings(request, spark)
     settings = _build_settings(request, frame)
     is_automatic = session_setting(spark, f"{_SETTING}schema.autoMerge.enabled").lower() == "true"
-    evolve = "add_columns" if read_flag(request, "mergeSchema", default=is_automatic) else None
+    evolve = "add_columns" if request.get_flag("mergeSchema", default=is_automatic) else None
     path = request.get_option("path")
     place: dict[str, Any]
     if request.table is not None:
@@ -116,7 +115,7 @@ def _refuse_settings(request: WriteRequest, spark: Any) -> None:
                 reason="the sink also reads the table with SQL, which takes no options",
                 remedy=f"Start the session with the setting spark.hadoop.{name} instead.",
             )
-    if not read_flag(request, "dataChange", default=True):
+    if not request.get_flag("dataChange", default=True):
         raise NotHonoured(
             setting="the option dataChange",
             reason="every commit of the sink counts as a change",
@@ -129,7 +128,7 @@ def _build_settings(request: WriteRequest, frame: DataFrame) -> WriterSettings:
     settings = WriterSettings(
         options=select_other_options(request, "mergeSchema", "overwriteSchema", "replaceWhere"),
         fields=frame.schema,
-        redefines=read_flag(request, "overwriteSchema") and not request.is_insert,
+        redefines=request.get_flag("overwriteSchema") and not request.is_insert,
         columns_remedy=_COLUMNS_REMEDY,
     )
     condition = request.get_option("replaceWhere")

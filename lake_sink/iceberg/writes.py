@@ -12,7 +12,6 @@ from lake_sink.writes import (
     LakeWrite,
     build_sink_arguments,
     is_dynamic,
-    read_flag,
     refuse_options,
     select_other_options,
 )
@@ -66,7 +65,7 @@ def translate_iceberg_write(request: WriteRequest, frame: DataFrame) -> LakeWrit
     _check_back_end(request, frame, settings)
     merges = session_setting(spark, "spark.sql.iceberg.merge-schema").lower() == "true"
     for name in ("mergeSchema", "merge-schema"):
-        merges = read_flag(request, name, default=merges)
+        merges = request.get_flag(name, default=merges)
     arguments = build_sink_arguments(request, table=table, evolve="widen" if merges else None)
     return LakeWrite(table, with_writer_settings(IcebergSink(**arguments), settings))
 

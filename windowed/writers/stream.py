@@ -141,7 +141,7 @@ class OnceStreamWriter(WriterBase):
         if self._settings.run is not None:
             allowed = "Remove it. A stream's checkpoint tells a retry from new rows"
             raise BadArgument(argument="run", value=self._settings.run, allowed=allowed)
-        if (request.get_option(_ASYNC_PROGRESS) or "").lower() == "true":
+        if request.get_flag(_ASYNC_PROGRESS):
             raise NotHonoured(
                 setting=f"the option {_ASYNC_PROGRESS}",
                 reason="a batch must be in the checkpoint before it is written",

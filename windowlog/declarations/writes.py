@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Literal, TypeAlias
 
 from windowlog.declarations.base import TargetDeclaration
-from windowlog.errors import KitError
+from windowlog.errors import BadArgument, KitError
 from windowlog.rows.modes import WriteMode
 
 if TYPE_CHECKING:
@@ -59,6 +59,15 @@ class WriteRequest:
             if given_name.lower() == name.lower():
                 return value
         return None
+
+    def get_flag(self, name: str, *, default: bool = False) -> bool:
+        """Return an option that is true or false. Raises BadArgument for any other value."""
+        value = self.get_option(name)
+        if value is None:
+            return default
+        if value.lower() not in ("true", "false"):
+            raise BadArgument(argument=name, value=value, allowed="Pass true or false")
+        return value.lower() == "true"
 
 
 class WriteTarget(ABC):
