@@ -16,11 +16,12 @@ from windowlog.contracts import (
     with_ability,
 )
 from windowlog.contracts.sink import modes_of
+from windowlog.mirrors.seen_keys import find_skipped_copy, record_skipped_copy
 from windowlog.rows.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
     from windowed.components import Parts
-    from windowlog.contracts import Input, Output, Sink
+    from windowlog.contracts import Input, Output, Sink, Storage
     from windowlog.window import Window
 
 
@@ -53,7 +54,7 @@ def news_for(
         (name, frame, _with_new_names(parts.inputs[name], frame, news))
         for name, source in with_ability(parts.inputs, ReportsNews).items()
         if name in window.plans
-        for frame, news in source.news(window.plans[name], window.skips).items()
+        for frame, news in _read_news(parts.log.storage, window, name, source).items()
     ]
     origins = {news.copy: (name, frame) for name, frame, news in frames if news.copy is not None}
     for sink_name, sink in sinks.items():
@@ -64,6 +65,20 @@ def news_for(
             for table in tables_of_frame(parts, name, frame, sink_name)
         }
         yield sink_name, SinkNews(tables, list(origins), is_exact, origins=origins)
+
+
+def _read_news(
+    storage: Storage, window: Window, name: str, source: ReportsNews
+) -> dict[str, FrameNews]:
+    """Return an input's news. Record the copies that a skip gives up, and tell later copies."""
+    by_frame = dict(source.news(window.plans[name], window.skips))
+    for frame, news in by_frame.items():
+        if news.is_copy_skipped:
+            record_skipped_copy(storage, name, frame, window.id)
+        if news.is_copied_again:
+            skipped_window = find_skipped_copy(storage, name, frame, before=window.id)
+            by_frame[frame] = replace(news, skipped_window=skipped_window)
+    return by_frame
 
 
 def with_passed_on(news: SinkNews, frames: Mapping[str, Output], output: Output) -> SinkNews:

@@ -4,9 +4,13 @@
     rows/000000000042.seen-SINK-TABLE_on.TOKEN     the note of window 42, which names all pieces
     rows/000000000043.seen-SINK-TABLE_end.TOKEN    the note of the copy's last window
     rows/000000000043.seen-SINK-TABLE_kept.TOKEN   the same if other rows were kept; this one stays
+    rows/000000000043.seen-skipped-FRAME.TOKEN     window 43 of a copy was skipped; this stays too
 
 A window's pieces and note are durable before the sink commits it. Each attempt writes its own, and
 all of them count, because a key too many only keeps a row. So the target needs no table for this.
+
+After a skip, the notes prove nothing: a failed attempt may have noted the copy's end, or no attempt
+may have reached the sink. So the skip is recorded too, and outweighs the notes up to its window.
 """
 
 from __future__ import annotations
@@ -28,6 +32,7 @@ from windowlog.records import ROWS
 
 _NAME = re.compile(r"(?P<window>\d+)\.(?P<label>seen-\w+-[0-9a-f]+)(?P<kind>_on|_end|_kept)?\.\w+")
 _FACTS = b"windowed.copy"
+_SKIPPED = "seen-skipped-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +75,11 @@ class SeenKeys:
         """Return the note of the table's latest copy, unless that has removed the other rows."""
         return self._note(self._prefix + _hashed(table), ("_on", "_kept"))
 
+    def has_note_after(self, table: str, window_id: int) -> bool:
+        """Tell whether a copy has reached the table since this window."""
+        names = self._newest.get(self._prefix + _hashed(table), ())
+        return any(_window(name) > window_id for name in names)
+
     def under_way(self, but: Iterable[str]) -> list[Note]:
         """Return the notes of the copies that have not ended, for all tables but these."""
         labels = self._newest.keys() - {self._prefix + _hashed(table) for table in but}
@@ -108,15 +118,39 @@ class SeenKeys:
         return (self._recordings.read(list(some)) for some in note.pieces or ())
 
 
+def record_skipped_copy(storage: Storage, source: str, frame: str, window_id: int) -> None:
+    """Record that the copy of an input's frame lacks this window."""
+    about = pyarrow.table({"input": [source], "frame": [frame]})
+    Recordings(storage).write(window_id, _label_of_skip(source, frame), about)
+
+
+def find_skipped_copy(storage: Storage, source: str, frame: str, before: int) -> int | None:
+    """Return the latest window before this one that was skipped during a copy of the frame."""
+    label = _label_of_skip(source, frame)
+    names = (name for name in _ours(storage.within(ROWS).list()) if name["label"] == label)
+    return max((_window(name) for name in names if _window(name) < before), default=None)
+
+
+def _label_of_skip(source: str, frame: str) -> str:
+    return _SKIPPED + _hashed(ascii([source, frame]))
+
+
 def still_needed(names: Sequence[str], mark: int) -> set[str]:
-    """Return the recordings of the copies that have not ended below the low-water mark."""
+    """Return the skips, and the recordings of copies that have not ended below the low-water mark.
+
+    The note of an end stays if it says that rows were kept, or if it may outweigh a skip.
+    """
     found = _ours(names)
-    ends = (name for name in found if name["kind"] in ("_end", "_kept"))
-    ended = {name["label"]: _window(name) for name in ends if _window(name) < mark}
+    # A replay leaves a copy open if the window's rows are gone, whatever its first attempt noted.
+    left_open = {(name["label"], _window(name)) for name in found if name["kind"] == "_on"}
+    ends = ((name["label"], _window(name)) for name in found if name["kind"] in ("_end", "_kept"))
+    ended = {label: at for label, at in ends if at < mark and (label, at) not in left_open}
+    has_skips = any(name["label"].startswith(_SKIPPED) for name in found)
+    lasting = ("_kept", "_end") if has_skips else ("_kept",)
     return {
         name.string
         for name in found
-        if _window(name) + (name["kind"] == "_kept") > ended.get(name["label"], 0)
+        if _window(name) + (name["kind"] in lasting) > ended.get(name["label"], 0)
     }
 
 

@@ -26,7 +26,7 @@ from windowlog.ownership.guard import Loss, Owner, Request, Verdict
 from windowlog.ownership.sharing import KEEP, KEEPING, REMOVE, REQUESTS, Risk, Sharing, name_removal
 from windowlog.rows.changes import COMMITTED_AT, KEY_BYTES, OPERATION, POSITION
 from windowlog.rows.modes import WriteMode
-from windowlog.rows.news import SinkNews, TableCopy
+from windowlog.rows.news import FrameNews, SinkNews, TableCopy
 from windowlog.rows.pieces import by_key, distinct, map_slices, slices
 from windowlog.rows.row_numbers import filtered, numbered
 from windowlog.rows.spill import Spill
@@ -156,6 +156,9 @@ class Sweeps:
         earlier, since = self._keys.unfinished(table), 0
         if begun := [each for each in copies if each.begins and self._reaches(each, rows)]:
             copy, since = begun[-1], begun[0].position
+            if self._follows_skipped_copy(frame, table):
+                times = _times(rows, copy, mode, self._planned_at)
+                earlier = Note(table, copy.position, is_sure=False, times=times)
             has_older = len(rows) and compute.min(rows[POSITION]).as_py() < since
             if _starts_empty(copy, mode) or not (has_older or has_rows()):
                 if earlier is not None:
@@ -190,6 +193,11 @@ class Sweeps:
                 self._keys.end(note, keeps_rows=True)
             elif copy is not None:
                 self._keys.go_on(note)
+
+    def _follows_skipped_copy(self, frame: str | None, table: str) -> bool:
+        """A skipped copy has not settled whose rows the table has."""
+        skipped = self._news.tables.get(frame, FrameNews()).skipped_window
+        return skipped is not None and not self._keys.has_note_after(table, skipped)
 
     def _copies_of(self, frame: str | None) -> Sequence[TableCopy]:
         if not self._news.is_exact:

@@ -72,10 +72,17 @@ class Migration:
 @known_arguments
 @dataclass(frozen=True, slots=True)
 class FrameNews:
-    """The `migration` and the `copy` of one frame in one window. The migration comes first."""
+    """The `migration` and the `copy` of one frame in one window. The migration comes first.
+
+    Attributes:
+        is_copy_skipped: The user has skipped this window of a copy, so `copy` is None.
+        skipped_window: When a later copy begins, the loop names the last such window here.
+    """
 
     migration: Migration | None = None
     copy: TableCopy | None = None
+    is_copy_skipped: bool = False
+    skipped_window: int | None = None
 
     @property
     def is_copied_again(self) -> bool:
@@ -84,15 +91,8 @@ class FrameNews:
 
 
 def as_skipped(news: FrameNews) -> FrameNews:
-    """Return the news of a frame whose rows are skipped. Its copy then removes no rows.
-
-    A copy's last window is announced without the end. A failed attempt may have noted that end, so
-    the next copy would take the table's other rows for this job's, and remove them without asking.
-    The start of a later copy is never announced, because a sink may alter its table for it.
-    """
-    if news.copy is None or not news.copy.ends or news.is_copied_again:
-        return replace(news, copy=None)
-    return replace(news, copy=replace(news.copy, ends=False))
+    """Return the news of a frame whose rows are skipped. Its copy then removes no rows."""
+    return replace(news, copy=None, is_copy_skipped=news.copy is not None)
 
 
 @known_arguments

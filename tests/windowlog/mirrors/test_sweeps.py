@@ -19,6 +19,7 @@ from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from tests.windowlog.copies import Job, Script
 from windowed.testing import crash_everywhere
 from windowlog.errors import BadArgument, KitError, OtherRows, OtherRowsKept
+from windowlog.mirrors.seen_keys import still_needed
 from windowlog.records import ROWS
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
@@ -261,6 +262,12 @@ def test_the_keys_outlast_purges_until_their_copy_has_ended(place):
     assert job.log.scan().mark > 2
     assert job.run() == {1: "a", 2: "b", 3: "c"}
     assert recorded(job) == []
+
+
+def test_a_purge_keeps_a_copy_that_a_replay_has_left_open():
+    ended, left_open = (f"000000000002.seen-a-b{kind}.c" for kind in ("_end", "_on"))
+    assert still_needed([ended], mark=9) == set()
+    assert left_open in still_needed([ended, left_open], mark=9)
 
 
 def test_the_key_may_be_widened_during_a_copy(place):

@@ -60,7 +60,7 @@ def news_of(plan: Plan, skipped: Collection[str]) -> dict[str, FrameNews]:
         if "migration" in detail:
             news = replace(news, migration=_migration_from_json(detail["migration"]))
         by_frame[part.id] = as_skipped(news) if part.id in skipped else news
-    return {frame: news for frame, news in by_frame.items() if news.copy or news.migration}
+    return {frame: news for frame, news in by_frame.items() if news != FrameNews()}
 
 
 def build_warning(input_name: str, table: str, notes: Sequence[Note]) -> KitWarning:
