@@ -242,6 +242,18 @@ def newest_window(tree: Tree, places: Places, layout: str) -> int:
     return newest_published(layout, names)
 
 
+def lacks_published(tree: Tree, places: Places, layout: str, window_id: int, name: str) -> bool:
+    """Tell whether the folder looks restored or deleted. `name` is a file of its newest window.
+
+    A retention deletes the oldest files first, and a consumer leaves an empty folder. In a bucket,
+    an empty folder cannot be told from a deleted one.
+    """
+    if tree.kind(places.published(layout, window_id, name)):
+        return False
+    found = newest_window(tree, places, layout)
+    return found < window_id and (found > 0 or isinstance(tree, BucketTree))
+
+
 def refuse_published(tree: Tree, places: Places, layout: str, sink: str, window_id: int) -> None:
     """Raise FolderTaken if continuing after `window_id` would publish a window twice."""
     newest = newest_window(tree, places, layout)

@@ -33,6 +33,7 @@ from file_sink.publishing.existing_files import (
     foreign_rows,
     is_read,
     joined_files,
+    lacks_published,
     refuse_file,
     refuse_mixed,
     refuse_published,
@@ -69,6 +70,7 @@ from windowlog.errors import (
     NotHeld,
     PreviousFailure,
     RecordTorn,
+    tell,
     warn,
 )
 from windowlog.findings import Findings
@@ -155,6 +157,7 @@ class SinkRun:
         self._staged: tuple[int, Staged, FolderColumns] | None = None
         self._prepared: pyarrow.Schema | None = None
         self._is_folder_checked = False
+        self._has_sought_newest_files = False
         self._failure: str | None = None
         self.row_count: int | None = None
 
@@ -172,7 +175,32 @@ class SinkRun:
         is_new = exists and newest is None and context.batch_run is None
         is_new &= not self._settings.overwrites  # An overwrite cannot duplicate rows.
         rows = foreign_rows(self._tree, self._places, self._settings) if is_new else None
+        if exists and newest is not None and not self._has_sought_newest_files:
+            self._has_sought_newest_files = True
+            self._tell_of_missing_files(newest)
         return replace(self._other_sinks(newest), exists=exists, rows=rows)
+
+    def _tell_of_missing_files(self, newest: Manifest) -> None:
+        """Users may delete published files, so their absence must not stop a pipeline."""
+        places = self._places
+        files = newest.staged.files
+        is_pipeline = bool(self._context.inputs) and not self.starts_over
+        if not (files and is_pipeline) or self._settings.replaces_all:
+            return
+        if self._manifests.mark() < newest.number:
+            return  # The files have yet to be published.
+        is_missing = lacks_published(
+            self._tree, places, self._settings.layout, newest.window_id, files[0].name
+        )
+        if is_missing and self._newest() == newest:
+            start_over = "--start-over" if words().has_flags else "start_over()"
+            text = (
+                f"Sink {self._context.sink}: {places.path} lacks the files of window"
+                f" {newest.window_id}, the last that was written there. They are not written again."
+                " If the folder was deleted or restored by mistake, put its newest version back, or"
+                f" load everything again with {start_over}."
+            )
+            tell(text, logger, logging.WARNING)
 
     def _other_sinks(self, newest: Manifest | None) -> TargetState:
         ledgers, context = {} if newest is None else newest.ledgers, self._context

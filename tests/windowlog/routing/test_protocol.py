@@ -18,6 +18,7 @@ from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import put
 from tests.windowlog.routing.places import Deltas, Folders, Icebergs
 from windowed import Pipeline
+from windowed.errors import Refused
 from windowed.recovery.refusals import TargetLost
 from windowed.testing import RowsInput, crash_everywhere
 from windowed.testing.faults import Crash
@@ -301,6 +302,44 @@ def test_a_restore_is_noticed_during_a_run_and_at_a_start(tmp_path, kind):
     assert stored(place) == [("a", 1)]
 
 
+single_and_many = pytest.mark.parametrize(
+    ("name", "transform"), [("a", lambda rows: rows), ("{table}", by_name)]
+)
+
+
+@single_and_many
+@pytest.mark.parametrize("layout", ["windows", "files"])
+def test_a_folder_that_is_restored_alone_is_reported(tmp_path, capsys, name, transform, layout):
+    def build(count):
+        return job(place, windows[:count], transform, name=name, layout=layout)
+
+    place, windows = Folders(tmp_path), [[("a", 1)], [("a", 2)]]
+    run(build(1))
+    shutil.copytree(place.root / "a", tmp_path / "backup")
+    run(build(2))
+    for expired in sorted(place.root.glob("a/**/*.parquet")):
+        expired.unlink()
+        run(build(2))
+    assert "lacks" not in capsys.readouterr().err
+    place.delete("a")
+    shutil.move(tmp_path / "backup", place.root / "a")
+    run(build(2))
+    assert capsys.readouterr().err.count("lake/a lacks the files of window 2") == 1
+    build(2).start_over(apply=True)
+    run(build(2))
+    assert stored(place) == expected(windows)
+
+
+@single_and_many
+def test_a_folder_that_is_deleted_in_a_bucket_is_reported(tmp_path, on_s3, capsys, name, transform):
+    place = Folders(tmp_path)
+    place.sink = lambda: FileSink(f"{on_s3}/lake/{name}")
+    run(job(place, WINDOWS[:1], transform))
+    place.sink()._tree.remove(f"{on_s3}/lake/a")
+    run(job(place, WINDOWS[:1], transform))
+    assert capsys.readouterr().err.count("lacks the files of window 1") == 1
+
+
 def test_tables_that_outlast_log_and_ledger_do_not_get_their_rows_again(tmp_path):
     place = Deltas(tmp_path)
     run(job(place, WINDOWS[:1]))
@@ -402,6 +441,19 @@ def test_an_existing_folder_with_braces_stays_one_table(tmp_path):
     (place.root / "{table}").mkdir(parents=True)
     run(job(place, WINDOWS, lambda rows: rows))
     assert place.rows("{table}") == expected(WINDOWS)
+
+
+def test_a_bucket_folder_with_braces_of_version_0_4_stops_the_job(tmp_path, on_s3):
+    place, path = Folders(tmp_path), f"{on_s3}/lake/{{table}}"
+    released = FileSink(path)
+    released.table_template = None
+    place.sink = lambda: released
+    run(job(place, WINDOWS[:1], None))
+    place.sink = lambda: FileSink(path)
+    with pytest.raises(BadArgument, match="name one table"):
+        run(job(place, WINDOWS, None))
+    with pytest.raises(Refused):
+        run(job(place, WINDOWS, lambda rows: rows))
 
 
 @pytest.mark.parametrize("kind", [Folders, Deltas, Icebergs])
