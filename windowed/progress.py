@@ -410,6 +410,13 @@ def reporter(pipeline: str, progress: bool | None) -> list[ProgressLines | Progr
     return [ProgressLines(pipeline, sys.stderr, 0.0 if progress else LINE_EVERY_S)]
 
 
+def note_records(listener: Listener, count: int) -> None:
+    """Give the progress displays the count that the summary gets. `measured` comes too late."""
+    for member in Listeners([listener]).members():
+        if isinstance(member, _Reporter):
+            member.note_records(count)
+
+
 class Tally(Listener):
     """Counts what a run has committed, and formats its progress lines."""
 
@@ -418,6 +425,8 @@ class Tally(Listener):
         self._start_s = time.monotonic()
         self._windows = self._bytes = self._records = 0
         self._aside = self._aside_now = self._newest = 0
+        self._records_now: int | None = None
+        self._shows_records = False
         self._in_flight: Window | None = None
         self._signal = self._stopped_in = ""
         self._printing = _thread.allocate_lock()
@@ -428,6 +437,11 @@ class Tally(Listener):
         """Remember the current window."""
         self._in_flight = window
         self._aside_now = 0
+        self._records_now = None
+
+    def note_records(self, count: int) -> None:
+        """Remember how many records were read, which the plans may not know."""
+        self._records_now = count
 
     def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
         """Remember the count. It is added only at the commit, because a retry reports it again."""
@@ -444,7 +458,9 @@ class Tally(Listener):
         self._windows += 1
         self._aside += self._aside_now
         self._bytes += sum(plan.bytes or 0 for plan in window.plans.values())
-        self._records += sum(plan.records or 0 for plan in window.plans.values())
+        planned = sum(plan.records or 0 for plan in window.plans.values())
+        self._records += planned if self._records_now is None else self._records_now
+        self._shows_records |= planned > 0  # The progress of text files is their size.
         self._text, self._printed = self._text_of(window), False
 
     def text(self, window: Window) -> str:
@@ -454,7 +470,7 @@ class Tally(Listener):
 
     def _text_of(self, window: Window) -> str:
         size = f", {size_text(self._bytes)}" if self._bytes else ""
-        size += f", {count_text(self._records, 'record')}" if self._records else ""
+        size += f", {count_text(self._records, 'record')}" if self._shows_records else ""
         size += f" ({self._aside:,} set aside)" if self._aside else ""
         return (
             f"{self._pipeline}: window {window.id} held"
@@ -513,6 +529,10 @@ class _Reporter(Listener):
     def set_aside(self, window: Window, counts: Mapping[str, int]) -> None:
         """Count the rejects."""
         self._tally.set_aside(window, counts)
+
+    def note_records(self, count: int) -> None:
+        """Count the records of the current window."""
+        self._tally.note_records(count)
 
     def failed(self, error: BaseException) -> None:
         """Note the failure for the final line."""

@@ -10,10 +10,12 @@ import pyarrow
 
 from connectors.lake.settings import Settings
 from connectors.lake.table import FIELD_ID, HAS_DEFAULT, Head
+from windowlog.caller import words
 from windowlog.contracts import Migration
 from windowlog.errors import BadArgument
 from windowlog.rows.changes import RESERVED
 from windowlog.rows.migrations import holds_type
+from windowlog.words import Fix
 
 
 @dataclass(frozen=True)
@@ -107,8 +109,15 @@ def _find_field(argument: str, name: str, *schemas: pyarrow.Schema) -> pyarrow.F
 
 def _check_key(key: Sequence[str], chosen: pyarrow.Schema) -> None:
     if not key:
-        allowed = "The table declares no key, so name the columns that identify a row"
-        raise BadArgument(argument="key", value=None, allowed=allowed)
+        allowed = (
+            f"The table declares no key, so pass {words().key} with the columns that identify a row"
+        )
+        likely = [name for name in chosen.names if name.lower().split("_")[-1] == "id"]
+        fixes = [
+            Fix(f"use the column {name}, if that is the key", target={"key": name})
+            for name in likely[:1]
+        ]
+        raise BadArgument(argument="key", value=None, allowed=allowed).fixed_by(*fixes)
     for name in key:
         if name not in chosen.names:
             allowed = "That column is left out, but changes need their key. Keep it"

@@ -55,9 +55,11 @@ class DatabaseSource(ReadsManyTables):
         if request.both_declare("--replace"):
             replacing = line.with_flags(replace=True)
             offers.append(("replace all rows of the target at each run", replacing))
+        flags = "--changes for PostgreSQL's write-ahead log"
+        if not request.source.is_many:
+            flags = f"--cursor with a column that every insert and update raises, or {flags}"
         raise UsageError(
-            "The copy cannot tell which rows are new. For that, add --cursor with a column that"
-            " every insert and update raises, or --changes for PostgreSQL's write-ahead log.",
+            f"The copy cannot tell which rows are new. For that, add {flags}.",
             *offers,
         )
 

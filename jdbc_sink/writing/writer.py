@@ -445,7 +445,10 @@ class Writer:
         pairs = zip(self.target.mode.key, values, strict=True)
         key = ", ".join(f"{name}={value!r}" for name, value in pairs)
         sink = self.target.sink
-        advice = f"Or pass the mode an {words().order_by} column that tells them apart"
+        advice = (
+            f"Or correct {words().key} if these are different records, or else pass the mode an"
+            f" {words().order_by} column that tells them apart"
+        )
         combine = f"Combine these rows {words().in_transform}, and run again"
         if any(len(plan.parts) > 1 for plan in window.plans.values()):
             combine += _LATER_WINS

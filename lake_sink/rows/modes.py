@@ -235,7 +235,7 @@ class Mode:
         for ours, theirs in zip(_dicts(some), _dicts(others), strict=True):
             if repr(ours) != repr(theirs):  # NaN is not equal to itself
                 key = ", ".join(f"{name}={ours[name]!r}" for name in self.key)
-                tie = f"(pass {words().order_by} with a column that says which is newer)"
+                tie = advise_on_repeated_key()
                 tie = f"with the same {self.order_by[0]!r}" if self.order_by else tie
                 raise BadRowsError(f"the key {key} has different rows {tie}")
 
@@ -327,3 +327,9 @@ def _numbered(columns: Sequence[pyarrow.ChunkedArray]) -> pyarrow.Table:
 def _dicts(rows: pyarrow.Table) -> Iterator[dict[str, object]]:
     for batch in rows.to_batches(10_000):
         yield from batch.to_pylist()
+
+
+def advise_on_repeated_key() -> str:
+    """Return what to do about different rows with one key, in a mode without an order."""
+    ordering = f"pass {words().order_by} with a column that says which is newer"
+    return f"({ordering}, or correct {words().key} if they are different records)"

@@ -16,9 +16,8 @@ from pyspark.sql import Column, DataFrame, Window, types
 from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
 from lake_sink.rows.columns import DECIMAL_DIGITS_MAX, find_field
-from lake_sink.rows.modes import Mode
+from lake_sink.rows.modes import Mode, advise_on_repeated_key
 from lake_sink.tasks import marked
-from windowlog.caller import words
 from windowlog.rows.conversion import advice, normalized
 from windowlog.spark.casts import cast_frame, quoted
 from windowlog.spark.versions import try_cast
@@ -71,7 +70,7 @@ def _newest(rows: DataFrame, mode: Mode) -> DataFrame:
     others = [field for field in rows.schema if field.name not in (*mode.key, *mode.order_by)]
     differs = (~_same(field, F.lag(_column(field.name)).over(ranked)) for field in others)
     conflicts = ~is_first & reduce(or_, differs, F.lit(False))
-    tie = f"(pass {words().order_by} with a column that says which is newer)"
+    tie = advise_on_repeated_key()
     if order:
         conflicts &= F.dense_rank().over(ranked) == 1
         tie = f"with the same {mode.order_by[0]!r}"

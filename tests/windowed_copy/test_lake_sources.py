@@ -133,13 +133,13 @@ def test_an_incomplete_command_is_corrected(copy, lake, flags):
 
 
 @both_formats
-def test_an_update_stops_appends_and_offers_a_whole_copy_and_a_mirror(copy, lake):
+def test_an_update_stops_appends_and_offers_a_mirror_beside_or_in_the_target(copy, lake):
     line = copy_and_change(copy, lake, status=1)
     assert "[LI3]" in copy.said
-    assert "--replace" in copy.paste()
+    assert MIRROR in copy.paste()
     assert (rows(), rows("orders_2")) == (FIRST, CHANGED)
     copy(line, 1)
-    copy.choose(MIRROR)
+    copy.choose("--start-over")
     assert rows() == FIRST
     copy.paste()
     assert rows() == CHANGED
@@ -189,3 +189,45 @@ def test_a_mirror_follows_a_restore(copy, lake):
     with pytest.warns(CopiedAgain):
         copy(line)
     assert rows() == FIRST
+
+
+@pytest.mark.parametrize("flags", ["", "-s start=1"])
+def test_after_a_restore_the_first_offer_keeps_the_rows_and_works(copy, lake, flags):
+    line = f"{lake.arguments} {TARGET} {flags}"
+    copy_and_restore(copy, lake, line)
+    assert "correct the cause" not in copy(line, 1)
+    copy.paste()
+    assert (rows(), rows("orders_2")) == ([*FIRST, PAD], FIRST)
+
+
+def test_a_folder_is_offered_a_whole_copy_after_an_update(copy, lake):
+    copy_and_change(copy, lake, "out", 1)
+    assert "--replace" in copy.commands[0]
+    copy.paste()
+
+
+@pytest.mark.parametrize("flags", ["", "--changes"])
+def test_a_wrong_key_is_offered_the_likely_one(copy, flags):
+    lake = SourceLake("delta")
+    lake.overwrite(orders(*FIRST).append_column("shop", [[7, 7]]))
+    stop = copy(f"{lake.arguments} {TARGET} {flags} --key shop", 1)
+    assert "[JS8]" in stop
+    assert "--order-by" in stop
+    assert "--key id" in copy.paste()
+    assert rows() == FIRST
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("lake", ["iceberg"], indirect=True)
+def test_a_table_that_declares_no_key_is_offered_the_flag(copy, lake):
+    assert "pass --key" in copy(f"{lake.arguments} {TARGET} --changes", 1)
+    copy.paste()
+    assert rows() == FIRST
+
+
+def test_the_progress_line_counts_as_the_summary_does(copy, lake):
+    copy(line := f"{lake.arguments} {TARGET} {MIRROR} -s max_bytes_per_window=1")
+    lake.table.append(orders(PAD))
+    lake.overwrite(orders(*CHANGED))
+    assert "3 records read" in copy(line)
+    assert "3 records in" in copy.said

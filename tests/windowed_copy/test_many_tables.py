@@ -241,3 +241,11 @@ def test_a_table_for_each_topic(copy, broker, tmp_path):
     copy(line)
     found = [place.read(shop.table(name)) for name in ("orders", "users")]
     assert [sorted(row["item"] for row in rows) for rows in found] == [["pad"], ["ink", "pen"]]
+
+
+@pytest.mark.parametrize(
+    ("tables", "has_cursor"), [("'*'", False), ("a --table b", False), ("a", True)]
+)
+def test_only_one_table_is_advised_a_cursor(copy, tables, has_cursor):
+    fill(APP, "a", "b")
+    assert ("--cursor" in copy(f"{APP} out --table {tables}", 1)) == has_cursor

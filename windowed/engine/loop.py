@@ -50,7 +50,7 @@ from windowed.engine.whole_sources import check_overwrites, warn_of_whole_source
 from windowed.engine.width import Width
 from windowed.monitoring.json_lines import history_listener
 from windowed.monitoring.monitor import HealthMonitor
-from windowed.progress import Listeners, WindowMetrics, count_text, size_text
+from windowed.progress import Listeners, WindowMetrics, count_text, note_records, size_text
 from windowed.recovery.anew import may_be_unbound
 from windowed.run_errors import ReadDifferently
 from windowed.spark.frames import (
@@ -590,6 +590,7 @@ class Loop:
         if window.id >= self._committed:
             self._notify_connectors(window)
             self._committed = window.id
+        note_records(self.listener, self.records)
         self.listener.committed(window)
 
     def _notify_connectors(self, window: Window) -> None:

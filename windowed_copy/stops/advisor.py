@@ -10,7 +10,7 @@ from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
 from windowed_copy.stops.losses import allows_more_deletes, drops_protection, vet_overwrite
-from windowed_copy.stops.offers import has_rows_to_lose, list_offers
+from windowed_copy.stops.offers import has_rows_to_lose, list_offers, name_lossless_step
 from windowed_copy.stops.reason import capitalize_first, describe_reason
 from windowed_copy.stops.shell import Shell, ShellCommand
 from windowlog.declarations import CommandLine, ReadsManyTables, UsageError
@@ -84,7 +84,7 @@ class Advisor:
     def _choose_suggestions(
         self, error: Exception, safe_offers: list[Offer], losing_offers: list[Offer]
     ) -> list[_Suggestion]:
-        """Return the commands to print. An offer that loses data is never the first."""
+        """Return the commands to print. A way that loses no data is first, if there is one."""
         suggestions = [
             self._suggest_copy(f"To {purpose}", line)
             for purpose, line in [*safe_offers, *losing_offers]
@@ -96,8 +96,8 @@ class Advisor:
             return [*repairs[: _COMMANDS_MAX - 1], run_again]
         if not safe_offers and repairs and isinstance(error, Refused):
             suggestions.insert(0, repairs.pop(0))
-        elif not safe_offers:
-            purpose = "To lose nothing, correct the cause and run again"
+        elif not safe_offers and (step := name_lossless_step(error)):
+            purpose = f"To lose nothing, {step} and run again"
             suggestions.insert(0, self._suggest_copy(purpose, same_line))
         return [*suggestions, *repairs][:_COMMANDS_MAX]
 

@@ -26,6 +26,7 @@ from windowed_copy.stops.losses import make_separate_job, offer_other_target
 from windowlog.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
 from windowlog.declarations.command_line import Offer
 from windowlog.declarations.names import make_identifier, strip_schema
+from windowlog.declarations.options import split_commas
 from windowlog.errors import KitError, UnknownArgument, WrongPipeline
 from windowlog.ownership.protection import IGNORE, RELOAD
 from windowlog.ownership.sharing import KEEPING
@@ -34,10 +35,13 @@ from windowlog.words import Fix
 # A file that was read has been cut short, edited or replaced.
 _FILE_CHANGED_CODES = ("FI3", "FI4", "FI8", "FI33")
 # What the log or the sink has stored is damaged, or cannot be read again.
-_HISTORY_LOST_CODES = ("FI7", "FS7", "LI4", "WL4", "WL12", "WL23", "WL33")
+_HISTORY_LOST_CODES = ("FI7", "FS7", "WL4", "WL12", "WL23", "WL33")
 # A table whose appends are read has had an update or a delete.
 _ROWS_CHANGED_CODE = "LI3"
+# Such a table was restored, created again or cleaned up.
+_VERSIONS_LOST_CODE = "LI4"
 _FOLDER_TAKEN_CODE = "FS1"
+_AMBIGUOUS_KEY_CODE = "JS8"
 
 
 def list_offers(line: CommandLine, error: Exception, saved_job: JobFile | None) -> Iterator[Offer]:
@@ -52,11 +56,26 @@ def list_offers(line: CommandLine, error: Exception, saved_job: JobFile | None) 
     if error.code == _ROWS_CHANGED_CODE:
         yield from _offers_for_changed_rows(line, saved_job)
         return
+    if error.code == _VERSIONS_LOST_CODE:
+        yield from _offers_for_lost_versions(line)
+    if error.code == _AMBIGUOUS_KEY_CODE and line.key:
+        yield from _offers_for_ambiguous_key(line, error, saved_job)
+        return
     if error.values.get("outgrown"):
         yield _offer_start_over(line)
     for fix in error.fixes:
         yield fix.why, apply_fix(line, fix)
     yield from _offers_by_error_class(line, error)
+
+
+def name_lossless_step(error: Exception) -> str | None:
+    """Say what lets the same command go on, or return None if the cause cannot be undone."""
+    code = error.code if isinstance(error, KitError) else None
+    if code in (_ROWS_CHANGED_CODE, _VERSIONS_LOST_CODE):
+        return None
+    if code in (*_HISTORY_LOST_CODES, *_FILE_CHANGED_CODES):
+        return "restore what was changed or lost from a backup"
+    return "correct the cause"
 
 
 def has_rows_to_lose(error: Refused) -> bool:
@@ -104,22 +123,53 @@ def _offers_for_changed_file(line: CommandLine, saved_job: JobFile | None) -> It
 
 
 def _offers_for_changed_rows(line: CommandLine, saved_job: JobFile | None) -> Iterator[Offer]:
-    """Offer to mirror a lake table, to go on with its added rows, or to copy it whole each time."""
+    """Offer to mirror a lake table or else to copy it whole, and to go on with its added rows."""
     target_flags = parse_request(line).target_connector.flags
     whole_table = line.without("start", "on_change", "order_by", "mode", "on_conflict")
-    if {"--changes", "--key"} <= set(target_flags):
+    can_mirror = {"--changes", "--key"} <= set(target_flags)
+    if can_mirror:
         key, key_text = _propose_key(line, saved_job)
+        mirror = whole_table.with_flags(changes=True, key=(key,))
+        if other_target := offer_other_target(mirror):
+            purpose, other_line = other_target
+            yield f"{purpose} as a mirror by {key_text}", other_line
         yield (
             f"delete all rows (this only shows them), and then mirror the rows by {key_text}",
-            whole_table.with_flags(changes=True, key=(key,), start_over=True),
+            mirror.with_flags(start_over=True),
         )
     yield (
         f"ignore deletes, and {'merge updated rows' if line.key else 'add updated rows again'}",
         apply_fix(line, Fix("", source={"on_change": "ignore"})),
     )
-    if "--replace" in target_flags:
+    if "--replace" in target_flags and not can_mirror:
         replacing = apply_fix(whole_table, Fix("", target={"mode": "overwrite"}))
         yield "replace all rows of the target after each change", replacing
+
+
+def _offers_for_lost_versions(line: CommandLine) -> Iterator[Offer]:
+    """Offer to read the lake table as it is now. The version in `-s start` may be gone too."""
+    whole_table = line.without("start")
+    if other_target := offer_other_target(whole_table):
+        yield other_target
+    yield _offer_start_over(whole_table)
+
+
+def _offers_for_ambiguous_key(
+    line: CommandLine, error: KitError, saved_job: JobFile | None
+) -> Iterator[Offer]:
+    """Offer a likelier key first, because --order-by with a wrong key would drop rows."""
+    orderings = [(fix.why, apply_fix(line, fix)) for fix in error.fixes]
+    guess = guess_key_column(saved_job.load_pipeline()) if saved_job else None
+    if guess and guess not in split_commas(line.key):
+        yield f"merge the rows by {guess}, if that is their key", line.with_flags(key=(guess,))
+        purpose = "keep only each key's row with the greatest value of a COLUMN that you name"
+        yield from orderings or [(purpose, line.with_flags(order_by="COLUMN"))]
+    elif orderings:  # Without any offer, the error's own advice names both flags.
+        yield from orderings
+        yield (
+            "merge the rows by another key, which you name as COLUMN",
+            line.with_flags(key=("COLUMN",)),
+        )
 
 
 def _propose_key(line: CommandLine, saved_job: JobFile | None) -> tuple[str, str]:
