@@ -12,9 +12,9 @@ import pyarrow
 from connectors.lake.columns import choose_layout, describe_migration
 from connectors.lake.errors import (
     CopiedAgain,
-    KeyAssumedUnique,
     LakeUnavailable,
     MigrationFollowed,
+    SlowKeySearch,
     window_lost,
 )
 from connectors.lake.lag import LagMeter
@@ -27,6 +27,7 @@ from connectors.lake.settings import EARLIEST, LATEST, Settings, parse_start
 from connectors.lake.spans import MADE_AGAIN, Listing, spans_of
 from connectors.lake.starts import find_start, move_position
 from connectors.lake.table import Head, Table, VersionGone
+from windowlog.caller import words
 from windowlog.contracts import (
     Batches,
     ExecutorNeeds,
@@ -50,6 +51,7 @@ from windowlog.errors import BadArgument, KitError, OtherRowsKept, pipeline_comm
 from windowlog.rows.news import as_skipped
 from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowlog.wiring import InputIdentity
+from windowlog.words import Fix
 
 _GONE = (VersionGone, FileNotFoundError)
 
@@ -169,6 +171,7 @@ class LakeInput(
             settings=self._settings,
             context=self._context,
             head=head,
+            on_slow_search=self._warn_of_slow_search,
         )
         start = self._read_position(after, head)
         with self._noticing_clean_up():
@@ -201,18 +204,22 @@ class LakeInput(
             return position_from_json(stored)
         return find_start(self._table, head, self._settings, self._settings.start, "start")
 
+    def _warn_of_slow_search(self) -> None:
+        if self._has_warned_of_key:
+            return
+        self._has_warned_of_key = True
+        fix = Fix("skip this search", source={"assume_unique_key": True})
+        text = (
+            f"Input {self._context.name}: the driver searches table {self._table.name} for other"
+            " rows with the keys that a commit has deleted, which is slow at this size. If keys"
+            f" never repeat, pass {words().passing(fix)} to {fix.why}."
+        )
+        warn(SlowKeySearch(text))
+
     def _warn_of_news(self, draft: Draft) -> None:
         if not draft.end.layout.key:
             return
         subject = f"Input {self._context.name}: table {self._table.name}"
-        if draft.unsearched and not self._has_warned_of_key:
-            text = (
-                f"{subject} is too large to check whether version {draft.unsearched.number} has"
-                " deleted only one of several rows with the same key. A mirror would lose that key."
-                f" If keys can repeat, run `{pipeline_command('compare').strip()}`."
-            )
-            warn(KeyAssumedUnique(text))
-            self._has_warned_of_key = True
         if draft.reason_to_copy:
             warn(CopiedAgain(f"{subject} is copied again, because {draft.reason_to_copy}."))
         elif draft.migration and not draft.copy:
@@ -284,7 +291,7 @@ class LakeInput(
             # An earlier attempt may have noted the copy's end. The sink would then take the table's
             # other rows for this job's, and the next copy would remove them without asking.
             news = replace(news, copy=replace(news.copy, ends=False))
-        return {name: news} if news.copy or news.migration else {}
+        return {name: news} if news != FrameNews() else {}
 
     def take_rows(self, frame: Frame) -> pyarrow.Table | None:
         """Hand over and forget the rows that this DataFrame of the last read was made from."""

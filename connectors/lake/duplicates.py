@@ -8,7 +8,7 @@ have one. Their rows are read as if the commit had rewritten them, which makes t
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import pyarrow
@@ -18,10 +18,8 @@ from connectors.lake.table import FIELD_ID, Piece, RangeTest, Table, Version, Ve
 from windowlog.rows.spill import Spill
 from windowlog.state.keys import with_keys, without_keys
 
-# The driver reads the keys alone, so it leaves out a commit with more rows.
-_COMMIT_ROWS_MAX = 50_000_000
-# A search reads so many keys more than its commit has, however large the table is.
-_SEARCHED_ROWS_MAX = 5_000_000
+# The driver needs seconds to read so many keys.
+_SLOW_SEARCH_ROWS = 5_000_000
 # Opening a file takes about as long as reading so many keys.
 _OPENING_ROWS = 20_000
 # The assumed size of a row in a file without statistics.
@@ -31,11 +29,15 @@ _LISTED_KEYS_MAX = 100_000
 
 
 def find_duplicates(
-    table: Table, version: Version, changed: Sequence[Piece], key: pyarrow.Schema
-) -> tuple[str, ...] | None:
-    """Name a version's files with keys that its commit deletes, or None if that costs too much."""
-    if _cost_rows(changed) > _COMMIT_ROWS_MAX:
-        return None
+    table: Table,
+    version: Version,
+    changed: Sequence[Piece],
+    key: pyarrow.Schema,
+    on_slow: Callable[[], None],
+) -> tuple[str, ...]:
+    """Name a version's files with keys that its commit deletes. `on_slow` precedes a long read."""
+    if _cost_rows(changed) > 10 * _SLOW_SEARCH_ROWS:
+        on_slow()
     deleted = _read_deleted_keys(changed, key)
     if not len(deleted):
         return ()
@@ -45,8 +47,8 @@ def find_duplicates(
         if pyarrow.types.is_integer(field.type) or pyarrow.types.is_string(field.type)
     }
     files = table.files_within(version, tests)
-    if _cost_rows(files) > _cost_rows(changed) + _SEARCHED_ROWS_MAX:
-        return None
+    if _cost_rows(files) > _cost_rows(changed) + _SLOW_SEARCH_ROWS:
+        on_slow()
     try:
         return tuple(sorted(file.path for file in files if len(_keys_in(file, deleted, key))))
     except FileNotFoundError:

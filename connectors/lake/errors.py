@@ -63,8 +63,8 @@ class CopiedAgain(KitWarning):
     """The changes of a table would not keep its mirror equal, so its rows are copied once more."""
 
 
-class KeyAssumedUnique(KitWarning):
-    """A commit's deletes are passed on without a search for other rows with the same keys."""
+class SlowKeySearch(KitWarning):
+    """The search for other rows with the keys that a commit has deleted reads many files."""
 
 
 class MigrationFollowed(KitWarning):

@@ -33,6 +33,8 @@ class DeltaInput(LakeInput):
             "changes" also has updates and deletes, for `apply_changes()` or `history()`. "all" is
             the whole table whenever it has changed, in one window, for `overwrite`.
         key: The column or columns that identify a row. It implies scope="changes".
+        assume_unique_key: True skips the search for other rows with a deleted row's key. If there
+            are any, a mirror then loses that key. Default: False.
         on_change: With scope="new", what happens at an update or delete. "fail" (default) stops.
             "ignore" passes over deletes, and reads an updated row as a new one.
         start: Where a new log starts: "earliest" (default) with the table as it is, "latest" with
@@ -67,6 +69,7 @@ class DeltaInput(LakeInput):
         table: str | None = None,
         scope: str | None = None,
         key: Columns = (),
+        assume_unique_key: bool = False,
         on_change: str = "fail",
         start: str | int | datetime = "earliest",
         columns: Columns | None = None,
@@ -84,6 +87,7 @@ class DeltaInput(LakeInput):
         settings = Settings(
             scope=scope,
             key=key,
+            assume_unique_key=assume_unique_key,
             on_change=on_change,
             start=start,
             columns=columns,
@@ -116,6 +120,8 @@ class IcebergInput(LakeInput):
             the whole table whenever it has changed, in one window, for `overwrite`.
         key: The column or columns that identify a row. It implies scope="changes".
             Default: the table's identifier fields.
+        assume_unique_key: True skips the search for other rows with a deleted row's key. If there
+            are any, a mirror then loses that key. Default: False.
         on_change: With scope="new", what happens at an update or delete. "fail" (default) stops.
             "ignore" passes over deletes, and reads an updated row as a new one.
         start: Where a new log starts: "earliest" (default) with the table as it is, "latest" with
@@ -148,6 +154,7 @@ class IcebergInput(LakeInput):
         table: str,
         scope: str | None = None,
         key: Columns = (),
+        assume_unique_key: bool = False,
         on_change: str = "fail",
         start: str | int | datetime = "earliest",
         columns: Columns | None = None,
@@ -164,6 +171,7 @@ class IcebergInput(LakeInput):
         settings = Settings(
             scope=scope,
             key=key,
+            assume_unique_key=assume_unique_key,
             on_change=on_change,
             start=start,
             columns=columns,

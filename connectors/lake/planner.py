@@ -10,7 +10,7 @@ Each commit is read by itself. A history needs that, and so the changes never de
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain, islice
 
@@ -43,7 +43,6 @@ class Draft:
 
     Attributes:
         reason_to_copy: Why a mirror's new copy begins in this window, as a clause.
-        unsearched: A version whose deleted keys were too costly to look for in other files.
     """
 
     end: Position
@@ -51,7 +50,6 @@ class Draft:
     migration: Migration | None = None
     copy: TableCopy | None = None
     reason_to_copy: str | None = None
-    unsearched: Version | None = None
 
 
 class Planner:
@@ -66,6 +64,7 @@ class Planner:
         settings: Settings,
         context: InputContext,
         head: Head,
+        on_slow_search: Callable[[], None],
     ) -> None:
         self._table = table
         self._listing = listing
@@ -73,6 +72,7 @@ class Planner:
         self._settings = settings
         self._context = context
         self._head = head
+        self._on_slow_search = on_slow_search
         self._limits = settings.next_limits(context)
 
     def plan(self, start: Position) -> Draft | None:
@@ -264,13 +264,13 @@ class Planner:
 
     def _with_duplicates(self, span: Span, draft: Draft) -> Span:
         layout = draft.end.layout
-        if span.kind != "compare" or not layout.key:
+        if span.kind != "compare" or not layout.key or self._settings.assume_unique_key:
             return span
         changed = self._listing.pieces(span)
-        paths = find_duplicates(self._table, span.until, changed, layout.key_columns)
-        if paths is None:
-            draft.unsearched = span.until
-        return replace(span, duplicates=paths or ())
+        paths = find_duplicates(
+            self._table, span.until, changed, layout.key_columns, self._on_slow_search
+        )
+        return replace(span, duplicates=paths)
 
     def _check_only_appends(self, span: Span, commit: Commit, draft: Draft) -> None:
         """A commit may rewrite files only to add rows, so the rows decide whether appends stop."""

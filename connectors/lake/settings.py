@@ -30,6 +30,7 @@ class Settings:
         *,
         scope: str | None,
         key: object,
+        assume_unique_key: object,
         on_change: str,
         start: object,
         columns: object,
@@ -41,6 +42,12 @@ class Settings:
         reader: str,
     ) -> None:
         self.key = column_names("key", key)
+        if not isinstance(assume_unique_key, bool):
+            allowed = "Pass True or False"
+            raise BadArgument(
+                argument="assume_unique_key", value=assume_unique_key, allowed=allowed
+            )
+        self.assume_unique_key = assume_unique_key
         if scope is None:
             scope = "all" if dimension else "changes" if self.key else "new"
         self.scope = check_choice("scope", scope, ("new", "changes", "all"))

@@ -6,7 +6,7 @@ import pyarrow
 import pytest
 
 from connectors.lake import duplicates
-from connectors.lake.errors import KeyAssumedUnique
+from connectors.lake.errors import SlowKeySearch
 from tests.connectors.lake.sources import Delta, DeltaWithFeed, Iceberg, Job, mirror
 
 ICEBERG = pytest.param(Iceberg, marks=pytest.mark.slow)
@@ -60,10 +60,17 @@ def test_a_range_includes_its_bounds(listed_max, monkeypatch):
     assert [test(0, 2), test(0, 3), test(7, 9), test(8, 9)] == [False, True, True, False]
 
 
-def test_a_search_that_is_too_large_is_left_to_compare(tmp_path, monkeypatch):
-    monkeypatch.setattr(duplicates, "_SEARCHED_ROWS_MAX", -100_000)
+def test_a_large_search_is_exact_and_warns_once(tmp_path, monkeypatch):
+    monkeypatch.setattr(duplicates, "_SLOW_SEARCH_ROWS", -100_000)
+    job = delete_a_duplicate(Delta(tmp_path).create())
+    with pytest.warns(SlowKeySearch, match="assume_unique_key=True") as given:
+        job.run()
+    assert (len(given), job.rows()) == (1, [(1, "a"), (2, "a")])
+
+
+def test_a_key_that_is_assumed_unique_is_left_to_compare(tmp_path):
     job = delete_a_duplicate(Delta(tmp_path).create())
     assert job.command("compare") == 0
-    with pytest.warns(KeyAssumedUnique, match=r"version 3 .* compare"):
-        job.run()
+    job.options["assume_unique_key"] = True
+    job.run()
     assert job.command("compare") != 0

@@ -21,6 +21,7 @@ from lake_sink import DeltaSink, IcebergSink
 from tests.connectors.lake.sources import Delta, Iceberg, Job, deltalake, mirror
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
+from windowed.testing.faults import Crash
 from windowed.testing.input_contract import InputRun
 from windowlog.errors import BadArgument, OtherRows, OtherRowsKept
 from windowlog.values import Lag
@@ -203,6 +204,50 @@ def test_a_copy_after_a_skipped_one_still_asks_about_other_rows(delta, limit, la
     with pytest.raises(OtherRows):
         job.run()
     assert 99 in job.ids()
+
+
+def commit_until_the_log_is_purged(job):
+    for key in (20, 21):
+        job.source.append([key])
+        job.run()
+
+
+@pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
+@pytest.mark.parametrize("case", ["first copy", "later copy", "before the sink"])
+def test_a_skipped_copy_is_remembered_until_another_has_ended(delta, case, monkeypatch):
+    def crash(*_):
+        raise Crash
+
+    def skip(window):
+        assert job.command(f"skip {window} orders --part copy --reason test --apply") == 0
+        job.run()
+
+    def copy_and_stop():
+        delta.create().append([5])
+        with pytest.raises(OtherRows):
+            job.run()
+        assert 99 in job.ids()
+
+    job = mirror(delta, max_records_per_window=2)
+    job.sql("CREATE TABLE orders (id bigint PRIMARY KEY, v text)")
+    job.sql("INSERT INTO orders VALUES (99, 'mine')")
+    if case == "before the sink":
+        with monkeypatch.context() as patch:
+            patch.setattr(DeltaInput, "read", crash)
+            assert job.crash()
+    else:
+        copy_and_stop()
+    skip(1)
+    if case == "later copy":
+        copy_and_stop()
+        skip(2)
+    commit_until_the_log_is_purged(job)
+    copy_and_stop()
+
+    job.sql("DELETE FROM orders WHERE id <> 5")
+    commit_until_the_log_is_purged(job)
+    delta.create().append([6])
+    assert job.run().ids() == [6]
 
 
 def test_a_lost_window_that_one_sink_holds_can_be_skipped(delta):
