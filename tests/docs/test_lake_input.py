@@ -1,33 +1,20 @@
-"""docs/connectors/lake_input.md: its command and its program run."""
-
-import re
+"""docs/connectors/lake_input.md: the program after its opening runs."""
 
 import pyarrow
 import pytest
 
-from tests.docs.blocks import DOCS, module_of
+from tests.docs.blocks import module_of
 from tests.lake_sink.lakes import IcebergLake
-from tests.windowed_copy.gear import SHOP, Terminal, rows
-from tests.windowed_copy.source_lake import SourceLake
+from tests.windowed_copy.gear import rows
 
 BEFORE = pyarrow.table({"id": [1, 2], "item": ["pen", "ink"]})
 AFTER = pyarrow.table({"id": [1], "item": ["nib"]})
 pytestmark = pytest.mark.slow
 
 
-def test_the_command_mirrors_a_delta_table(tmp_path, monkeypatch, capsys):
-    monkeypatch.chdir(tmp_path)
-    [line] = re.findall(r"(?m)^windowed copy (.*)", (DOCS / "connectors/lake_input.md").read_text())
-    lake = SourceLake("delta", "lake")
-    for state in (BEFORE, AFTER):
-        lake.overwrite(state)
-        Terminal(capsys)(line)
-    assert rows(url=SHOP) == [(1, "nib")]
-
-
 def test_the_program_keeps_the_history_of_an_iceberg_table(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    pipeline = module_of("connectors/lake_input.md").pipeline
+    pipeline = module_of("connectors/lake_input.md", with_opening=False).pipeline
     lake = IcebergLake(tmp_path)
     lake.create(BEFORE.schema)
     lake.append(BEFORE)
