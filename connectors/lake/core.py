@@ -180,6 +180,7 @@ class LakeInput(
             self._idle_between = after, head
             return Plan((), after, bytes=0, records=0)
         draft = draft or Draft(start)
+        draft.skips_first_copy = not is_position(after) and start.copy is None
         self._warn_of_news(draft)
         pieces = [piece for span in draft.spans for piece in self._listing.pieces(span)]
         self._last_planned = build_plan(start, draft, pieces)

@@ -43,6 +43,7 @@ class Draft:
 
     Attributes:
         reason_to_copy: Why a mirror's new copy begins in this window, as a clause.
+        skips_first_copy: This is the first window, and `start` leaves out the older rows.
     """
 
     end: Position
@@ -50,6 +51,7 @@ class Draft:
     migration: Migration | None = None
     copy: TableCopy | None = None
     reason_to_copy: str | None = None
+    skips_first_copy: bool = False
 
 
 class Planner:

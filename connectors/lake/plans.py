@@ -30,6 +30,8 @@ def build_plan(start: Position, draft: Draft, pieces: Sequence[Piece]) -> Plan:
     shared: dict[str, Any] = {"before": before}
     if draft.copy is not None:
         shared["copy"] = asdict(draft.copy)
+    if draft.skips_first_copy:
+        shared["skips_first_copy"] = True
     if draft.migration is not None:
         shared["migration"] = _with_sequences(list, asdict(draft.migration))
     first, *others = [span_to_part(span) for span in draft.spans] or [_NO_ROWS]
@@ -55,6 +57,7 @@ def news_of(plan: Plan) -> FrameNews:
     return FrameNews(
         migration=Migration(**_with_sequences(tuple, migration)) if migration else None,
         copy=TableCopy(**detail["copy"]) if "copy" in detail else None,
+        is_copy_skipped="skips_first_copy" in detail,
     )
 
 

@@ -76,7 +76,7 @@ def _read_news(
         if news.is_copy_skipped:
             record_skipped_copy(storage, name, frame, window.id)
         if news.is_copied_again:
-            skipped_window = find_skipped_copy(storage, name, frame, before=window.id)
+            skipped_window = find_skipped_copy(storage, name, frame, until=window.id)
             by_frame[frame] = replace(news, skipped_window=skipped_window)
     return by_frame
 

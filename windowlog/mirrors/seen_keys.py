@@ -124,11 +124,11 @@ def record_skipped_copy(storage: Storage, source: str, frame: str, window_id: in
     Recordings(storage).write(window_id, _label_of_skip(source, frame), about)
 
 
-def find_skipped_copy(storage: Storage, source: str, frame: str, before: int) -> int | None:
-    """Return the latest window before this one that was skipped during a copy of the frame."""
+def find_skipped_copy(storage: Storage, source: str, frame: str, until: int) -> int | None:
+    """Return the latest window up to this one that was skipped during a copy of the frame."""
     label = _label_of_skip(source, frame)
     names = (name for name in _ours(storage.within(ROWS).list()) if name["label"] == label)
-    return max((_window(name) for name in names if _window(name) < before), default=None)
+    return max((_window(name) for name in names if _window(name) <= until), default=None)
 
 
 def _label_of_skip(source: str, frame: str) -> str:

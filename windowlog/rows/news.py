@@ -75,7 +75,7 @@ class FrameNews:
     """The `migration` and the `copy` of one frame in one window. The migration comes first.
 
     Attributes:
-        is_copy_skipped: The user has skipped this window of a copy, so `copy` is None.
+        is_copy_skipped: The user has skipped this window of a copy, or begins here without one.
         skipped_window: When a later copy begins, the loop names the last such window here.
     """
 
@@ -92,7 +92,7 @@ class FrameNews:
 
 def as_skipped(news: FrameNews) -> FrameNews:
     """Return the news of a frame whose rows are skipped. Its copy then removes no rows."""
-    return replace(news, copy=None, is_copy_skipped=news.copy is not None)
+    return replace(news, copy=None, is_copy_skipped=news.is_copy_skipped or news.copy is not None)
 
 
 @known_arguments

@@ -250,6 +250,19 @@ def test_a_skipped_copy_is_remembered_until_another_has_ended(delta, case, monke
     assert job.run().ids() == [6]
 
 
+@pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
+@pytest.mark.parametrize("start", ["latest", 2])
+def test_a_mirror_that_began_without_a_copy_asks_about_other_rows(delta, start):
+    job = mirror(delta, start=start)
+    job.sql("CREATE TABLE orders (id bigint PRIMARY KEY, v text)")
+    job.sql("INSERT INTO orders VALUES (99, 'mine')")
+    commit_until_the_log_is_purged(job)
+    delta.create().append([5])
+    with pytest.raises(OtherRows):
+        job.run()
+    assert 99 in job.ids()
+
+
 def test_a_lost_window_that_one_sink_holds_can_be_skipped(delta):
     job = mirror(delta, sinks=("db", "other")).run()
     delta.merge([2], "c")
