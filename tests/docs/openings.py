@@ -1,9 +1,11 @@
 """The example that a page opens with: its blocks, to the end of the first section with output."""
 
 import re
+import runpy
 import sys
 from contextlib import contextmanager, redirect_stderr
 from pathlib import Path
+from unittest.mock import patch
 
 from tests.docs.terminal import BLOCK, matches, saving, shell
 from windowed.writers.rules import forget_appends
@@ -22,10 +24,31 @@ def working_in(spark, folder):
     files = hadoop.FileSystem.getLocal(spark._jsc.hadoopConfiguration())
     usual = files.getWorkingDirectory()
     files.setWorkingDirectory(hadoop.Path(Path(folder).as_uri()))
+    system = spark._jvm.java.lang.System
+    usual_property = system.setProperty("user.dir", str(folder))  # `once` resolves paths by this.
     try:
         yield
     finally:
+        system.setProperty("user.dir", usual_property)
         files.setWorkingDirectory(usual)
+
+
+def _run_commands(script):
+    """A line such as `python job.py monday` runs in this process if that saved file needs Spark.
+
+    The lines before and after it then have a shell each.
+    """
+    start = 0
+    for command in re.finditer(r"(?m)^python (\w+\.py)([\w -]*)$", script):
+        program = Path(command[1])
+        if program.exists() and "getOrCreate(" in program.read_text():
+            sys.stdout.write(shell(script[start : command.start()]))
+            start = command.end()
+            forget_appends()
+            arguments = [program.name, *command[2].split()]
+            with patch.object(sys, "argv", arguments), redirect_stderr(sys.stdout):
+                runpy.run_path(program.name, run_name="__main__")
+    sys.stdout.write(shell(script[start:]))
 
 
 def run_example(text, capfd):
@@ -41,7 +64,7 @@ def run_example(text, capfd):
             printed = capfd.readouterr().out
             assert matches(code, printed), f"The page shows:\n{code}The output was:\n{printed}"
         elif language == "sh":
-            sys.stdout.write(shell(code))
+            _run_commands(code)
         elif code.startswith(("# Save as", "# Add to")):
             shell(saving(code))
         else:
