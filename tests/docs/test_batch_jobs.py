@@ -14,7 +14,7 @@ from tests.servers import ask
 pytestmark = pytest.mark.spark
 
 PAGE = (DOCS / "tasks/batch_jobs.md").read_text()
-AFTER, PRINTED, OVERWRITE, DAG, CRON, REDO = re.findall(r"(?ms)^```\w+\n(.*?)^```$", PAGE)
+AFTER, _, PRINTED, OVERWRITE, DAG, CRON, REDO = re.findall(r"(?ms)^```\w+\n(.*?)^```$", PAGE)
 DAY = "2026-12-24"
 
 
@@ -34,7 +34,7 @@ def url(postgresql_url, tmp_path, monkeypatch):
 
 def with_orders(block, spark, folder, day):
     """Create a day's input. The JVM has another working directory, so make its path absolute."""
-    spark.range(3).write.parquet(f"{folder}/orders/{day}")
+    spark.range(3).selectExpr("id", "50").write.csv(f"{folder}/orders/{day}")
     return block.replace('"orders/', f'"{folder}/orders/')
 
 
@@ -50,13 +50,13 @@ def cron_command():
 
 def test_a_cleared_airflow_task_replaces_its_day(spark, url, postgresql_url, tmp_path, monkeypatch):
     _, script, day = airflow_command().split()
-    assert f"This is `{script}`:\n\n```python\n{OVERWRITE}" in PAGE
+    assert OVERWRITE.startswith(f"# Save as {script}\n")
     monkeypatch.setenv("SHOP_URL", url)
     for loaded in ("2026-12-23", day):
         monkeypatch.setattr(sys, "argv", [script, loaded])
         program = with_orders(OVERWRITE, spark, tmp_path, loaded)
         execute(program)
-    spark.range(7, 8).write.parquet(f"{tmp_path}/orders/{day}", mode="overwrite")
+    spark.range(7, 8).selectExpr("id", "50").write.csv(f"{tmp_path}/orders/{day}", mode="overwrite")
     execute(program)
     sums = "SELECT day::text, sum(id) FROM daily_orders GROUP BY day ORDER BY day"
     assert ask(postgresql_url, sums) == [("2026-12-23", 3), (DAY, 7)]
@@ -72,7 +72,7 @@ def test_cron_may_repeat_its_command(spark, url, postgresql_url, tmp_path, monke
     execute(program, "__main__")
     execute(program, "__main__")
     printed = capsys.readouterr().out.replace(day, DAY).splitlines()
-    assert printed == PRINTED.splitlines()
+    assert printed == PRINTED.replace("…\n", "").splitlines()
     assert ask(postgresql_url, "SELECT id FROM orders ORDER BY id") == [(0,), (1,), (2,)]
 
 

@@ -15,7 +15,7 @@ from windowed.testing.services.daemon import fetch_jars
 pytestmark = pytest.mark.spark
 
 BLOCKS = re.findall(r"(?ms)^```python\n(.*?)^```$", (DOCS / "tasks/existing_jobs.md").read_text())
-ONCE, STREAM_BEFORE, STREAM_AFTER, BATCH_BEFORE, BATCH_AFTER, TRANSFORM, OWN_FUNCTION = BLOCKS
+ONCE, STREAM_BEFORE, STREAM_AFTER, TRANSFORM, OWN_FUNCTION, BATCH_BEFORE, BATCH_AFTER = BLOCKS[1:]
 
 
 def defined(block, name):

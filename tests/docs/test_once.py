@@ -1,25 +1,20 @@
-"""docs/tasks/once.md: its functions, and what they print."""
-
-import re
+"""docs/tasks/once.md: the functions after its opening."""
 
 import duckdb
 import pytest
 
-from tests.docs.blocks import DOCS, module_of
+from tests.docs.blocks import module_of
 from windowed.writers.rules import forget_appends
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-page = module_of("tasks/once.md")
+page = module_of("tasks/once.md", with_opening=False)
 
 
-def test_the_examples_for_a_database(spark, tmp_path, capsys):
+def test_the_examples_for_a_database(spark, tmp_path):
     url = f"duckdb:///{tmp_path}/shop.duckdb"
     for _ in range(2):
         forget_appends()
-        page.save_day(spark.range(2), "2026-12-24", url)
         page.save_customers(spark.range(1), url)
-    [printed] = re.findall(r"```text\n(.*)\n", (DOCS / "tasks/once.md").read_text())
-    assert printed in capsys.readouterr().err
     (tmp_path / "in").mkdir()
     (tmp_path / "in/a.csv").write_text("7\n")
     query = page.start(spark.readStream.csv(f"{tmp_path}/in", "id long"), url, tmp_path / "state")
@@ -28,7 +23,7 @@ def test_the_examples_for_a_database(spark, tmp_path, capsys):
     finally:
         query.stop()
     with duckdb.connect(tmp_path / "shop.duckdb") as database:
-        assert database.sql("FROM orders ORDER BY id").fetchall() == [(0,), (1,), (7,)]
+        assert database.sql("FROM orders ORDER BY id").fetchall() == [(7,)]
         assert database.sql("FROM customers").fetchall() == [(0,)]
 
 

@@ -1,17 +1,33 @@
-"""docs/tasks/testing_your_pipeline.md: its tests are tests."""
+"""docs/tasks/testing_your_pipeline.md and testing_batch_jobs.md: their tests are tests."""
 
 from __future__ import annotations
 
+import re
+import sys
+from types import ModuleType
+
 import pytest
 
-from tests.docs.blocks import module_of
+from tests.docs.blocks import DOCS, module_of
 
-_page = module_of("tasks/testing_your_pipeline.md")
+
+def _load_tests(document):
+    """Return the blocks after the opening, which import the job that the opening saves."""
+    saved = re.search(r"(?ms)^# Save as (\w+)\.py\n(.*?)^```$", (DOCS / document).read_text())
+    job = ModuleType(saved[1])
+    exec(saved[2], vars(job))
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setitem(sys.modules, job.__name__, job)
+        return module_of(document, with_opening=False)
+
+
+_page = _load_tests("tasks/testing_your_pipeline.md")
+_batch_page = _load_tests("tasks/testing_batch_jobs.md")
 
 test_words_of_all_windows_add_up = pytest.mark.spark(_page.test_words_of_all_windows_add_up)
 test_each_order = pytest.mark.slow(pytest.mark.spark(_page.test_each_order_is_stored_once))
 test_a_retry = pytest.mark.slow(
-    pytest.mark.spark(_page.test_a_retry_adds_nothing_and_the_next_day_does)
+    pytest.mark.spark(_batch_page.test_a_retry_adds_nothing_and_the_next_day_does)
 )
 test_a_second_run = _page.test_a_second_run_goes_on_where_the_first_one_died
 test_whatever_instruction = pytest.mark.soak(_page.test_whatever_instruction_the_driver_dies_at)
@@ -28,7 +44,8 @@ def test_the_crash_example_passes_without_a_crash():
 
 def test_no_test_of_the_page_is_left_out() -> None:
     """Each function of the page that is called a test is one here."""
-    written = {value for name, value in vars(_page).items() if name.startswith("test_")}
+    names = vars(_page) | vars(_batch_page)
+    written = {value for name, value in names.items() if name.startswith("test_")}
     assert written == {value for name, value in globals().items() if name.startswith("test_")} - {
         test_no_test_of_the_page_is_left_out,
         test_the_crash_example_passes_without_a_crash,

@@ -7,6 +7,7 @@ import pytest
 from lake_sink import upsert
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
 from lake_sink.sink import LakeSink
+from tests.docs.blocks import module_of
 from tests.lake_sink.through_spark.conftest import NamedTable
 from windowed import KitError, once
 from windowed.writers.rules import forget_appends
@@ -59,6 +60,18 @@ def test_a_table_is_saved_as_by_spark(lake):
     with dynamic_session(lake.spark):
         twins.write(LATER, "insertInto", overwrite=True)
     twins.write(OTHER, mode="overwrite", partitionBy="part", overwriteSchema=True)
+
+
+def test_the_manuals_functions_write_tables_by_name(delta):
+    page = module_of("tasks/save_as_table.md", with_opening=False)
+    for day in ("mon", "mon", "tue"):
+        forget_appends()
+        page.append_day(delta.frame(f"SELECT 1 AS id, '{day}' AS day"), day)
+    page.replace_days(delta.frame("SELECT 2 AS id, 'tue' AS day"))
+    assert delta.sql("SELECT * FROM orders ORDER BY id") == [(1, "mon"), (2, "tue")]
+    for name in ("ada", "bob"):
+        page.save_customers(delta.frame(f"SELECT 1 AS id, '{name}' AS name"))
+    assert delta.sql("SELECT * FROM customers") == [(1, "bob")]
 
 
 def test_the_options_of_a_delta_path(delta, tmp_path):

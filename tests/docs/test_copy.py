@@ -1,0 +1,34 @@
+"""docs/tasks/copy.md: the commands after its opening, in this process."""
+
+import re
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.connectors.table.gear import ask
+from tests.docs.blocks import DOCS
+from tests.docs.openings import opening_of
+from tests.windowed_copy.gear import SHOP, Terminal, put
+
+PAGE = (DOCS / "tasks/copy.md").read_text()
+
+
+@pytest.mark.slow
+def test_the_commands_work_one_after_another(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(sys, "path", [*sys.path])
+    put("landing/2026-12-24.csv", "id,customer\n1,ada\n")
+    put("landing/2026-12-25.csv", "id,customer\n1,bob\n")
+    terminal = Terminal(capsys)
+    terminal(f"landing/ {SHOP} --table orders")
+    later = PAGE.removeprefix(opening_of(PAGE))
+    for verb, line, file in re.findall(r"(?m)^windowed (\w+) (.+?)(?: > (\S+))?$", later):
+        printed = terminal(line, verb=verb)
+        if file:
+            Path(file).write_text(printed)
+    assert "nothing new" in terminal.said
+    assert ask(SHOP, "SELECT id, customer FROM latest_orders") == [(1, "bob")]
+    assert ask(SHOP, "SELECT * FROM order_ids") == [("1",), ("1",)]
+    copied = ask("duckdb:///reporting.duckdb", "SELECT * FROM current_orders ORDER BY customer")
+    assert copied == [(1, "ada"), (1, "bob")]
