@@ -48,81 +48,118 @@ plugins:
 
 nav:
   - Home: index.md
-  - Start:
+  - Getting started:
+      - Choosing once, a pipeline or copy: start/choosing.md
       - Tutorial: start/tutorial.md
-      - Recipes: tasks/recipes.md
-      - Changing one line of a job: tasks/once.md
-      - Streaming queries: tasks/existing_jobs.md
-      - Batch jobs: tasks/batch_jobs.md
-      - Moving from Kafka Connect: tasks/from_connect.md
-      - Why this kit exists: start/why.md
+      - How the kit works: start/concepts.md
       - Guarantees: start/guarantees.md
-  - Inputs:
-      - CSV, JSON and lines: connectors/file_input.md
-      - Parquet, ORC and Avro: connectors/binary_input.md
-      - JSON values: reference/json_values.md
-      - Kafka: connectors/kafka.md
-      - Avro in Kafka: connectors/kafka_avro.md
-      - Debezium: connectors/debezium.md
-      - SQL tables: connectors/table_input.md
-      - PostgreSQL's changes: connectors/change_input.md
-      - Lake tables: connectors/lake_input.md
-      - RabbitMQ: connectors/rabbitmq.md
-      - Your own input: tasks/adding_an_input.md
-  - Sinks:
-      - SQL databases: connectors/sql.md
-      - Files: connectors/file_sink.md
-      - Chaining two jobs: tasks/chains.md
-      - File formats: reference/file_formats.md
-      - Kafka: connectors/kafka_sink.md
-      - Delta Lake and Iceberg: connectors/lake.md
-      - Many tables in a lake: tasks/many_tables.md
-      - Row histories: tasks/history.md
-      - Your own sink: tasks/adding_a_sink.md
-      - Connectors in a package: tasks/connector_packages.md
-  - Databases:
-      - Connecting: connectors/connecting.md
-      - PostgreSQL: connectors/postgresql.md
-      - MySQL and MariaDB: connectors/mysql.md
-      - Other databases: connectors/other_databases.md
-      - Column types: reference/column_types.md
-      - Large windows: connectors/sql_loads.md
-  - Transforms:
-      - Testing: tasks/testing_your_pipeline.md
-      - Joining two inputs: tasks/two_inputs.md
-      - State: connectors/state.md
-      - Random values and services: tasks/recordings.md
-  - Operations:
-      - Commands: reference/commands.md
-      - Checking a job: operating/check.md
-      - Running: operating/running.md
-      - Notebooks: tasks/notebooks.md
-      - Running as a service: operating/service.md
-      - Deploying: operating/deploy.md
-      - Monitoring: operating/monitoring.md
-      - Memory: operating/memory.md
-      - Scaling: operating/scaling.md
-      - Recovery: operating/recovery.md
-      - What the kit deletes: operating/deleting.md
-      - Redoing windows: operating/redo.md
-      - Speed: reference/performance.md
-  - Storage:
-      - Buckets: operating/cloud.md
-      - HDFS: operating/hdfs.md
-      - The log in a database: operating/database_log.md
-      - A second copy of the log: operating/log_copy.md
-      - The log's format: reference/log_format.md
-  - API reference:
-      - Pipelines: reference/api/pipeline.md
-      - Existing jobs: reference/api/jobs.md
-      - Inputs: reference/api/inputs.md
-      - Sinks: reference/api/sinks.md
-      - Declarations: reference/api/declarations.md
-      - Log and storage: reference/api/storage.md
-      - Monitoring: reference/api/monitoring.md
-      - Testing: reference/api/testing.md
-  - Appendix:
-      - Error codes: reference/errors.md
-      - Glossary: reference/glossary.md
-      - Versions: reference/versions.md
-      - What was tested: reference/tested.md
+      - Compared with other tools: start/why.md
+  - Tasks:
+      - Existing Spark jobs:
+          - Changing one line: tasks/once.md
+          - Streaming queries: tasks/existing_jobs.md
+          - Batch jobs: tasks/batch_jobs.md
+          - saveAsTable: tasks/save_as_table.md
+          - Notebooks: tasks/notebooks.md
+      - Pipelines:
+          - Recipes: tasks/recipes.md
+          - Joining two inputs: tasks/two_inputs.md
+          - Top N: tasks/top_n.md
+          - Chaining two jobs: tasks/chains.md
+          - Row histories: tasks/history.md
+          - Random values and web services: tasks/recordings.md
+      - Copies:
+          - Copying without code: tasks/copy.md
+          - Many tables into a lake: tasks/many_tables.md
+          - Moving from Kafka Connect: tasks/from_connect.md
+      - Unit tests:
+          - Pipelines and streams: tasks/testing_your_pipeline.md
+          - Batch jobs: tasks/testing_batch_jobs.md
+      - Your own connectors:
+          - An input: tasks/adding_an_input.md
+          - A sink: tasks/adding_a_sink.md
+          - A package: tasks/connector_packages.md
+  - Connectors:
+      - Files:
+          - Reading CSV, JSON and lines: connectors/file_input.md
+          - Reading Parquet, ORC and Avro: connectors/binary_input.md
+          - Writing files: connectors/file_sink.md
+      - Kafka and queues:
+          - Reading topics: connectors/kafka.md
+          - Avro: connectors/kafka_avro.md
+          - Debezium: connectors/debezium.md
+          - Writing topics: connectors/kafka_sink.md
+          - RabbitMQ: connectors/rabbitmq.md
+      - SQL tables:
+          - Reading tables: connectors/table_input.md
+          - Mirroring PostgreSQL: connectors/change_input.md
+          - Writing tables: connectors/sql.md
+          - Large loads: connectors/sql_loads.md
+      - Database servers:
+          - Connecting: connectors/connecting.md
+          - PostgreSQL: connectors/postgresql.md
+          - MySQL and MariaDB: connectors/mysql.md
+          - Other databases: connectors/other_databases.md
+      - Delta Lake and Iceberg:
+          - Reading lake tables: connectors/lake_input.md
+          - Writing lake tables: connectors/lake.md
+      - State:
+          - Totals and seen ids: connectors/state.md
+  - Operating:
+      - Starting a job:
+          - Checking a job: operating/check.md
+          - Running: operating/running.md
+          - Running as a service: operating/service.md
+          - Deploying: operating/deploy.md
+      - Watching and sizing:
+          - Monitoring: operating/monitoring.md
+          - Memory: operating/memory.md
+          - Scaling: operating/scaling.md
+      - Repairing:
+          - Recovery: operating/recovery.md
+          - What the kit deletes: operating/deleting.md
+          - Computing past windows again: operating/redo.md
+      - Storage:
+          - Buckets: operating/cloud.md
+          - HDFS: operating/hdfs.md
+          - The log in a database: operating/database_log.md
+          - A second copy of the log: operating/log_copy.md
+  - Reference:
+      - Commands and terms:
+          - Commands: reference/commands.md
+          - Error codes: reference/errors.md
+          - Glossary: reference/glossary.md
+      - Types and formats:
+          - Column types: reference/column_types.md
+          - JSON values: reference/json_values.md
+          - File formats: reference/file_formats.md
+          - The log's format: reference/log_format.md
+      - This release:
+          - Versions: reference/versions.md
+          - Speed: reference/performance.md
+          - What is tested: reference/tested.md
+      - Python API:
+          - Pipelines: reference/api/pipeline.md
+          - Existing jobs: reference/api/jobs.md
+          - Inputs: reference/api/inputs.md
+          - Sinks: reference/api/sinks.md
+          - Declarations: reference/api/declarations.md
+          - Log and storage: reference/api/storage.md
+          - Monitoring: reference/api/monitoring.md
+          - Testing: reference/api/testing.md
+      - Designs, for contributors:
+          - Finding code: reference/design/finding_code.md
+          - Recovery: reference/design/recovery.md
+          - Recordings: reference/design/recordings.md
+          - State: reference/design/state.md
+          - Existing jobs: reference/design/existing_jobs.md
+          - Reading: reference/design/reading.md
+          - Keyed topics: reference/design/keyed_topics.md
+          - Mirrors: reference/design/mirrors.md
+          - Lake inputs: reference/design/lake_inputs.md
+          - Many tables: reference/design/many_tables.md
+          - Types: reference/design/types.md
+          - Deleting: reference/design/deleting.md
+          - Redos: reference/design/redos.md
+          - Large windows: reference/design/large_windows.md
+          - Waiting: reference/design/waiting.md

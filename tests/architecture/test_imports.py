@@ -34,7 +34,7 @@ CLASSIC_ONLY = (
     "rdd",
     "SparkContext",
 )
-# These need what PySpark has no public call for, and have a fallback for sessions without a JVM.
+# These need what PySpark has no public call for, and fall back or refuse without a JVM.
 WITH_FALLBACK = (
     Path("connectors/local_copy.py"),
     Path("lake_sink/iceberg/spark.py"),
