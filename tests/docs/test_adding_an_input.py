@@ -1,4 +1,4 @@
-"""docs/tasks/adding_an_input.md: its input passes the contract that the page tells authors to use."""
+"""adding_an_input.md: its input passes the contract that the page tells authors to use."""
 
 from __future__ import annotations
 

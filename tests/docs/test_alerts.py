@@ -1,4 +1,4 @@
-"""The alerts of docs/operating/monitoring.md, evaluated by Prometheus on the metrics of running jobs."""
+"""The alerts of monitoring.md, evaluated by Prometheus on the metrics of running jobs."""
 
 import json
 import re

@@ -1,4 +1,4 @@
-"""docs/tasks/connector_packages.md: pip installs the sample package, and `copy` uses its connectors."""
+"""connector_packages.md: pip installs the sample package, and `copy` uses its connectors."""
 
 import os
 import re

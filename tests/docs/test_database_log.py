@@ -1,4 +1,4 @@
-"""Pipelines and commands whose log is in a database, and the examples of docs/operating/database_log.md."""
+"""Pipelines and commands whose log is in a database, and the examples of database_log.md."""
 
 import os
 import re

@@ -1,4 +1,4 @@
-"""docs/operating/recovery.md explains every refusal, and advises commands that the refusal offers."""
+"""recovery.md explains every refusal, and advises commands that the refusal offers."""
 
 import re
 
