@@ -10,9 +10,8 @@ from tests.docs.blocks import DOCS
 
 def test_the_cells_load_each_line_once_and_skip_the_rest(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    (tmp_path / "in").mkdir()
     text = (DOCS / "tasks/notebooks.md").read_text()
-    start, stop, skip = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
+    start, _deliver, stop, skip = re.findall(r"```python\n(.*?)```", text, re.DOTALL)
     variables = {}
     try:
         for word in ("one", "two"):

@@ -1,12 +1,10 @@
 """Each job of docs/tasks/recipes.md runs as it stands, and does what its text says."""
 
-import os
 import runpy
 from contextlib import closing
 from datetime import date
 from pathlib import Path
 
-import duckdb
 import pyarrow
 import pytest
 from pyarrow import parquet
@@ -18,7 +16,8 @@ from tests.docs.blocks import DOCS
 from tests.docs.terminal import follow, shell
 
 pytestmark = pytest.mark.slow
-RECIPES = (DOCS / "tasks/recipes.md").read_text().split("\n## ")[1:]
+# test_openings.py runs the first recipe.
+RECIPES = (DOCS / "tasks/recipes.md").read_text().split("\n## ")[2:]
 
 
 def run(name):
@@ -54,16 +53,6 @@ def test_the_newest_version_of_an_order_wins(kafka, database, monkeypatch):
         run("orders.py")
     assert ask(database, "SELECT * FROM orders") == [(1, "paid", 2)]
     assert ask(database, "SELECT count(*) FROM orders_rejects") == [(1,)]
-
-
-def test_finished_files_become_parquet_and_are_moved():
-    deliver("landing/a.csv", "id,day,amount\n1,2026-03-01,1.50\n2,2026-03-02,2.00\n")
-    deliver("landing/b.tmp", "id,day,amount\n3,2026-03-01,9.00\n")
-    run("sales.py")
-    with duckdb.connect() as reader:
-        rows = reader.sql("SELECT id, day, amount FROM 'sales/day=*/*.parquet' ORDER BY id")
-        assert rows.fetchall() == [(1, date(2026, 3, 1), 1.5), (2, date(2026, 3, 2), 2)]
-    assert (os.listdir("landing"), os.listdir("done")) == (["b.tmp"], ["a.csv"])
 
 
 def test_the_delta_table_follows_an_update(database):

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
 
 from file_sink import FileState
-from tests.docs.blocks import module_of
+from tests.docs.blocks import DOCS, module_of
 from windowed import Pipeline
 from windowed.testing import ListSink, ManualClock, RowsInput
 from windowlog import WindowLog
@@ -19,9 +20,8 @@ if TYPE_CHECKING:
 
 def test_the_examples_are_made() -> None:
     """And touch nothing."""
-    page = module_of("connectors/state.md")
-    assert isinstance(page.pipeline, Pipeline)
-    assert isinstance(page.pipeline.state, FileState)
+    page = module_of("connectors/state.md", with_opening=False)
+    assert isinstance(page.recent, FileState)
     assert page.on_hdfs.folders() == ("webhdfs://namenode:9870/state/new_users",)
 
 
@@ -32,7 +32,12 @@ def test_a_user_is_new_again_after_an_hour(
 ) -> None:
     """The first example's transform, with the state of the second."""
     monkeypatch.chdir(tmp_path)
-    page, sink, clock = module_of("connectors/state.md"), ListSink(), ManualClock()
+    page = module_of("connectors/state.md", with_opening=False)
+    text = (DOCS / "connectors/state.md").read_text()
+    [transform] = re.findall(r"(?s)def new_users.*?\n\n", text)
+    exec(transform, vars(page))
+    sink = ListSink()
+    clock = ManualClock()
     source = RowsInput([], schema="value string")
     pipeline = Pipeline(
         "users",
