@@ -19,7 +19,7 @@ from tests.spark_versions import ROOT, install, run_tests
 
 VARIABLE = "WINDOWED_TESTS_CONNECT_CLIENT"
 TESTS = ("tests/cluster/test_connect.py", "tests/cluster/test_serverless.py")
-EXTRAS = "postgresql,kafka,testing"
+EXTRAS = "postgresql,kafka,delta,testing"
 
 # Runs in the client's process.
 _PREPARE = """

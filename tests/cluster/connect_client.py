@@ -8,7 +8,7 @@ from pyspark.errors import PySparkException, StreamingQueryException
 from pyspark.sql import SparkSession
 
 import windowed.errors
-from connectors import FileInput, KafkaInput
+from connectors import DeltaInput, FileInput, KafkaInput
 from file_sink import FileSink
 from jdbc_sink import JdbcSink
 from samples.passthrough import driver
@@ -53,6 +53,24 @@ def pipeline(remote, home, url):
         log=url,
     )
     return copy.run(_session(remote)).records
+
+
+def lake_changes(remote, home, url, reader):
+    """Mirror the Delta table `orders`. Return the ids of the changes that the transform gets."""
+    ids = []
+
+    def note_ids(orders):
+        ids.extend(row.id for row in orders.where("id IS NOT NULL").collect())
+        return orders
+
+    windowed.Pipeline(
+        reader,
+        inputs={"orders": DeltaInput(home / "orders", key="id", reader=reader)},
+        transform=note_ids,
+        sinks={"mirror": JdbcSink(url, table=f"by_{reader}", mode="apply_changes")},
+        log=url,
+    ).run(_session(remote))
+    return sorted(ids)
 
 
 def topic(remote, home, url, servers, topic_name):

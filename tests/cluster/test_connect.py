@@ -72,6 +72,21 @@ def test_the_driver_and_tasks_flatten_a_topic_alike(run, kafka):
     assert found == [(rows, [False, True, True], [0])] * 2
 
 
+@pytest.mark.soak
+@pytest.mark.parametrize("reader", ["driver", "executors"])
+def test_a_mirror_gets_the_changes_of_a_delta_table(run, tmp_path, postgresql_url, reader):
+    from tests.connectors.lake.sources import Delta
+
+    source = Delta(tmp_path).create()
+    source.append([1, 2, 3])
+    assert run("lake_changes", reader=reader) == [1, 2, 3]
+    source.merge([2, 4], "b")
+    source.delete([3])
+    assert run("lake_changes", reader=reader) == [2, 3, 4]
+    mirrored = ask(postgresql_url, f"SELECT id, v FROM by_{reader} ORDER BY id")
+    assert mirrored == source.rows() == [(1, "a"), (2, "b"), (4, "b")]
+
+
 def test_the_passthrough_sample_copies_every_byte(run, tmp_path):
     world.write_lines(tmp_path / "in" / "a.txt", 200)
     assert run("passthrough") == 0
