@@ -46,7 +46,8 @@ def reset(
 def _check(opened: Opened, name: str, to: str, words: list[str]) -> None:
     check_input_exists(opened, name, words)
     check_input_may_move(opened, words)
-    if not opened.facts.has_windows:
+    # After `adopt --log`, the input has a position although the new log has no window.
+    if not opened.facts.has_windows and name not in opened.facts.positions():
         adopt = command_line(opened.parts, "adopt", name, "--from", to)
         remedy = f"To choose where the first run starts, run `{adopt}`."
         raise refuse(words, "the log has no window yet", remedy)
