@@ -29,6 +29,7 @@ from windowed_copy.request import parse_request, reads_several_topics
 from windowed_copy.stops.advisor import Advisor
 from windowed_copy.stops.shell import Shell
 from windowed_copy.stops.words import FlagWords
+from windowed_copy.take_over import list_deletions
 from windowlog.caller import calling
 from windowlog.declarations import CommandLine, WritesManyTables
 from windowlog.declarations.names import EACH_TOPIC
@@ -106,7 +107,7 @@ Log = Annotated[str, _declare_option("PLACE", "The log's folder or URL. Default:
 Name = Annotated[str, _declare_option("NAME", "Names a second copy into one target.", "--name")]
 Print = Annotated[bool, _declare_switch("--print", "Print the job's file, and copy nothing.")]
 TakeOver = Annotated[
-    Repeated, _declare_option("NAME", "Let it delete others' rows in this target. Repeatable.")
+    Repeated, _declare_option("NAME", "Show what taking this target over deletes. Repeatable.")
 ]
 IfDeleted = Annotated[
     str, _declare_option("reload|ignore", "What to do if another job has deleted its rows.")
@@ -236,22 +237,17 @@ def _copy_with_fallback(line: CommandLine, advisor: Advisor, listeners: list[Lis
 
 
 def _run_command(line: CommandLine, advisor: Advisor, listeners: list[Listener]) -> None:
-    """Print the job, show what a start-over would delete, or save the job and run it."""
+    """Print the job, show what --apply would delete, or save the job and run it."""
+    if (line.start_over or line.take_over) and not (line.apply or line.print):
+        _show_dry_run(line, advisor)
+        return
     may_wait = line.keeps_running and not (line.print or line.start_over)
     job = await_job(line) if may_wait else build_job(line)
     if job is None:
         return
-    pipeline = job.load_pipeline()
-    if line.replace and not all(source.is_full for source in pipeline.parts.inputs.values()):
-        tell(
-            "Warning: this source may spread its rows over several windows, and with --replace the"
-            " target keeps only the last window's rows. Leave --replace out to keep them all."
-        )
+    pipeline = _load_pipeline(job, line)
     if line.print:
         _print_job(job)
-        return
-    if line.start_over and not line.apply:
-        _start_over(pipeline, line, advisor)
         return
     # A port that is taken must stop the command before it deletes anything.
     with serving_status(pipeline, line.http) as servers:
@@ -259,6 +255,17 @@ def _run_command(line: CommandLine, advisor: Advisor, listeners: list[Listener])
             _start_over(pipeline, line, advisor)
         notices = _save_job(job, advisor) + _list_flag_notices(line)
         _run_job(pipeline, line, notices, [*listeners, *servers])
+
+
+def _load_pipeline(job: JobFile, line: CommandLine) -> Pipeline:
+    """Return the job's pipeline, and warn if --replace does not suit its source."""
+    pipeline = job.load_pipeline()
+    if line.replace and not all(source.is_full for source in pipeline.parts.inputs.values()):
+        tell(
+            "Warning: this source may spread its rows over several windows, and with --replace the"
+            " target keeps only the last window's rows. Leave --replace out to keep them all."
+        )
+    return pipeline
 
 
 def _run_job(
@@ -287,17 +294,33 @@ def _print_job(job: JobFile) -> None:
         tell(f"  export {variable}={shlex.quote(masked_value)}")
 
 
-def _start_over(pipeline: Pipeline, line: CommandLine, advisor: Advisor) -> None:
-    """Start over if the line has --apply, which deletes rows. In any case, print the steps."""
-    steps = pipeline.start_over(apply=line.apply, allow_empty=line.allow_empty)
-    step_list = "".join(f"\n  * {step}" for step in steps)
-    if line.apply:
-        typer.echo(f"Starting over:{step_list}")
-        advisor.line = remove_start_over(line)
+def _show_dry_run(line: CommandLine, advisor: Advisor) -> None:
+    """Print what the line would delete with --apply. The job is neither saved nor run."""
+    confirmed = line.with_flags(apply=True)
+    pipeline = _load_pipeline(build_job(confirmed), line)
+    if line.start_over:
+        steps = pipeline.start_over(apply=False, allow_empty=line.allow_empty)
+        offer = advisor.format_offer("do that and copy everything again", confirmed)
     else:
-        confirmed = line.with_flags(apply=True)
-        typer.echo(f"Nothing was changed. With --apply:{step_list}")
-        typer.echo(advisor.format_offer("do that and copy everything again", confirmed))
+        steps = list_deletions(line, pipeline)
+        offer = advisor.format_offer("do that and copy", confirmed)
+    text = f"Nothing was changed. With --apply:{_format_steps(steps)}\n{offer}"
+    if line.take_over:
+        # If the flag was left in a crontab, the scheduler must notice that nothing is copied.
+        tell(text)
+        raise typer.Exit(1)
+    typer.echo(text)
+
+
+def _start_over(pipeline: Pipeline, line: CommandLine, advisor: Advisor) -> None:
+    """Start over, which deletes rows, and print the steps."""
+    steps = pipeline.start_over(apply=True, allow_empty=line.allow_empty)
+    typer.echo(f"Starting over:{_format_steps(steps)}")
+    advisor.line = remove_start_over(line).with_flags(take_over=())
+
+
+def _format_steps(steps: list[str]) -> str:
+    return "".join(f"\n  * {step}" for step in steps)
 
 
 def _save_job(job: JobFile, advisor: Advisor) -> list[str]:

@@ -31,6 +31,17 @@ def add_take_over(line: CommandLine, targets: Sequence[str]) -> CommandLine:
     return line.with_flags(take_over=tuple(distinct_targets))
 
 
+def remove_consent(typed: CommandLine, offered: CommandLine) -> CommandLine:
+    """Return an offer without the typed --apply, which has confirmed another command.
+
+    The typed --take-over goes too, since alone it would turn a command that copies into a dry run.
+    """
+    if not typed.apply:
+        return offered
+    is_dry_run = offered.start_over or offered.take_over != typed.take_over
+    return offered.with_flags(apply=False, take_over=offered.take_over if is_dry_run else ())
+
+
 def rename_option(line: CommandLine, old_name: str, new_name: str) -> CommandLine:
     """Return the line with another name for a -s or -t option."""
     for field in OPTION_FIELDS:

@@ -140,8 +140,7 @@ def _build_protection(request: CopyRequest) -> Call:
         matched_tables = [
             target for source, target in pairs if strip_default_schema(source) not in typed_names
         ]
-    # --take-over counts only with --apply, or in a start-over, which is a dry run without it.
-    take_over = list(line.take_over) if line.apply or line.start_over else []
+    take_over = list(line.take_over) if line.apply else []
     options = drop_empty(matched=matched_tables, take_over=take_over, if_deleted=line.if_deleted)
     return Call("windowed.Protection", options=options)
 

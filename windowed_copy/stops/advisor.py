@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import shlex
 from dataclasses import dataclass
-from typing import Any
 
 from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
+from windowed_copy.corrections import remove_consent
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
 from windowed_copy.stops.losses import allows_more_deletes, drops_protection, vet_overwrite
@@ -60,8 +60,6 @@ class Advisor:
 
     def explain_stop(self, error: Exception) -> str:
         """Return the whole message for an error."""
-        if isinstance(error, WouldDelete) and (preview := self._preview_take_over(error)):
-            return preview
         safe_offers, losing_offers = self._sort_offers(error)
         has_offers = bool(safe_offers or losing_offers)
         suggestions = self._choose_suggestions(error, safe_offers, losing_offers)
@@ -90,7 +88,7 @@ class Advisor:
             for purpose, line in [*safe_offers, *losing_offers]
         ]
         repairs = self._suggest_repairs(error)
-        same_line = self.line.with_flags(apply=False)
+        same_line = remove_consent(self.line, self.line)
         if not suggestions:
             run_again = self._suggest_copy("Then run the copy again", same_line)
             return [*repairs[: _COMMANDS_MAX - 1], run_again]
@@ -100,15 +98,6 @@ class Advisor:
             purpose = f"To lose nothing, {step} and run again"
             suggestions.insert(0, self._suggest_copy(purpose, same_line))
         return [*suggestions, *repairs][:_COMMANDS_MAX]
-
-    def _preview_take_over(self, error: WouldDelete) -> str | None:
-        """Return what --apply would delete, if the user has named all of it in --take-over."""
-        values: Any = error.values
-        if self.line.apply or not set(values["names"]) <= set(self.line.take_over):
-            return None
-        deletions = "".join(f"\n  * delete {finding}" for finding in values["all_findings"])
-        offer = self.format_offer("do that and copy", self.line.with_flags(apply=True))
-        return f"Nothing was deleted. With --apply:{deletions}\n{offer}"
 
     def _sort_offers(self, error: Exception) -> tuple[list[Offer], list[Offer]]:
         """Return the error's offers that lose no data, and those that say what they lose.
@@ -120,8 +109,7 @@ class Advisor:
         losing_offers: list[Offer] = []
         seen_lines = {typed}
         for purpose, offered in list_offers(typed, error, self.saved_job):
-            # An --apply that was typed has confirmed another command than this one.
-            line = offered.with_flags(apply=False) if typed.apply else offered
+            line = remove_consent(typed, offered)
             if line in seen_lines or drops_protection(typed, line):
                 continue
             seen_lines.add(line)

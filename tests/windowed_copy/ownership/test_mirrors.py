@@ -72,3 +72,17 @@ def test_a_mirror_that_is_given_up_can_drop_its_slot(copy, source):
     copy(f"{re.search('`windowed detach (.+)`', copy.said)[1]} --apply", verb="detach")
     assert ask(source, slots) == [(0,)]
     assert STORE.rows() == THEIRS
+
+
+@pytest.mark.parametrize("tables", TABLES)
+def test_a_take_over_without_apply_starts_no_mirror(copy, source, tables):
+    deliver("north/a.csv", THEIRS)
+    copy(f"north/ {STORE.target()} --key id --name north")
+    line = f"{source} {STORE.target(tables)} --changes --take-over sales"
+    assert "sales" in copy(line, 1).splitlines()[1]
+    slots = "SELECT 1 FROM pg_replication_slots WHERE database = current_database()"
+    assert (STORE.rows(), ask(source, slots)) == (THEIRS, [])
+    copy.paste()
+    ask(source, "TRUNCATE sales")
+    assert f"delete up to {len(OURS)} rows of table sales" in copy(line, 1)
+    assert STORE.rows() == OURS
