@@ -8,6 +8,7 @@ from __future__ import annotations
 import io
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import ExitStack
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any
@@ -123,7 +124,12 @@ class Manifests:
         # Avro repeats the header's marker after each block. pyiceberg would ignore a missing end.
         marker = content[-16:]
         source: Any = SimpleNamespace(open=lambda: io.BytesIO(content))
-        with AvroFile[Any](source, schema, classes) as reader:
+        with ExitStack() as stack:
+            try:
+                reader = stack.enter_context(AvroFile[Any](source, schema, classes))
+            except TypeError:
+                # BigQuery has exported manifests in which the entries of a map may be null.
+                raise UnreadableError(f"pyiceberg cannot read the Avro schema of {path}") from None
             if reader.header.sync != marker:
                 raise UnreadableError(f"{path} is cut off")
             yield from reader

@@ -3,6 +3,7 @@
 from collections import Counter
 from pathlib import Path
 
+import fastavro
 import pyarrow
 import pytest
 
@@ -106,6 +107,20 @@ def test_a_time_finds_its_version_unless_that_has_expired(lake, table, versions)
     table.head()
     with pytest.raises(VersionGone, match="expired"):
         table.version_before(first.committed_at_us)
+
+
+def test_a_manifest_with_nullable_map_entries_is_refused_by_its_path(lake, table, versions):
+    table.open("orders")
+    with lake.table() as stored:
+        path = Path(stored.snapshot_by_id(versions[0].number).manifest_list)
+    pair = [{"name": "key", "type": "int"}, {"name": "value", "type": "long"}]
+    entry = {"type": "record", "name": "pair", "fields": pair}
+    counts = {"type": "array", "logicalType": "map", "items": ["null", entry]}
+    fields = [{"name": "counts", "type": counts, "field-id": 109}]
+    with path.open("wb") as file:
+        fastavro.writer(file, {"type": "record", "name": "manifest", "fields": fields}, [])
+    with pytest.raises(LakeUnreadable, match=rf"Avro schema of .*{path.name}.*Spark's own reader"):
+        table.files(versions[0])
 
 
 def test_a_lost_manifest_list_is_damage_unless_its_snapshot_has_expired(lake, table, versions):
