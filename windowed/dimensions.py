@@ -40,7 +40,7 @@ from windowlog.contracts import (
 )
 from windowlog.contracts.asking import knows_columns
 from windowlog.contracts.base import required_methods
-from windowlog.errors import BadArgument, KitError, RecordingLost, SourceChanged
+from windowlog.errors import BadArgument, KitError, RecordingLost, SourceChanged, pipeline_command
 from windowlog.log import WindowLog
 from windowlog.spark.batches import collected
 from windowlog.spark.frames import as_frame
@@ -61,6 +61,8 @@ _ROWS = "rows"
 # A file that has just arrived settles within seconds. A check or a preview waits no longer.
 _WAIT_S = 15.0
 _POLL_S = 0.5
+# The code of the SQL sink's BadValue, which the engine cannot import.
+_BAD_VALUE = "JS4"
 # These abilities describe the source, and do not depend on plans.
 _PASSED_ON = (ReadsFiles, ReadsTables, UsesExecutors)
 
@@ -85,6 +87,26 @@ def with_dimensions(inputs: Mapping[str, Input], log: WindowLog) -> dict[str, In
 def dimensions_of(inputs: Mapping[str, Input]) -> dict[str, Dimension]:
     """Return those of a pipeline's inputs that are dimensions."""
     return {name: source for name, source in inputs.items() if isinstance(source, Dimension)}
+
+
+def offer_current_rows(error: KitError, inputs: Mapping[str, Input], window: Window) -> None:
+    """If a sink has refused a value, raise its error with a choice for each recorded dimension."""
+    if error.code != _BAD_VALUE:
+        return
+    choices = [
+        (
+            (
+                f"A replay uses the rows that dimension {name} had at the first attempt. If they"
+                " are the cause, correct the dimension, and let the window use its current rows"
+            ),
+            pipeline_command("skip", str(window.id), name, "--part", _ROWS, "--reason", "outdated"),
+        )
+        for name, source in dimensions_of(inputs).items()
+        if name in window.plans and not source.may_lack_records(window.plans[name], window.skips)
+    ]
+    if choices:
+        advised = type(error)(choices=[*error.choices, *choices], **error.values)
+        raise advised.fixed_by(*error.fixes) from error.__cause__
 
 
 def check_still_dimension(name: str, source: Input, position: Json) -> None:

@@ -89,8 +89,9 @@ def test_unread_changes_of_each_kind_of_table_excuse_only_their_own_rows(shop, d
     ask(shop.source, "DELETE FROM visits WHERE ctid = (SELECT min(ctid) FROM visits)")
     ask(shop.source, "UPDATE visits SET seconds = 5 WHERE page = 'cart'")
     told = shop.compare()
-    assert told["sales"].endswith("Not compared: 3 rows with changes under way.")
-    assert told["visits"].endswith("Not compared: 3 rows with changes under way.")
+    ending = "Not compared: 3 rows with changes under way. Run the job, and then compare again."
+    assert told["sales"].endswith(ending)
+    assert told["visits"].endswith(ending)
     ask(shop.target, "DELETE FROM visits WHERE page = 'help'")
     ask(shop.source, "TRUNCATE tuesday")
     told = shop.compare(1)

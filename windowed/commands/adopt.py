@@ -41,11 +41,12 @@ from windowed.recovery.refusals import (
 )
 from windowlog.contracts import ReadsFiles, SinkContext, has_ability
 from windowlog.contracts.asking import first_free_window
-from windowlog.errors import RecordNotFound
+from windowlog.errors import BadArgument, RecordNotFound
 from windowlog.wiring import Held
 
 if TYPE_CHECKING:
     from windowed.recovery.facts import SinkFacts
+    from windowlog.values import Seek
     from windowlog.window import Window
     from windowlog.wiring import InputIdentity
 
@@ -290,7 +291,7 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
     recorded = opened.facts.recorded_inputs().get(name)
     if recorded == identity:
         if where != "same":
-            seek_position(opened, name, where)  # Still reject an invalid position.
+            _seek_input(opened, name, where, words)  # Still reject an invalid position.
         return Proposal([f"input {name} already matches the log; use `reset` to move it"], None)
     check_input_may_move(opened, words)
     window_id = opened.facts.log.newest + 1
@@ -309,11 +310,26 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
         return Proposal(lines, lambda: record_move(opened, name, identity, end, None))
     if recorded is not None:
         _check_held(opened, name, words)
-    seek = seek_position(opened, name, where)
+    seek = _seek_input(opened, name, where, words)
     reason = f"adopt --from {where}"
     return Proposal(
         [now, *cost_text(name, seek)], lambda: record_move(opened, name, identity, seek.end, reason)
     )
+
+
+def _seek_input(opened: Opened, name: str, where: str, words: list[str]) -> Seek:
+    """Resolve --from for an input. If it rejects a word that is meant for sinks, name the sinks."""
+    try:
+        return seek_position(opened, name, where)
+    except BadArgument as error:
+        if where not in ("now", "oldest") or error.values["argument"] != "to":
+            raise
+        remedy = (
+            f"Name one of the sinks instead: {', '.join(opened.parts.sinks)}. For an input, --from"
+            " takes same, beginning, end or a position."
+        )
+        reason = f"{name} is an input, and --from {where} is for sinks"
+        raise refuse(words, reason, remedy) from None
 
 
 def _recognised(opened: Opened, name: str, identity: InputIdentity, words: list[str]) -> list[str]:

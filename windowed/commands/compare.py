@@ -177,6 +177,7 @@ def _verdict(found: Comparison) -> str:
         text = f"differs from {source} in {count_text(found.different, 'row')}"
     if found.under_way:
         text += f". Not compared: {count_text(found.under_way, 'row')} with changes under way"
+        text += ". Run the job, and then compare again"
     return f"{text}."
 
 

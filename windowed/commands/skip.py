@@ -17,6 +17,7 @@ from windowed.commands._common import (
     plan_to_replay,
     refuse,
 )
+from windowed.dimensions import dimensions_of
 from windowed.progress import count_text
 from windowlog.contracts import SkipsPieces, with_ability
 from windowlog.values import Skip
@@ -61,9 +62,8 @@ def _proposal(
         if part_id in present:
             lines.append(f"part {part_id} of window {window_id} is already skipped")
         else:
-            without = f"window {window_id} is read without part {part_id} of input {name}"
-            lines.append(f"{without}: {amount}")
             wanted.append(Skip(window_id, name, part_id, amount, reason))
+            lines.append(_describe_skip(opened, wanted[-1]))
     if not reason.strip():
         raise refuse(
             words,
@@ -79,6 +79,16 @@ def _proposal(
         if sink.held is not None and sink.held.window_id >= window_id
     ]
     return Proposal(lines, lambda: _store_skips(opened, wanted))
+
+
+def _describe_skip(opened: Opened, skipped: Skip) -> str:
+    window, name = f"window {skipped.window_id}", skipped.input
+    if name in dimensions_of(opened.parts.inputs):
+        return (
+            f"{window} gets the current rows of dimension {name} instead of the recorded rows;"
+            " no rows of other inputs are skipped"
+        )
+    return f"{window} is read without part {skipped.part} of input {name}: {skipped.amount}"
 
 
 def amount_named(opened: Opened, plan: Plan, name: str, part_id: str) -> str | None:

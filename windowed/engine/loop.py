@@ -36,7 +36,7 @@ from typing import TYPE_CHECKING
 from windowed.accounts import Account, given, known
 from windowed.components import close, close_quietly, error_name
 from windowed.copying import is_full_load
-from windowed.dimensions import Dimension, dimension_pieces, dimensions_of
+from windowed.dimensions import Dimension, dimension_pieces, dimensions_of, offer_current_rows
 from windowed.engine import lifecycle, moves, owners, starting_over
 from windowed.engine.column_names import check_column_names
 from windowed.engine.decisions import TwoPhases
@@ -675,6 +675,10 @@ class Loop:
                 cause = f"{error_name(error)} in sink {error.values.get('sink')}"
                 self._log(logging.WARNING, message, window.id, cause, attempt, attempts, when)
                 self.clock.wait(pause_s, self.stop)
+            except KitError as error:
+                if any(self._held.values()):  # Otherwise the next run begins afresh.
+                    offer_current_rows(error, self.parts.inputs, window)
+                raise
             finally:
                 if self.keeper is not None:
                     self.keeper.uncache()

@@ -62,6 +62,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
+_OTHER_REPAIRS = "For other repairs, see docs/operating/redo.md#repairing-without-a-redo."
+
 
 @dataclass(frozen=True, slots=True)
 class Change:
@@ -92,7 +94,8 @@ def check_supported(parts: Parts, wanted: range) -> None:
     """Refuse a pipeline that can never redo a window. Opens nothing."""
     if parts.store is not None:
         reason = "it has a state, so each window depends on all earlier ones"
-        raise _refused(parts, wanted, reason, "Run a new pipeline into new targets instead.")
+        remedy = f"Run a new pipeline into new targets instead. {_OTHER_REPAIRS}"
+        raise _refused(parts, wanted, reason, remedy)
     reasons = [
         f"sink {name} cannot replace a past window, because {why}"
         for name, sink in parts.sinks.items()
@@ -102,6 +105,7 @@ def check_supported(parts: Parts, wanted: range) -> None:
         remedy = (
             "A redo needs JdbcSink with replace_window(), or a local FileSink with"
             " layout='windows'. Elsewhere it could repeat rows or revert newer ones."
+            f" {_OTHER_REPAIRS}"
         )
         raise _refused(parts, wanted, "; ".join(reasons), remedy)
 
@@ -186,7 +190,7 @@ class Redoer:
             if window_id not in carried and window_id < facts.log.oldest:
                 remedy = (
                     f"The oldest plan is that of window {facts.log.oldest}. Pipeline(keep=…) keeps"
-                    f" more plans from now on; it is {self._parts.keep}."
+                    f" more plans from now on; it is {self._parts.keep}. {_OTHER_REPAIRS}"
                 )
                 raise self._refused(f"the log has no plan of window {window_id}", remedy)
             yield carried.get(window_id) or self._parts.log.read(window_id)

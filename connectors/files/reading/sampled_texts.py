@@ -180,10 +180,12 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
         if usual.true_count >= usual.false_count > 0:
             place = _first(columns, _NUMBER_OR_DATE, matching=False)
             word = texts.filter(pyarrow.compute.invert(usual))[0].as_py()[:_CHARACTERS_SHOWN]
+            declaration = _passing(f"types.{field.name}", _suggest_type(texts.filter(usual)))
             return field, (
                 f"{subject} of {place}, although {usual.true_count} of its {len(texts)} values look"
                 " like numbers or dates; if that stands for a missing value, pass"
-                f" {_passing('options.nullValue', word)}"
+                f" {_passing('options.nullValue', word)}; if it is a mistake, declare the"
+                f" column's type, as in {declaration}"
             )
         if len(texts) and not matches(texts, _DATE).false_count:
             return field, (
@@ -192,6 +194,15 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
                 f" {_passing('options.dateFormat', _date_pattern(texts))}"
             )
     return field, ""
+
+
+def _suggest_type(texts: pyarrow.Array) -> str:
+    """Name a likely type for texts that match _NUMBER_OR_DATE, as an example in a note."""
+    if any_matches(texts, ".*:.*"):
+        return "timestamp"
+    if any_matches(texts, _DATE):
+        return "date"
+    return "decimal(38,9)" if any_matches(texts, ".*[.,].*") else "bigint"
 
 
 def _date_pattern(dates: pyarrow.Array) -> str:

@@ -205,7 +205,7 @@ def test_what_is_adopted_already_is_nothing_to_do(
         (["rows", "--renamed-from", "other"], "the pipeline has no sink rows"),
         (["rows", "--gone"], "input rows is still in the pipeline"),
         (["extra", "--from", "same"], "is new and has no position to keep"),
-        (["extra", "--from", "now"], "to='now' cannot be used"),
+        (["extra", "--from", "now"], "extra is an input, and --from now is for sinks"),
     ],
 )
 def test_invalid_arguments_are_refused(

@@ -13,6 +13,7 @@ from tests.connectors.table.test_types import POSTGRESQL
 from windowed.testing import ListSink
 
 EQUAL = "Table orders of sink copy equals its source"
+UNDER_WAY = "with changes under way. Run the job, and then compare again."
 ALIKE = "Table orders of sink copy shows no difference from its source"
 KINDS = [
     *(each[:2] for each in POSTGRESQL if "Infinity" not in each[1] and "-3" not in each[0]),
@@ -107,11 +108,11 @@ def test_unread_changes_excuse_only_their_own_rows(mirror, tell):
     mirror.run()
     mirror.change("UPDATE orders SET id = 9 WHERE id = 1", "DELETE FROM orders WHERE id = 2")
     mirror.change("UPDATE orders SET state = 'paid' WHERE id = 3")
-    assert tell("compare") == f"{ALIKE} (4 rows). Not compared: 4 rows with changes under way."
+    assert tell("compare") == f"{ALIKE} (4 rows). Not compared: 4 rows {UNDER_WAY}"
     ask(mirror.target, "DELETE FROM orders WHERE id = 5")
     assert "in 1 row. Not compared: 4 rows" in tell("compare", status=1)
     mirror.change("TRUNCATE orders")
-    assert tell("compare") == f"{ALIKE} (0 rows). Not compared: 4 rows with changes under way."
+    assert tell("compare") == f"{ALIKE} (0 rows). Not compared: 4 rows {UNDER_WAY}"
     assert mirror.check() == []
 
 
@@ -125,7 +126,7 @@ def test_a_job_may_move_the_slot_between_the_readings(mirror, tell, monkeypatch)
     mirror.run()
     next_rows = Copier.next_rows
     monkeypatch.setattr(Copier, "next_rows", after_a_window)
-    assert tell("compare") == f"{ALIKE} (2 rows). Not compared: 1 row with changes under way."
+    assert tell("compare") == f"{ALIKE} (2 rows). Not compared: 1 row {UNDER_WAY}"
 
 
 def test_what_cannot_be_compared_is_never_called_equal(mirror, tell):
