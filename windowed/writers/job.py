@@ -36,6 +36,7 @@ class OnceJob(Job):
         """Name the target instead of the sink, and spell advice as `once` takes it."""
         (name,) = self.sinks
         text = _ADVICE.sub(_spell_advice, text)
+        text = text.replace(f"Sink {name}, {self._label}:", f"Sink {name}:")
         text = text.replace(f"Sink {name}", f"The write to {self._label}")
         return text.replace(f"sink {name}", f"the write to {self._label}")
 
