@@ -17,7 +17,7 @@ from windowlog.contracts.sink_abilities import KnowsOwners
 from windowlog.errors import BadArgument, warn
 from windowlog.location import NO_DATABASE, ResolvedLocation
 from windowlog.stored_modes import modes_by_table
-from windowlog.templates import plain_name
+from windowlog.templates import is_template, plain_name
 from windowlog.wiring import TargetColumns
 from windowlog.words import Fix
 
@@ -257,7 +257,16 @@ class Sources:
         if len(self._parts.inputs) > 1 or not locations:
             return NO_DATABASE
         first, *others = locations.values()
-        return replace(first, schema="", table="") if others else first
+        if others or self._has_lost_table(sink, table):
+            return replace(first, schema="", table="")
+        return first
+
+    def _has_lost_table(self, sink: str, table: str | None) -> bool:
+        """A template remembers the targets of dropped tables, which no other table fills."""
+        [source] = self._parts.inputs.values()
+        if table is None or not (source.is_full and source.named_frames):
+            return False
+        return is_template(self._parts.sinks[sink].identity().target)
 
 
 def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:

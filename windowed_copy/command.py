@@ -32,7 +32,7 @@ from windowed_copy.stops.words import FlagWords
 from windowed_copy.take_over import list_deletions
 from windowlog.caller import calling
 from windowlog.declarations import CommandLine, WritesManyTables
-from windowlog.declarations.names import EACH_TOPIC
+from windowlog.declarations.names import EACH_TOPIC, has_pattern
 from windowlog.errors import BadArgument, tell
 
 Repeated = list[str] | None
@@ -253,6 +253,8 @@ def _run_command(line: CommandLine, advisor: Advisor, listeners: list[Listener])
     with serving_status(pipeline, line.http) as servers:
         if line.start_over:
             _start_over(pipeline, line, advisor)
+        if line.replace and has_pattern(line.from_table or line.table):
+            _tell_of_former_tables(job)
         notices = _save_job(job, advisor) + _list_flag_notices(line)
         _run_job(pipeline, line, notices, [*listeners, *servers])
 
@@ -266,6 +268,15 @@ def _load_pipeline(job: JobFile, line: CommandLine) -> Pipeline:
             " target keeps only the last window's rows. Leave --replace out to keep them all."
         )
     return pipeline
+
+
+def _tell_of_former_tables(job: JobFile) -> None:
+    """Name the tables that a pattern has lost. Once the job is saved, they are forgotten."""
+    for table in job.list_former_tables():
+        tell(
+            f"Table {table} is no longer copied, because the source no longer lists it or it is"
+            " excluded. Its target is kept, but is not refreshed any more."
+        )
 
 
 def _run_job(

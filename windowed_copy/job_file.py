@@ -22,6 +22,7 @@ from windowed.own_packages import SAVED_JOB_HEADER
 from windowed.pipeline import LOCATED, Pipeline
 from windowlog.arguments import check_keywords
 from windowlog.declarations import Call
+from windowlog.declarations.names import strip_default_schema
 from windowlog.declarations.options import contains_secret, is_secret_name
 from windowlog.errors import KitError
 from windowlog.redaction import as_argument
@@ -111,6 +112,15 @@ class JobFile:
         # Python would trust its cache for a file of the same size from the same second.
         Path(importlib.util.cache_from_source(str(path.resolve()))).unlink(missing_ok=True)
         return True
+
+    def list_former_tables(self) -> list[str]:
+        """Return the source tables that the saved job reads and this job does not."""
+        try:
+            saved = _list_source_tables(self.path.read_text(encoding="utf-8"))
+        except (OSError, SyntaxError, ValueError):
+            return []
+        current = {strip_default_schema(name).lower() for name in _list_source_tables(self.text)}
+        return [name for name in saved if strip_default_schema(name).lower() not in current]
 
     def _render_value(self, value: Any, variable: str, depth: int = 1, key: object = "") -> str:
         """Return a value as Python code, and note the imports and secrets that the code needs.
@@ -202,6 +212,18 @@ def read_saved_tables(path: Path) -> list[str]:
             match node:
                 case ast.keyword("tables", ast.List() as tables):
                     return list(ast.literal_eval(tables))
+    return []
+
+
+def _list_source_tables(text: str) -> list[str]:
+    """Return the `tables` of a job's input, which are a list, or a dict by frame."""
+    for node in ast.walk(ast.parse(text)):
+        match node:
+            case ast.keyword("inputs", ast.Dict(values=[ast.Call(keywords=keywords)])):
+                options = {keyword.arg: keyword.value for keyword in keywords}
+                match options.get("tables"):
+                    case ast.List(elts=names) | ast.Dict(values=names):
+                        return [str(ast.literal_eval(name)) for name in names]
     return []
 
 

@@ -1,5 +1,6 @@
 """One table does not stop the refresh of a whole database."""
 
+import re
 import shutil
 from pathlib import Path
 
@@ -36,6 +37,20 @@ def test_a_table_follows_its_emptied_source_unless_all_are_empty(copy, request, 
     ask(APP, "DELETE FROM sales")
     assert "table sales" in copy(line, 1)
     assert store.rows() == sales([3])
+
+
+@pytest.mark.parametrize(
+    "target", [LITE, f"{LITE} --table 'raw_{{table}}'", "delta:lake/", "'export/{table}.csv'"]
+)
+def test_the_next_run_names_a_dropped_table(copy, target):
+    insert(APP, "sales", sales([1]))
+    insert(APP, "jobs", sales([2]))
+    copy(line := f"{APP} {target} --from-table '*' --replace")
+    ask(APP, "DROP TABLE jobs")
+    copy(line)
+    assert re.findall(r"Table (\S+) is no longer copied", copy.said) == ["jobs"]
+    copy(line)
+    assert "no longer copied" not in copy.said
 
 
 def test_a_check_and_a_start_over_accept_an_emptied_table(copy):
@@ -89,6 +104,7 @@ def test_a_second_table_of_a_name_arrives_beside_the_first(copy, request, databa
     assert origins(url, *names) == ["main.users", "auth.users"]
     ask(SCHEMAS, "DROP TABLE main.users", "UPDATE auth.users SET t = 'later'")
     copy(line)
+    assert copy.said.count("users is no longer copied") == 1
     assert origins(url, *names) == ["main.users", "later"]
 
 
