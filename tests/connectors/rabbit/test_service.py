@@ -7,13 +7,21 @@ from contextlib import closing
 import pytest
 
 from connectors.rabbit.errors import QueueNotSafe
+from connectors.rabbit.messages import Message
 from tests.connectors.rabbit.world import World, until
 from tests.windowed.outages.network import SILENCE, Network
 from windowed import forever
 
 
 @pytest.mark.soak
-def test_a_pause_of_several_heartbeats_keeps_the_unacknowledged_messages(world):
+def test_a_pause_of_several_heartbeats_keeps_the_unacknowledged_messages(world, monkeypatch):
+    deliveries = []
+
+    def note_delivery(*fields):
+        deliveries.append(Message(*fields))
+        return deliveries[-1]
+
+    monkeypatch.setattr("connectors.rabbit.consumer.Message", note_delivery)
     world.publish(["a", "b"])
     pipeline = world.pipeline(f"{world.broker.url}?heartbeat=1", max_records_per_window=1)
     with pipeline.open(None) as run:
@@ -21,7 +29,8 @@ def test_a_pause_of_several_heartbeats_keeps_the_unacknowledged_messages(world):
             window = run.next()
             run.hold(window, window.frames["orders"])
             time.sleep(pause_s)
-    assert [(row["id"], row["redelivered"]) for row in world.rows] == [("a", False), ("b", False)]
+    assert world.ids == ["a", "b"]
+    assert [message.redelivered for message in deliveries] == [False, False]
 
 
 def test_a_silent_connection_is_cut_at_the_end_and_repeats_no_row(world, monkeypatch):
