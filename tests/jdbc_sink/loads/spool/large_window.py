@@ -1,14 +1,16 @@
-"""One window of many rows, in a process of its own:
-`python -m tests.jdbc_sink.loads.spool.large_window
-DATABASE LOAD ROWS`. Prints its rows as DuckDB counts them, and the driver's peak memory in MB."""
+"""Load one large window in a process of its own. The arguments are DATABASE LOAD ROWS.
+
+It prints the number of stored rows, the sum of their ids, and the driver's peak memory in MB.
+That figure leaves out mapped files, whose pages the operating system can drop at any time.
+"""
 
 from __future__ import annotations
 
 import sys
-from pathlib import Path
 
 import duckdb
 
+from benchmarks.harness.memory import watched
 from jdbc_sink import JdbcSink
 from samples.session import local_session
 from windowed.testing.sink_story import Story
@@ -30,22 +32,14 @@ def main(path: str, load: str, rows: int) -> None:
     sink.adopt(None, story.beginning)
     window = story.window()
     sink.prepare(to_arrow(frame.limit(0)).schema)
-    sink.stage(window, frame)
-    staged_mb = peak_mb()
-    sink.hold(window)
-    sink.close()
+    with watched() as peaks:
+        sink.stage(window, frame)
+        sink.hold(window)
+        sink.close()
     spark.stop()
-    held_mb = peak_mb()
     with duckdb.connect(path) as connection:
         found = connection.execute("SELECT count(*), sum(id) FROM rows_of_ids").fetchall()[0]
-    sys.stdout.write(f"{found[0]} {found[1]} {staged_mb} {held_mb}\n")
-
-
-def peak_mb() -> int:
-    """The most memory that this process had until now."""
-    status = Path("/proc/self/status").read_text()
-    peak_kib = next(line.split()[1] for line in status.splitlines() if line.startswith("VmHWM"))
-    return int(peak_kib) * 1024 // 10**6
+    sys.stdout.write(f"{found[0]} {found[1]} {peaks.own_mb:.0f}\n")
 
 
 if __name__ == "__main__":

@@ -20,6 +20,7 @@ from windowlog.spark.versions import to_arrow
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
+# Python and DuckDB take about 400 MB. Holding the window's rows would add 370 MB.
 DRIVER_MB_MAX = 512
 
 
@@ -68,10 +69,10 @@ def test_a_pipeline_loads_through_executors(spark: SparkSession, tmp_path: Path)
 @pytest.mark.spark
 @pytest.mark.soak
 def test_ten_million_rows_take_little_of_the_drivers_memory(tmp_path: Path) -> None:
-    """Peak resident memory of the driver's Python with DuckDB in it, from its start to the end."""
+    """The driver's Python, with DuckDB in it, never holds all of the window's rows."""
     command = [sys.executable, "-m", "tests.jdbc_sink.loads.spool.large_window"]
     arguments = [str(tmp_path / "x.duckdb"), "executors", "10000000"]
     done = subprocess.run([*command, *arguments], capture_output=True, text=True, check=True)
-    rows, total, staged_mb, held_mb = map(int, done.stdout.split())
+    rows, total, peak_mb = map(int, done.stdout.split())
     assert (rows, total) == (10_000_000, 49_999_995_000_000)
-    assert max(staged_mb, held_mb) < DRIVER_MB_MAX
+    assert 0 < peak_mb < DRIVER_MB_MAX
