@@ -111,13 +111,22 @@ def test_every_module_can_be_imported_first(tmp_path: Path) -> None:
     code = """
 import importlib, os, sys
 import hypothesis, pyarrow, pytest, rich.progress, sqlalchemy, typer  # once for all children
-for name in sys.argv[1:]:
-    child = os.fork()
-    if not child:
-        importlib.import_module(name)
-        os._exit(0)
-    if os.waitpid(child, 0)[1]:
-        sys.exit(name)
+
+# Python always imports a module's packages first, so the modules of one package share that work.
+def import_members(package):
+    for name in sys.argv[1:]:
+        if name.rpartition(".")[0] != package:
+            continue
+        child = os.fork()
+        if not child:
+            importlib.import_module(name)
+            print(name, flush=True)
+            import_members(name)
+            os._exit(0)
+        if os.waitpid(child, 0)[1]:
+            sys.exit(name)
+
+import_members("")
 """
     compiled_once = {"PYTHONPYCACHEPREFIX": str(tmp_path), "PYTHONDONTWRITEBYTECODE": ""}
     done = subprocess.run(
@@ -129,6 +138,7 @@ for name in sys.argv[1:]:
         check=False,
     )
     assert done.returncode == 0, done.stderr
+    assert sorted(done.stdout.split()) == sorted(names)
 
 
 def test_only_what_spark_connect_has_is_used() -> None:
