@@ -18,7 +18,7 @@ from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import UPKEEP_BY, Entry, ledger_key
 from lake_sink.marks import read_mark
 from lake_sink.table import Table
-from windowlog.arguments import check_number
+from windowlog.arguments import check_flag, check_number
 from windowlog.caller import words
 from windowlog.contracts import SinkContext
 from windowlog.errors import BadArgument, KitError, KitWarning, tell
@@ -59,8 +59,8 @@ class UpkeepOptions:
         if every is not None and (type(every) is not int or every < 1):
             allowed = "Pass a number of windows, such as 100, or None"
             raise BadArgument(argument="compact_every", value=every, allowed=allowed)
-        if type(self.upkeep) not in (bool, type(None)):
-            raise BadArgument(argument="upkeep", value=self.upkeep, allowed="Pass True or False")
+        if self.upkeep is not None:
+            check_flag("upkeep", self.upkeep)
         if self.retention_s is not None:
             check_number("retention_s", self.retention_s, 0, _RETENTION_S_MAX)
 

@@ -38,7 +38,7 @@ from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made, NextState, State, split_result
 from windowed.stopping import Clock, SystemClock
 from windowlog.access.urls import naming_argument
-from windowlog.arguments import known_arguments
+from windowlog.arguments import check_flag, known_arguments
 from windowlog.contracts import STATE, Sink
 from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
 from windowlog.findings import Findings
@@ -269,7 +269,7 @@ class Pipeline:
         validation.check_keep(keep)
         validation.check_retry(retry)
         validation.check_state(state, checkpoint_every)
-        validation.check_deterministic(deterministic)
+        check_flag("deterministic", deterministic)
         validation.check_protection(protection)
         validation.check_wide_windows(wide_windows)
         self.name = name
@@ -492,9 +492,8 @@ class Pipeline:
             Fenced: Another driver has committed meanwhile. Stop it, and call this again.
         """
         validation.check_spark(spark)
-        for argument, value in (("apply", apply), ("allow_empty", allow_empty)):
-            if not isinstance(value, bool):
-                raise BadArgument(argument=argument, value=value, allowed="Pass True or False")
+        check_flag("apply", apply)
+        check_flag("allow_empty", allow_empty)
         if apply:
             validation.check_may_run(self.name)
         parts = replace(self.parts, is_copy=self.transform is None)

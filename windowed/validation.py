@@ -67,13 +67,6 @@ def check_keep(keep: Any) -> None:
         raise BadArgument(argument="keep", value=keep, allowed=allowed)
 
 
-def check_deterministic(deterministic: Any) -> None:
-    """Check the argument `deterministic`."""
-    if not isinstance(deterministic, bool):
-        allowed = "Pass True or False"
-        raise BadArgument(argument="deterministic", value=deterministic, allowed=allowed)
-
-
 def check_wide_windows(wide_windows: Any) -> None:
     """Check the argument `wide_windows`."""
     if wide_windows is not None and not isinstance(wide_windows, bool):

@@ -129,6 +129,13 @@ def check_choice(argument: str, value: Any, choices: tuple[str, ...]) -> str:
     return str(value)
 
 
+def check_flag(argument: str, value: object) -> bool:
+    """Accept only True or False, because a text such as "false" would count as true."""
+    if not isinstance(value, bool):
+        raise BadArgument(argument=argument, value=value, allowed="Pass True or False")
+    return value
+
+
 def check_dimension(value: Any, *, is_full: bool = True, remedy: str = "") -> bool | str | None:
     """Accept a value of `Input.dimension`. `remedy` says how to read the whole source."""
     if not (value is None or isinstance(value, bool) or value == MAY_BE_EMPTY):

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
+from windowlog.arguments import check_flag
 from windowlog.errors import BadArgument
 
 # The stamp of a deleted key. It is before all times, so such a key counts as expired.
@@ -64,9 +65,7 @@ def advanced(
 
 def check_hold(hold_expiry: object) -> bool | None:
     """Accept the argument `hold_expiry` of a state."""
-    if hold_expiry is None or isinstance(hold_expiry, bool):
-        return hold_expiry
-    raise BadArgument(argument="hold_expiry", value=hold_expiry, allowed="Pass True or False")
+    return None if hold_expiry is None else check_flag("hold_expiry", hold_expiry)
 
 
 def check_expiry(seconds: Any, key: tuple[str, ...]) -> float | None:

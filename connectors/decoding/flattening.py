@@ -9,6 +9,7 @@ import pyarrow
 
 from connectors.decoding.reason_arrays import add_reason
 from connectors.decoding.reasons import Flaw, Reason
+from windowlog.arguments import check_flag
 from windowlog.errors import BadArgument
 from windowlog.rows.declared import Declared, with_declared
 from windowlog.rows.schema import arrow_type
@@ -55,8 +56,7 @@ def checked_flatten(
 
     `kind` is the value's type, or None while it is unknown. `columns` has the input's own columns.
     """
-    if not isinstance(flatten, bool):
-        raise BadArgument(argument="flatten", value=flatten, allowed="Pass True or False")
+    check_flag("flatten", flatten)
     if not flatten:
         if metadata is not None:
             allowed = "Also pass flatten=True. Without it, the rows have all these columns"

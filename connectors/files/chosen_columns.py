@@ -13,6 +13,7 @@ from connectors.files.formats._columns import ALLOWS_MISSING, nearest_name
 from connectors.files.formats._flat import FlatNames, whole_columns
 from connectors.files.formats._typed import TypedFormat, WrongColumns
 from connectors.files.read_errors import ColumnsMismatch
+from windowlog.arguments import check_flag
 from windowlog.caller import words
 from windowlog.errors import BadArgument, KitError
 from windowlog.words import Fix
@@ -24,8 +25,7 @@ def shaped(
     file_format: TypedFormat, schema: pyarrow.Schema | None, types: Any, columns: Any, flatten: Any
 ) -> tuple[TypedFormat, pyarrow.Schema | None]:
     """Return the format and the declared schema with these arguments, or raise BadArgument."""
-    if not isinstance(flatten, bool):
-        raise BadArgument(argument="flatten", value=flatten, allowed="Pass True or False")
+    check_flag("flatten", flatten)
     listed = tuple(file_format.choice.source_name("", name) for name in checked_columns(columns))
     file_format = file_format.replace(columns=listed, flatten=flatten)
     if flatten:

@@ -6,7 +6,7 @@ from contextlib import suppress
 from datetime import datetime
 from typing import TypeAlias
 
-from windowlog.arguments import check_choice, check_count, check_dimension
+from windowlog.arguments import check_choice, check_count, check_dimension, check_flag
 from windowlog.contracts import InputContext, WindowLimits
 from windowlog.errors import BadArgument
 from windowlog.rows.column_choice import ColumnChoice
@@ -42,11 +42,7 @@ class Settings:
         reader: str,
     ) -> None:
         self.key = column_names("key", key)
-        if not isinstance(assume_unique_key, bool):
-            allowed = "Pass True or False"
-            raise BadArgument(
-                argument="assume_unique_key", value=assume_unique_key, allowed=allowed
-            )
+        check_flag("assume_unique_key", assume_unique_key)
         self.assume_unique_key = assume_unique_key
         if scope is None:
             scope = "all" if dimension else "changes" if self.key else "new"

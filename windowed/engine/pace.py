@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from windowlog.arguments import known_arguments
+from windowlog.arguments import check_flag, known_arguments
 from windowlog.contracts import NeedsRest, Sink, with_ability
 from windowlog.errors import BadArgument
 
@@ -42,8 +42,7 @@ def every(seconds: float, *, catch_up: bool = False) -> Trigger:
     if isinstance(value, bool) or not isinstance(value, int | float) or not 0 <= value < 1e9:
         allowed = "Pass a number of seconds, 0 or more and below 1e9"
         raise BadArgument(argument="every(seconds)", value=seconds, allowed=allowed)
-    if type(catch_up) is not bool:
-        raise BadArgument(argument="catch_up", value=catch_up, allowed="Pass True or False")
+    check_flag("catch_up", catch_up)
     return Trigger(float(value), catch_up)
 
 

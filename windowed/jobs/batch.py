@@ -44,7 +44,7 @@ from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
-from windowlog.arguments import known_arguments, signature_of
+from windowlog.arguments import check_flag, known_arguments, signature_of
 from windowlog.contracts import RedoesRuns
 from windowlog.contracts.asking import find_obstacle_to_redo
 from windowlog.errors import (
@@ -270,8 +270,7 @@ def _is_in_connect_worker() -> bool:
 
 def _check_options(transform: Any, redo: object, adopt: object) -> None:
     """Refuse an invalid `redo` or `adopt`, and a transform that has the parameter `window`."""
-    if not isinstance(redo, bool):
-        raise BadArgument(argument="redo", value=redo, allowed="Pass True or False")
+    check_flag("redo", redo)
     if adopt not in (None, KEEP_RUNS, FORGET_RUNS) and not recording.DISCARD.fullmatch(str(adopt)):
         allowed = f"Pass {KEEP_RUNS!r}, {FORGET_RUNS!r} or None, or the value that an error gives"
         raise BadArgument(argument="adopt", value=adopt, allowed=allowed)

@@ -11,9 +11,9 @@ from collections.abc import Callable, Collection
 from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
-from windowed import validation
 from windowed.engine.decisions import TwoPhases
 from windowlog.access.urls import naming_argument, shown_place
+from windowlog.arguments import check_flag
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument, Choice
 from windowlog.recordings import Recordings
@@ -57,7 +57,7 @@ class RecordingPlace:
         cls, job: str, deterministic: object, record_in: Place | None
     ) -> RecordingPlace | None:
         """Check the arguments. Return the place, or None for a deterministic job. Does no I/O."""
-        validation.check_deterministic(deterministic)
+        check_flag("deterministic", deterministic)
         if deterministic and record_in is not None:
             allowed = "Nothing is recorded without deterministic=False. Add that, or remove this"
             raise BadArgument(argument="record_in", value=shown_place(record_in), allowed=allowed)

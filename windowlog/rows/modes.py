@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
-from windowlog.arguments import check_choice, known_arguments
+from windowlog.arguments import check_choice, check_flag, known_arguments
 from windowlog.errors import BadArgument
 
 Columns: TypeAlias = str | Sequence[str]
@@ -91,9 +91,7 @@ def overwrite(*, by: Columns = (), allow_empty: bool = False) -> WriteMode:
         >>> overwrite(by=["day"]).describe()
         'overwrite by day'
     """
-    given: object = allow_empty
-    if not isinstance(given, bool):
-        raise BadArgument(argument="allow_empty", value=given, allowed="Pass True or False")
+    check_flag("allow_empty", allow_empty)
     return WriteMode("overwrite", by=column_names("by", by), allow_empty=allow_empty)
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeAlias, cast
 
 from windowlog.access.local_paths import is_file_url
 from windowlog.access.urls import naming_argument, refuse_bare_address, url_error
-from windowlog.arguments import known_arguments
+from windowlog.arguments import check_flag, known_arguments
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument
 from windowlog.storage.by_url import storage_for, url_storages
@@ -92,9 +92,7 @@ def open_sides(where: Place, mirror: Place | None, *, required: object) -> Stora
         mirror: A second location, or None.
         required: If False, runs continue while the second copy is unavailable.
     """
-    if not isinstance(required, bool):
-        allowed = "Pass True or False"
-        raise BadArgument(argument="mirror_required", value=required, allowed=allowed)
+    check_flag("mirror_required", required)
     if mirror is not None:
         first = open_storage(where)
         with naming_argument(where="mirror"):
