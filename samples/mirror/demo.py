@@ -37,6 +37,10 @@ _MIGRATIONS = (
     "ALTER TABLE pgbench_accounts DROP rating; DROP TABLE cards",
 )
 _LISTED = "SELECT tablename FROM pg_tables WHERE schemaname = 'public'"
+_COLUMNS = (
+    "SELECT column_name, data_type FROM information_schema.columns"
+    " WHERE table_schema = 'public' AND table_name = %s ORDER BY ordinal_position"
+)
 _TRANSACTIONS_PER_S = 200
 _KILL_WITHIN_S = 0.25
 
@@ -131,11 +135,15 @@ class Demo:
         path = self._folder / "copy.duckdb"
         with duckdb.connect(path) as copy, psycopg.connect(self._server.url) as source:
             for name in {name for (name,) in source.execute(_LISTED)} - {"pgbench_history"}:
-                found = source.execute(f"SELECT * FROM {name} ORDER BY 1".encode())
-                # The copy also keeps the columns that were dropped.
-                columns = ", ".join(column.name for column in found.description or ())
-                rows = copy.sql(f"SELECT {columns} FROM {name} ORDER BY 1").fetchall()
-                if rows != found.fetchall():
+                # The copy also keeps the columns that were dropped. It stores char(n) without
+                # the padding, which PostgreSQL drops in a cast to text.
+                columns = ", ".join(
+                    f"{column}::text" if kind == "character" else column
+                    for column, kind in source.execute(_COLUMNS, [name])
+                )
+                query = f"SELECT {columns} FROM {name} ORDER BY 1"
+                rows = copy.sql(query).fetchall()
+                if rows != source.execute(query.encode()).fetchall():
                     raise SystemExit(f"Table {name} differs from its source.")
                 self.seen["equal rows"] += len(rows)
 

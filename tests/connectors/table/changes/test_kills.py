@@ -5,9 +5,13 @@ import pytest
 from samples.mirror import demo
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize(
-    ("kills", "crashes", "on_spark", "migrate_every"), [(2, 1, 0, 0), (10, 2, 1, 0), (24, 2, 3, 4)]
+    ("kills", "crashes", "on_spark", "migrate_every"),
+    [
+        (2, 1, 0, 0),
+        pytest.param(10, 2, 1, 0, marks=pytest.mark.soak),
+        pytest.param(24, 2, 3, 4, marks=pytest.mark.soak),
+    ],
 )
 def test_the_sums_are_equal_at_every_look_and_the_tables_at_the_end(
     postgresql, kills, crashes, on_spark, migrate_every
