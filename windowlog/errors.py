@@ -467,10 +467,10 @@ class ColumnBecomesText(KitWarning):
     """A column of a copy becomes text, because no other type holds all of its values."""
 
     @classmethod
-    def of(cls, table: object, column: str, before: object, remark: str = "") -> ColumnBecomesText:
-        """Build the warning for a column that had the type `before`."""
+    def of(cls, target: str, column: str, before: object, remark: str = "") -> ColumnBecomesText:
+        """Build the warning for a column of a target such as "table orders"."""
         return cls(
-            f"Column {column} of table {table} changes from {before} to text, because no other type"
+            f"Column {column} of {target} changes from {before} to text, because no other type"
             " holds all of its values. Queries that compare, sort or add it now need a cast."
             + remark
         )

@@ -151,7 +151,7 @@ class Altering:
                 " them differently, start over, or their rows will be stored twice."
             )
         target.printed.append(field.name)
-        warn(ColumnBecomesText.of(target.name, column.name, column.type, remark))
+        warn(ColumnBecomesText.of(f"table {target.name}", column.name, column.type, remark))
 
     def _refuse_other_spellings(self, field: pyarrow.Field, column: Column) -> None:
         """Stop if the window shows that the source's keys would not find the stored ones."""

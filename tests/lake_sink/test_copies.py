@@ -48,7 +48,7 @@ def test_its_own_table_gets_wider_types(lake, tmp_path, capsys, options, tiny_bu
     source = Tables(first)
     copy(source, lake.sink(**options), tmp_path)
     source.add(second | {"note": ["x"]})
-    with pytest.warns(ColumnBecomesText, match="Column zip .* from int64"):
+    with pytest.warns(ColumnBecomesText, match="Column zip of (Delta|Iceberg) table .* from int64"):
         copy(source, lake.sink(**options), tmp_path)
     expected = [{name: rows[name][0] for name in changes} for rows in (after, second)]
     expected = [expected[0] | {"note": None}, expected[1] | {"note": "x"}]
