@@ -21,6 +21,8 @@ IN_UTC = "SET TimeZone = 'UTC'"
 EQUAL = "equals its source"
 REJECTS = "SELECT column_name, value FROM changes_rejects"
 NULLS = ", ".join(f"c{at} IS NULL" for at in range(len(SPECIAL)))
+# A `numeric` without a precision begins as a decimal, and becomes text when it gets a NaN.
+numbers_become_text = pytest.mark.filterwarnings("ignore::windowlog.errors.ColumnBecomesText")
 
 
 def setting_aside(mirror, mode=apply_changes):
@@ -57,6 +59,7 @@ def test_postgresql_gets_every_value_in_a_copy_and_in_changes(mirror, tell):
 
 @pytest.mark.parametrize("target", ["duckdb", "sqlite", "mariadb"])
 @pytest.mark.soak
+@numbers_become_text
 def test_other_databases_get_what_they_hold(request, mirror, tell, target):
     mirror.target, mirror.tables = url_of(request, target), ["kinds", "orders"]
     mirror.change(CREATE, insert(1, is_special=False))
@@ -68,6 +71,8 @@ def test_other_databases_get_what_they_hold(request, mirror, tell, target):
     assert set(ask(mirror.target, REJECTS)) == lacked_by(target)
     [(_, *row)] = ask(mirror.target, f"SELECT id, {NULLS} FROM kinds WHERE id = 2")
     assert list(map(bool, row)) == [target not in each[3] for each in SPECIAL]
+    numbers = ask(mirror.target, "SELECT c13 FROM kinds ORDER BY id")
+    assert [str(number) for (number,) in numbers] == ["1.5", "NaN"]
     assert len(mirror.rows()) == 1
     assert tell("compare", **setting_aside(mirror)).count(EQUAL) == 2
     if target == "duckdb":
@@ -77,6 +82,7 @@ def test_other_databases_get_what_they_hold(request, mirror, tell, target):
 
 @pytest.mark.parametrize("name", ["delta", "iceberg"])
 @pytest.mark.soak
+@numbers_become_text
 def test_a_lake_never_gets_a_number_for_infinity(mirror, tmp_path, name):
     def sinks():
         if name == "delta":
@@ -96,6 +102,7 @@ def test_a_lake_never_gets_a_number_for_infinity(mirror, tmp_path, name):
     files = [str(each) for each in (tmp_path / "lake").rglob("*.parquet")]
     found = ask("duckdb:///", f"SELECT DISTINCT c1, c7::text, c10::text FROM read_parquet({files})")
     assert found == [(None, "0044-03-15 (BC)", "12000-02-29 00:00:00")]
+    assert ask("duckdb:///", f"SELECT DISTINCT c13 FROM read_parquet({files})") == [("NaN",)]
 
 
 def test_the_argument_also_works_for_a_window_that_is_logged(mirror):
