@@ -264,8 +264,9 @@ class Exchanging(Overwriting):
                 self._replace_one(manifest, below, files, join_path(work, below))
             self._sync([*map(parent_of, targets), *claims])
             self._finish_linked(manifest)
-            self._mark_success(manifest)
-            self._tree.remove(self._publishing.source(manifest))
+        # A driver that was overtaken must do this too, because it may have deleted `_SUCCESS`.
+        self._mark_success(manifest)
+        self._tree.remove(self._publishing.source(manifest))
 
     def _sync(self, folders: Iterable[str]) -> None:
         for folder in dict.fromkeys(folders):

@@ -123,25 +123,41 @@ def test_two_drivers_may_publish_one_overwrite(request, kind, mode, step):
     assert each(pauses, step, 0) > 50
 
 
+def overtake_pipeline(out, mode, at):
+    """Pause a driver while another writes both windows. Return whether there was such a step."""
+
+    def run(moment=None):
+        Pipeline(
+            "files",
+            inputs={"rows": RowsInput([NEW, NEWEST], schema="word string, n bigint")},
+            transform=lambda rows: rows,
+            sinks={"out": out.sink(moment, mode=MODES[mode], partition_by="word")},
+            log=WindowLog(log),
+        ).run(None, progress=False)
+
+    log, pause = MemoryStorage(), Pause(at, run)
+    with suppress(Fenced):
+        run(pause)
+    return pause.happened
+
+
 @variants(("local", "whole", 23), kind=KINDS, mode=MODES, step=STEPS)
 def test_a_paused_pipeline_does_not_undo_a_later_window(request, kind, mode, step):
     def pauses(at):
-        def run(moment=None):
-            Pipeline(
-                "files",
-                inputs={"rows": RowsInput([NEW, NEWEST], schema="word string, n bigint")},
-                transform=lambda rows: rows,
-                sinks={"out": out.sink(moment, mode=MODES[mode], partition_by="word")},
-                log=WindowLog(log),
-            ).run(None, progress=False)
-
-        out, log, pause = old_folder(request, kind), MemoryStorage(), Pause(at, run)
-        with suppress(Fenced):
-            run(pause)
+        out = old_folder(request, kind)
+        has_paused = overtake_pipeline(out, mode, at)
         check_end(out, NEWEST, mode)
-        return pause.happened
+        return has_paused
 
     assert each(pauses, step, 0) > 100
+
+
+@pytest.mark.parametrize("kind", ["nfs", "image"])
+@pytest.mark.parametrize("mode", MODES)
+def test_an_overtaken_driver_puts_back_the_success_file_that_it_deletes(request, kind, mode):
+    out = old_folder(request, kind)
+    assert overtake_pipeline(out, mode, f"remove {out.path}/_SUCCESS")
+    check_end(out, NEWEST, mode)
 
 
 @variants(("local", "by", "chance", 97), kind=KINDS[:3], mode=MODES, choice=CHOICES, step=(97, 11))
