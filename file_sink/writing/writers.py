@@ -23,7 +23,7 @@ from file_sink.layout import file_name, join_path, parent_of
 from file_sink.settings import SPARK_ONLY
 from windowlog.caller import words
 from windowlog.errors import KitError, StorageFailed
-from windowlog.rows.conversion import is_bytes
+from windowlog.rows.conversion import as_list, is_bytes
 from windowlog.rows.pieces import map_slices, slices
 from windowlog.rows.row_numbers import sorted_by
 from windowlog.spark.casts import quoted
@@ -168,7 +168,8 @@ def is_misread(column: Any) -> bool:
     """Answer `misread_in_orc` for one column that fits into memory."""
     kind = column.type
     if types.is_map(kind):
-        return is_misread(column.cast(pyarrow.list_(kind.field(0))))
+        chunks = column.chunks if isinstance(column, pyarrow.ChunkedArray) else [column]
+        return any(is_misread(as_list(chunk)) for chunk in chunks)
     if types.is_struct(kind):
         return any(map(is_misread, column.flatten()))
     if types.is_list(kind):

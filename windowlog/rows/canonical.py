@@ -15,7 +15,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from windowlog.rows.conversion import is_bytes
+from windowlog.rows.conversion import as_list, is_bytes
 
 _TEXT = pyarrow.large_string()
 # Times are printed in nanoseconds. Zeros are appended, because a product could overflow.
@@ -120,9 +120,7 @@ def _without_exponent(number: str) -> str:
 def _list_texts(values: pyarrow.Array) -> pyarrow.Array:
     """Join the items of each list, or the sorted entries of each map."""
     kind = values.type
-    if arrow.is_map(kind):
-        entry = pyarrow.struct([("key", kind.key_type), ("value", kind.item_type)])
-        values = values.cast(pyarrow.list_(entry))
+    values = as_list(values)
     items = _with_length(value_texts(values.flatten())).fill_null(_text("-"))
     # The array's own offsets may also span items that are hidden behind a NULL.
     lengths = compute.list_value_length(values).cast(pyarrow.int64()).fill_null(0)

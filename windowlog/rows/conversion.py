@@ -371,8 +371,15 @@ def as_list(array: pyarrow.Array) -> pyarrow.Array:
     kind = array.type
     if not arrow.is_map(kind):
         return array
-    entry = pyarrow.struct([kind.key_field, kind.item_field])
-    return array.cast(pyarrow.list_(pyarrow.field("entries", entry, nullable=False)))
+    # Arrow's `cast` and `view` give a wrong length to nested arrays of the null type.
+    validity, offsets = array.buffers()[:2]
+    return pyarrow.Array.from_buffers(
+        pyarrow.list_(pyarrow.field("entries", array.values.type, nullable=False)),
+        len(array),
+        [validity, offsets],
+        offset=array.offset,
+        children=[array.values],
+    )
 
 
 def first_failing(rows: Any, fails: Callable[[Any], bool]) -> Any:

@@ -20,6 +20,7 @@ from connectors.decoding.text.numbers import rounded_rows
 from connectors.decoding.text.parser import rows_of
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._typed import Ambiguous, WrongColumns
+from windowlog.rows.conversion import as_list
 from windowlog.rows.schema import LISTS, WIDER, is_uuid
 from windowlog.words import Fix
 
@@ -119,8 +120,7 @@ class Caster:
 
     def _list(self, values: pyarrow.Array, target: pyarrow.DataType, name: str) -> Converted:
         """Convert a list or a map. A bad element makes its row bad."""
-        if is_map := types.is_map(target):
-            values = values.view(pyarrow.list_(values.type.field(0)))
+        values = as_list(values)
         lengths = compute.list_value_length(values).fill_null(0).cast(pyarrow.int32())
         offsets = compute.cumulative_sum(
             pyarrow.concat_arrays([pyarrow.array([0], pyarrow.int32()), lengths])
@@ -128,7 +128,7 @@ class Caster:
         elements, mask = values.flatten(), values.is_null()
         rows = pyarrow.ListArray.from_arrays(offsets, elements).value_parent_indices()
         try:
-            if is_map:
+            if types.is_map(target):
                 keys, bad = self._convert(elements.field(0), target.key_type, f"{name} (key)")
                 if keys.null_count:
                     # A map cannot hold a null key even until its row is removed.

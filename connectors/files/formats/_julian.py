@@ -14,6 +14,7 @@ from pyarrow import types
 
 from connectors.decoding.calendars import find_julian_limits
 from connectors.files.formats._typed import WrongColumns
+from windowlog.rows.conversion import as_list
 
 
 class Julian(NamedTuple):
@@ -33,7 +34,7 @@ class Julian(NamedTuple):
         if self == Julian():
             return
         if types.is_map(kind):
-            self.check(name, values.cast(pyarrow.list_(kind.field(0))))
+            self.check(name, as_list(values))
         elif types.is_struct(kind) or types.is_list(kind):
             for inner in values.flatten() if types.is_struct(kind) else [values.flatten()]:
                 self.check(name, inner)

@@ -3,6 +3,7 @@
 from contextlib import nullcontext
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from itertools import combinations_with_replacement
 
 import duckdb
 import pyarrow as pa
@@ -17,6 +18,7 @@ from lake_sink.errors import RowsUnsuitable, TableUnsuitable
 from tests.jdbc_sink.windows import ask
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from windowed.testing.sink_story import Story
+from windowlog.rows.conversion import as_list
 from windowlog.spark.casts import cast_frame
 from windowlog.spark.sessions import without_jvm_logs
 from windowlog.spark.versions import (
@@ -279,3 +281,26 @@ def test_sparks_expressions_follow_the_same_rule(spark, kind):
         with refusal if expected is REFUSED else nullcontext(), without_jvm_logs():
             found = to_arrow(frame)["v"].to_pylist()
             assert plain(found) == plain([expected, None]), (source, value)
+
+
+@pytest.mark.parametrize(
+    ("kind", "value"),
+    [
+        (pa.int64(), 7),
+        (pa.null(), None),
+        (pa.list_(pa.null()), [None] * 3),
+        (pa.map_(pa.string(), pa.null()), [("x", None), ("y", None)]),
+    ],
+    ids=str,
+)
+def test_every_slice_of_maps_becomes_the_lists_of_their_entries(kind, value):
+    keys = ["abcde", None, "", "f"]
+    entries = [
+        None if names is None else [{"key": name, "value": value} for name in names]
+        for names in keys
+    ]
+    maps = pa.array(entries, pa.map_(pa.string(), kind))
+    for start, end in combinations_with_replacement(range(len(maps) + 1), 2):
+        lists = as_list(maps[start:end])
+        lists.validate(full=True)
+        assert lists.to_pylist() == entries[start:end]

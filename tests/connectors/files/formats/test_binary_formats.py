@@ -364,3 +364,12 @@ def test_a_spreadsheet_is_named_with_the_way_to_csv(make_world, path):
         world.write(path, b"\xd0\xcf\x11\xe0" + bytes(508))
     with pytest.raises(Spreadsheet, match=f"(?s){path} is a spreadsheet.*Save As"):
         world.run.drain()
+
+
+@pytest.mark.parametrize("schema", ["tags map<string, int>", None])
+def test_a_map_whose_values_have_the_null_type_is_read(make_world, schema):
+    rows = [{"tags": [("x", None), ("y", None)]}]
+    table = pa.Table.from_pylist(rows, pa.schema({"tags": pa.map_(pa.string(), pa.null())}))
+    world = make_world(format="parquet", schema=schema)
+    world.write("a", saved("parquet", table))
+    assert world.run.drain() == rows
