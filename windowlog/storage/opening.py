@@ -92,7 +92,7 @@ def open_sides(where: Place, mirror: Place | None, *, required: object) -> Stora
         mirror: A second location, or None.
         required: If False, runs continue while the second copy is unavailable.
     """
-    check_flag("mirror_required", required)
+    required = check_flag("mirror_required", required)
     if mirror is not None:
         first = open_storage(where)
         with naming_argument(where="mirror"):
