@@ -121,7 +121,11 @@ def _list_texts(values: pyarrow.Array) -> pyarrow.Array:
     """Join the items of each list, or the sorted entries of each map."""
     kind = values.type
     values = as_list(values)
-    items = _with_length(value_texts(values.flatten())).fill_null(_text("-"))
+    elements = values.flatten()
+    if arrow.is_map(kind):
+        # Writers name these two fields differently, and a struct's text includes the names.
+        elements = pyarrow.StructArray.from_arrays(elements.flatten(), ["key", "value"])
+    items = _with_length(value_texts(elements)).fill_null(_text("-"))
     # The array's own offsets may also span items that are hidden behind a NULL.
     lengths = compute.list_value_length(values).cast(pyarrow.int64()).fill_null(0)
     first = pyarrow.array([0], pyarrow.int64())

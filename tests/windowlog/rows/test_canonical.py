@@ -116,3 +116,10 @@ def test_items_behind_a_null_list_are_left_out():
     is_null = pyarrow.array([False, True, False])
     lists = pyarrow.ListArray.from_arrays([0, 1, 2, 3], ["a", "b", "c"], mask=is_null)
     assert value_texts(lists).to_pylist() == ["1:a", None, "1:c"]
+
+
+@pytest.mark.parametrize(("key", "value"), [("key", "value"), ("keys", "values")])
+def test_the_text_of_a_map_does_not_depend_on_the_names_of_its_fields(key, value):
+    kind = pyarrow.map_(pyarrow.field(key, "string", nullable=False), pyarrow.field(value, "int64"))
+    maps = pyarrow.array([[("a", 1)], None, []], kind)
+    assert value_texts(maps).to_pylist() == ["16:key=1:avalue=1:1", None, ""]
