@@ -252,5 +252,9 @@ class JsonRounded(KitWarning):
     """A text has a number that MySQL's JSON type stores with fewer digits."""
 
 
+class TimestampRounded(KitWarning):
+    """A column of SQL Server or Oracle keeps fewer digits after the second than a value has."""
+
+
 class DecimalsAsText(KitWarning):
     """A column of SQLite has decimals that are stored and compared as text, to keep all digits."""

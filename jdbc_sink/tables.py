@@ -693,7 +693,7 @@ class Tables:
         return Staged(window.id, staged, tuple(rejects))
 
     def _warn_of_rounding(self, key: str, rows: Rows) -> None:
-        """Name the columns that an overwrite rounds, each once in a run."""
+        """Name the columns whose rounding the user must be told of, each once in a run."""
         writer, known = self.ready.writers[key], self._rounded[key]
         found: dict[str, str] = {}
         if isinstance(rows, ServerRows):

@@ -28,6 +28,7 @@ from jdbc_sink.databases.parts.transactions import Transactions
 from jdbc_sink.databases.parts.values import ValueCheck, Values
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.modes import Target
+from jdbc_sink.generic.precision import read_second_digits
 from jdbc_sink.generic.types import DialectTypes, form_of
 from windowlog.access.sql.databases.catalog import Catalog, Column
 from windowlog.access.sql.databases.names import TableName, fold
@@ -159,20 +160,26 @@ class GenericCatalog(Catalog):
 
     def columns(self, connection: Connection, table: TableName) -> dict[str, Column]:
         """Return the columns, and remember their types for `write_rows`."""
+        of_dialect = self._types.of_dialect
         reflected = sql.inspect(connection).get_columns(table.name, table.schema)
-        types = {
-            column["name"]: self._types.of_dialect.reflected(column["type"]) for column in reflected
-        }
+        types = {column["name"]: of_dialect.reflected(column["type"]) for column in reflected}
         self.reflected_types[table] = types
+        timestamps = [
+            fold(name)
+            for name, kind in types.items()
+            if of_dialect.seems_to_keep_microseconds(kind)
+        ]
+        digits = read_second_digits(connection, of_dialect.family, table, timestamps)
         return {
             fold(column["name"]): Column(
                 name=column["name"],
-                type=self._types.of_dialect.name(types[column["name"]]),
+                type=of_dialect.name(types[column["name"]]),
                 optional=column["nullable"]
                 or column.get("autoincrement") is True
                 or any(map(column.get, ("default", "computed", "identity"))),
                 generated="computed" in column,
                 refuses_null=not column["nullable"],
+                second_digits=digits.get(fold(column["name"])),
             )
             for column in reflected
         }

@@ -160,6 +160,12 @@ class DialectTypes:
             return pyarrow.timestamp("us", "UTC" if kind.timezone else None)
         return next((found for base, found in _PLAIN if isinstance(kind, base)), pyarrow.null())
 
+    def seems_to_keep_microseconds(self, kind: TypeEngine[Any]) -> bool:
+        """Return whether this is a timestamp whose name shows no coarser precision."""
+        name = self.name(kind)
+        is_timestamp = isinstance(kind, sql.DateTime) and not self._shifts(name)
+        return is_timestamp and self._second_digits(name) >= _MICROSECOND_DIGITS
+
     def _shifts(self, name: str) -> bool:
         """Return whether the type rounds to minutes, or applies the session's time zone."""
         if "mysql" in self.family:

@@ -213,6 +213,35 @@ def for_columns(
             careful = _conversion(field, exact, finding, form, policy, keyed, is_careful=True)
             found = replace(found, careful=careful)
         conversions[field.name] = replace(found, can_widen=_can_widen(database, there, field.type))
+    return conversions | _for_coarse_timestamps(schema, stored, conversions, database, policy)
+
+
+def _for_coarse_timestamps(
+    schema: pyarrow.Schema,
+    stored: Mapping[str, Column],
+    usual: Mapping[str, Conversion],
+    database: Database,
+    policy: ValuePolicy,
+) -> dict[str, Conversion]:
+    """Add a check to the `usual` conversions of the columns that have `Column.second_digits`.
+
+    Only exact=True refuses a finer value. Versions up to 0.4.0 let the database round it, so a job
+    with dead letters would otherwise begin to set most of its rows aside.
+    """
+    conversions = {}
+    for field in schema:
+        column = stored.get(fold(field.name))
+        if column is None or column.second_digits is None or policy.exact is False:
+            continue
+        if not (arrow.is_timestamp(_scalar(field.type)) or is_text(_scalar(field.type))):
+            continue
+        form = Form(second_digits=column.second_digits)
+        finding = f"column {field.name} keeps {column.second_digits} digits after the second"
+        unchanged = Conversion(database.types.arrow_type(column.type), finding)
+        sent = usual.get(field.name, unchanged)
+        rules = replace(sent.rules or Rules(form, "UTC", "nothing"), form=form, rounding="nothing")
+        exact = replace(sent, finding=finding, rules=rules, careful=None)
+        conversions[field.name] = exact if policy.exact else replace(sent, careful=exact)
     return conversions
 
 

@@ -14,7 +14,14 @@ import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.databases.guard import Aborted, Ended
-from jdbc_sink.errors import AmbiguousKey, BadValue, JsonRounded, OverwriteRounds, TransactionEnded
+from jdbc_sink.errors import (
+    AmbiguousKey,
+    BadValue,
+    JsonRounded,
+    OverwriteRounds,
+    TimestampRounded,
+    TransactionEnded,
+)
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements, check_done
 from jdbc_sink.rows import as_table
@@ -148,10 +155,13 @@ class Writer:
             f"Sink {target.sink} overwrites table {target.name}, which keeps its types:"
             f" {conversion.finding}"
         )
-        warning: type[JsonRounded | OverwriteRounds] = OverwriteRounds
+        warning: type[JsonRounded | OverwriteRounds | TimestampRounded] = OverwriteRounds
         if conversion.rules and conversion.rules.form.rounds_json:
             warning, remedy = JsonRounded, "make the column LONGTEXT"
             cause = f"Sink {target.sink}, table {target.name}: {conversion.finding}"
+        elif conversion.careful and target.stored[fold(column)].second_digits is not None:
+            warning, remedy = TimestampRounded, "give the column six digits"
+            cause = f"Sink {target.sink}, table {target.name}: {conversion.careful.finding}"
         advice = (
             f"To keep such values, {remedy}. Pass {refuse} to refuse them, or {accept} to accept"
             " this."

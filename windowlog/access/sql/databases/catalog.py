@@ -31,6 +31,8 @@ class Column:
         serial: An INSERT that omits it takes a number from a sequence, even if it only updates.
         refuses_null: An INSERT of NULL fails. Only a check uses it.
         is_flag: It was declared as BOOLEAN, although its type is an integer.
+        second_digits: The digits that a timestamp keeps after the second, if they are fewer than
+            six and `type` does not show them.
     """
 
     name: str
@@ -41,6 +43,7 @@ class Column:
     serial: bool = False
     refuses_null: bool = dataclass_field(default=False, compare=False)
     is_flag: bool = dataclass_field(default=False, compare=False)
+    second_digits: int | None = None
 
 
 class Origin(Enum):
