@@ -23,7 +23,13 @@ ON_DISK = (
     "windowlog/storage/",
 )
 # Most tests of these folders are long, so each group of their files is cut into this many parts.
-SHARES = {"windowed/search": 12, "kill": 2, "lake_sink": 2, "file_sink/state": 2}
+SHARES = {
+    "windowed/search": 12,
+    "kill": 2,
+    "lake_sink": 2,
+    "file_sink/publishing": 10,
+    "file_sink/state": 2,
+}
 DEMOS = {
     "duckdb": "samples.wordcount.demo",
     "postgresql": "samples.wordcount.demo --server postgresql",
