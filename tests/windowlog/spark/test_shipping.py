@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import threading
+from enum import Flag
 
 import pytest
 from pyspark import cloudpickle
@@ -12,6 +13,7 @@ from windowlog.access import urls
 from windowlog.access.urls import redacted
 from windowlog.rows.spill import Spill
 from windowlog.spark.shipping import pickled, shipped, shipping
+from windowlog.special_kinds import Special
 
 WITHOUT_KIT = (
     "import pickle, sys; sys.modules.update(windowlog=None);"
@@ -32,6 +34,13 @@ def test_a_module_is_shipped_without_what_pytest_has_put_into_it(monkeypatch):
     monkeypatch.setattr(urls, "@pytest_ar", threading.Lock(), raising=False)
     code = pickled(lambda url: urls.redacted(url))
     assert run_without_kit(code).stdout == b"db://me:***@host\n"
+
+
+def test_flags_are_shipped_by_a_python_that_pickles_their_members_by_name(monkeypatch):
+    # Python 3.11.2, which Debian 12 has, does so.
+    monkeypatch.setattr(Flag, "__reduce_ex__", lambda flag, _: (getattr, (type(flag), flag.name)))
+    code = pickled(lambda _: (Special.NONE | Special.NAN).name)
+    assert run_without_kit(code).stdout == b"NAN\n"
 
 
 def test_a_shipped_function_may_be_pickled_later():
