@@ -33,6 +33,8 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 _TASK_REASON = re.compile(rf"(?:{reading.FAILED}|(?:ModuleNotFound|Import)Error: )(.+)")
+# The line that ends a Python traceback. The frames before it would fill the whole message.
+_PYTHON_ERROR = re.compile(r"Traceback \(most recent call last\):\n(?: .*\n)+(\S.*)")
 _REASON_LETTERS = 300
 
 
@@ -120,6 +122,6 @@ def explaining_task_errors() -> Iterator[None]:
         if is_cancelled(error):
             raise
         text = str(error)
-        found = _TASK_REASON.search(text)
+        found = _TASK_REASON.search(text) or _PYTHON_ERROR.search(text)
         reason = " ".join(redacted(found[1] if found else text).split())
         raise TasksFailed(f"a task failed: {reason[:_REASON_LETTERS]}") from error

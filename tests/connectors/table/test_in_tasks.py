@@ -17,7 +17,7 @@ from connectors import TableInput
 from connectors.table.databases.postgresql import PostgreSqlSession
 from connectors.table.errors import InfinityAsNumber, LoadedByDriver, ValueUnsupported
 from connectors.table.in_tasks import loads, reading, server
-from connectors.table.in_tasks.pieces import TasksFailed, add_up
+from connectors.table.in_tasks.pieces import TasksFailed, add_up, explaining_task_errors
 from jdbc_sink import JdbcSink, overwrite
 from tests import servers
 from tests.connectors.table.gear import Killed, ask
@@ -261,6 +261,13 @@ def test_executors_may_lack_the_package(spark, url, tasks, monkeypatch):
     ask(url, UNITS)
     monkeypatch.setattr(loads, "task_login", lambda _: Login("no_psycopg", (), {}))
     assert_falls_back(spark, url, "cannot import no_psycopg: No module named 'no_psycopg'")
+
+
+def test_an_unexpected_error_in_a_task_is_named_without_its_traceback(spark):
+    failing = spark.range(1).mapInArrow(lambda _: {}["absent"], "id long")
+    with pytest.raises(TasksFailed) as failure, explaining_task_errors():
+        failing.collect()
+    assert str(failure.value) == "a task failed: KeyError: 'absent'"
 
 
 def test_tasks_may_find_no_free_connection(spark, url, role, tasks, monkeypatch):
