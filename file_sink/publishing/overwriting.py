@@ -147,10 +147,13 @@ class Overwriting:
     def replace(self, manifest: Manifest) -> None:
         """Replace the old files durably. Raises RowsLost before that if new ones are missing."""
         old, partitions = self._outdated(manifest)
+        is_complete = not old and self._has_new_files(manifest)
         # Asked after the listing, which therefore has no file of a later overwrite.
         if self._is_past(manifest.number):
             return
-        self._tree.remove(self._published(SUCCESS))
+        # In a complete folder, `_SUCCESS` is from a driver that will not create it a second time.
+        if not is_complete:
+            self._tree.remove(self._published(SUCCESS))
         with self._publishing.unless_past(manifest):
             if manifest.staged.files:
                 self._publishing.publish_files(manifest)
@@ -158,6 +161,11 @@ class Overwriting:
         if self._is_past(manifest.number):
             self._delete_late_copies(manifest, old)
         self._mark_success(manifest)
+
+    def _has_new_files(self, manifest: Manifest) -> bool:
+        """Return whether a driver has published all the files. Without files, nothing shows it."""
+        files = manifest.staged.files
+        return bool(files) and all(self._tree.kind(self._published(file.name)) for file in files)
 
     def _mark_success(self, manifest: Manifest) -> None:
         if manifest.staged.overwrite and manifest.staged.overwrite.leaves_success:

@@ -160,6 +160,26 @@ def test_an_overtaken_driver_puts_back_the_success_file_that_it_deletes(request,
     check_end(out, NEWEST, mode)
 
 
+@variants(("nfs", "whole"), ("nfs", "by"), kind=KINDS[:3], mode=MODES)
+def test_a_driver_that_finds_the_folder_complete_leaves_the_success_file(request, kind, mode):
+    """It could die without putting the file back, while the first driver ends the overwrite."""
+    out = old_folder(request, kind)
+
+    def die_when_complete(name, action):
+        if "_SUCCESS" in out.files() and out.rows() == left_by(NEW, mode):
+            raise Crash(name)
+        return action()
+
+    def watch(name, action):
+        assert "_SUCCESS" in out.files(), name
+        return action()
+
+    with pytest.raises(Crash):
+        writer(out, mode)(1, *NEW, moment=die_when_complete)
+    writer(out, mode)(1, *NEW, moment=watch)
+    check_end(out, NEW, mode)
+
+
 @variants(("local", "by", "chance", 97), kind=KINDS[:3], mode=MODES, choice=CHOICES, step=(97, 11))
 def test_a_power_cut_loses_no_rows(request, kind, mode, choice, step):
     def cuts(last):
