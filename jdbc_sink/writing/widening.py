@@ -84,6 +84,10 @@ def text_type(target: TargetTable, name: str, column: Column) -> str:
 def column_type(target: TargetTable, name: str, kind: pyarrow.DataType, column: Column) -> str:
     """Return the type that a column gets for values of this Arrow type, or "" if there is none."""
     if plain := target.kind_of(kind):
+        types = target.database.types
+        has_type = not types.is_untyped(column.type)
+        if has_type and types.is_untyped(plain) and types.fits(plain, column.type):
+            return column.type  # Empty lists, for example, are no reason to change a JSON column.
         return target.stored_type(name, plain, column.type)
     if not arrow.is_decimal256(kind):
         return ""

@@ -222,6 +222,20 @@ def test_a_column_without_values_ends_as_if_it_had_begun_with_them(path, databas
     assert copy.ask("SELECT * FROM shown WHERE c0 < 10") == [(9, "€")]
 
 
+@pytest.mark.slow
+@everywhere
+def test_an_overwrite_without_values_keeps_the_types(job, path):
+    empty, filled = map(table_of, zip(*FIRST_VALUES, strict=True))
+    copy = Copy(path, job.database, mode="overwrite")
+    found = []
+    for run, rows in enumerate([filled, empty]):
+        job.write(run, rows, mode="overwrite")
+        copy.hold_all(rows)
+        found.append((copy.types(), copy.types("t")))
+        copy.again(mode="overwrite")
+    assert found[1] == found[0]
+
+
 @everywhere
 def test_a_key_gets_its_types_after_an_empty_window(path, database):
     copy = Copy(path, database, mode="upsert", key=["c0", "c1"])
