@@ -5,10 +5,10 @@
 
 from __future__ import annotations
 
-import shutil
 import sys
 import sysconfig
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from samples.wordcount.words import HOME
 
@@ -22,19 +22,30 @@ def copy_standard_library(target: Path = HOME / "standard-library") -> Path:
     """
     if target.exists():
         return target
-    unfinished = target.with_name(f".{target.name}.unfinished")
-    shutil.rmtree(unfinished, ignore_errors=True)
+    target.parent.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=".unfinished-", dir=target.parent) as scratch:
+        unfinished = Path(scratch, target.name)
+        _copy_files(unfinished)
+        try:
+            unfinished.rename(target)
+        except OSError:
+            # Another sample may have started at the same time, and finished its copy first.
+            if not target.exists():
+                raise
+    return target
+
+
+def _copy_files(folder: Path) -> None:
     library = Path(sysconfig.get_path("stdlib"))
     for source in sorted(library.rglob("*.py")):
         names = source.relative_to(library).parts
         if source.is_file() and not _LEFT_OUT.intersection(names):
-            copy = unfinished.joinpath(*(f"x{n}" if n.startswith("_") else n for n in names))
+            copy = folder.joinpath(*(f"x{n}" if n.startswith("_") else n for n in names))
             copy.parent.mkdir(parents=True, exist_ok=True)
             # A few files test other encodings, and FileInput would warn about each.
             copy.write_bytes(
                 source.read_bytes().decode(errors="surrogateescape").encode(errors="replace")
             )
-    return unfinished.rename(target)
 
 
 if __name__ == "__main__":

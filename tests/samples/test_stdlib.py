@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sysconfig
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -38,13 +39,34 @@ def test_the_copy_is_made_once_and_whole(tmp_path: Path, monkeypatch: pytest.Mon
     (library / "a.py").write_text("import this\n")
     monkeypatch.setattr(sysconfig, "get_path", lambda name: str(library))
     target = tmp_path / "copy"
-    (tmp_path / ".copy.unfinished").mkdir()
-    (tmp_path / ".copy.unfinished" / "half.py").write_text("imp")
+    interrupted = patch.object(Path, "write_bytes", side_effect=KeyboardInterrupt)
+    with interrupted, pytest.raises(KeyboardInterrupt):
+        stdlib.copy_standard_library(target)
     stdlib.copy_standard_library(target)
     (library / "b.py").write_text("import that\n")
     stdlib.copy_standard_library(target)
     assert [path.name for path in target.rglob("*")] == ["a.py"]
-    assert not (tmp_path / ".copy.unfinished").exists()
+    assert sorted(tmp_path.iterdir()) == [target, library]
+
+
+def test_two_samples_may_start_at_the_same_time(tmp_path, monkeypatch):
+    library, target = tmp_path / "library", tmp_path / "home" / "copy"
+    library.mkdir()
+    for name in ("a.py", "b.py"):
+        (library / name).write_text(name)
+    read_bytes = Path.read_bytes
+
+    def let_the_other_finish(path):
+        if path.name == "b.py":
+            monkeypatch.setattr(Path, "read_bytes", read_bytes)
+            stdlib.copy_standard_library(target)
+        return read_bytes(path)
+
+    monkeypatch.setattr(sysconfig, "get_path", lambda _: library)
+    monkeypatch.setattr(Path, "read_bytes", let_the_other_finish)
+    assert stdlib.copy_standard_library(target) == target
+    assert sorted(file.read_text() for file in target.iterdir()) == ["a.py", "b.py"]
+    assert list(target.parent.iterdir()) == [target]
 
 
 def test_the_demo_counts_as_by_hand(tmp_path: Path) -> None:
