@@ -297,7 +297,9 @@ class _NewFields:
         settled = found.with_type(kind)
         is_new = known is None or lacks_type(known)
         if column and is_new and types.is_null(self._declared_at(place)):
-            settled = self._fit(settled, column)
+            # In `settled`, empty objects are texts, so only `found` shows that a list needs JSON.
+            whole = self._fit(found, column)
+            settled = whole if whole.type == TEXT else self._fit(settled, column)
         is_unusable = settled.type == EMPTY_OBJECT or settled.type.num_fields > FIELDS_MAX
         return settled.with_type(TEXT) if is_unusable and is_new else settled
 

@@ -113,6 +113,8 @@ def one_task_each(batches, learn):
 @example([['{"a b":1}'], ['{"A_B":1.5}']], TARGETS[0], 1)
 @example([['{"E":1,"e":"x"}'], ['{"E":1.5}']], TARGETS[0], 1)
 @example([['{"e":"x"}'], ['{"E":1,"e":"y"}']], TARGETS[0], 1)
+@example(days_of(["[{}]"], ['[{"x":1}]']), TARGETS[1], 1)
+@example(days_of(["[]"], ["[null,{}]"]), TARGETS[1], 1)
 def test_a_folder_and_a_topic_give_the_same_rows_or_the_same_stop(days, target, size):
     assert from_folder(days, target, size) == from_topic(days, target, size)
 
