@@ -15,6 +15,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from connectors import KafkaInput
+from connectors.decoding.learner import parts_of
 from connectors.files.read_errors import BadFileRecord
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.offsets import OffsetRange
@@ -131,12 +132,24 @@ def test_a_folder_and_a_topic_give_the_same_rows_or_the_same_stop(days, target, 
 @example(days_of(["9007199254740993", "1e-30"]), TARGETS[0], False, False)
 @example(days_of(['[{"x":1}]', '"007"']), TARGETS[1], True, True)
 @example(days_of(["null", "[]"]), TargetColumns(), False, True)
+@example([['{"id":1}', '{"b":null}', '{"a":1,"b":1}']], TargetColumns(adds=True), False, False)
 def test_the_borders_of_batches_and_tasks_decide_nothing(days, target, in_tasks, is_native):
     # Arrow's parser needs a batch of at least two records.
     days = [[record for record in records for _ in range(2)] for records in days]
     whole = from_topic(days, target)
     with patch("connectors.decoding.messages.NATIVE_RECORDS_MIN", 2 if is_native else 64):
-        assert from_topic(days, target, size=2, in_tasks=in_tasks) == whole
+        divided = from_topic(days, target, size=2, in_tasks=in_tasks)
+    if target.adds and not target.is_typed:
+        # A new key that is null makes no field here, so only some batches note its position.
+        whole, divided = (list(map(without_field_order, each)) for each in (whole, divided))
+    assert divided == whole
+
+
+def without_field_order(day):
+    if day == STOP:
+        return day
+    kind, rows = day
+    return {place: part for place, part in parts_of(kind) if not part.num_fields}, rows
 
 
 @pytest.mark.parametrize("source", [from_folder, from_topic])
