@@ -3,6 +3,7 @@
 import os
 from contextlib import suppress
 from functools import partial
+from threading import RLock
 
 import pytest
 
@@ -160,19 +161,23 @@ def test_an_overtaken_driver_puts_back_the_success_file_that_it_deletes(request,
     check_end(out, NEWEST, mode)
 
 
-@variants(("nfs", "whole"), ("nfs", "by"), kind=KINDS[:3], mode=MODES)
+@variants(("nfs", "whole"), ("nfs", "by"), kind=KINDS, mode=MODES)
 def test_a_driver_that_finds_the_folder_complete_leaves_the_success_file(request, kind, mode):
     """It could die without putting the file back, while the first driver ends the overwrite."""
     out = old_folder(request, kind)
+    # The sink calls a server from several threads, and the folder must not change while we read it.
+    one_step = RLock()
 
     def die_when_complete(name, action):
-        if "_SUCCESS" in out.files() and out.rows() == left_by(NEW, mode):
-            raise Crash(name)
-        return action()
+        with one_step:
+            if "_SUCCESS" in out.files() and out.rows() == left_by(NEW, mode):
+                raise Crash(name)
+            return action()
 
     def watch(name, action):
-        assert "_SUCCESS" in out.files(), name
-        return action()
+        with one_step:
+            assert "_SUCCESS" in out.files(), name
+            return action()
 
     with pytest.raises(Crash):
         writer(out, mode)(1, *NEW, moment=die_when_complete)
