@@ -101,7 +101,8 @@ class DeltaInSpark(SparkTable):
         writer = self._build_writer(no_rows, self.given_partitions, stamp)
         # Unlike CREATE TABLE, `save` accepts a folder that has a stream's checkpoint.
         if folder := self._path or self._writer.location:
-            writer.mode("errorifexists").save(folder)
+            # The client of Spark Connect refuses this mode's other name, "errorifexists".
+            writer.mode("error").save(folder)
         else:
             self._save_without_effect(writer)
 
