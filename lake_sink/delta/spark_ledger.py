@@ -23,6 +23,7 @@ from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import ATTEMPTS, FIRST_NUMBER, FOLDER, Entry, file_stem, pointer_key
 from lake_sink.spark.rows import text_literal
 from lake_sink.table import Commit
+from windowlog.spark.sessions import uncached_reader
 
 _FIRST_PAGE, _PAGE_GROWTH = 4, 16
 _MICROS = "unix_micros(timestamp) AS micros"
@@ -177,10 +178,11 @@ class HistoryLedger:
 
     def _files(self) -> list[tuple[str, str]]:
         """Return this sink's files, each with its number or "spark". Note the others' entries."""
-        reader = self._spark.read.format("binaryFile").option("recursiveFileLookup", "true")
+        reader = uncached_reader(self._spark).format("binaryFile")
+        reader = reader.options(recursiveFileLookup="true", ignoreMissingFiles="true")
         try:
             folder = re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", self._folder())
-            rows = reader.option("ignoreMissingFiles", "true").load(f"{folder}/*").collect()
+            rows = reader.load(f"{folder}/*").collect()
         except Exception:  # noqa: BLE001 (if a file is needed, the table's number shows that)
             return []
         files = []

@@ -33,7 +33,7 @@ from windowlog.rows.pieces import slices
 from windowlog.spark.batches import collected
 from windowlog.spark.casts import quoted
 from windowlog.spark.frames import as_frame
-from windowlog.spark.sessions import is_connect
+from windowlog.spark.sessions import is_connect, uncached_reader
 from windowlog.spark.versions import (
     spark_schema,
     stored_on_executors,
@@ -117,7 +117,7 @@ class SparkTable(Table):
 
     def _exists(self, name: str) -> bool:
         try:
-            return self._spark.table(name).schema is not None
+            return uncached_reader(self._spark).table(name).schema is not None
         except Exception as error:
             if NO_TABLE.search(str(error)):
                 return False

@@ -14,6 +14,7 @@ from jdbc_sink import JdbcSink
 from samples.passthrough import driver
 from samples.wordcount.__main__ import main
 from tests.cluster.world import wait_for
+from windowed.jobs.checkpoint import _SparkFolder
 from windowed.testing import ListSink
 
 
@@ -165,6 +166,11 @@ def stream(remote, home, url, **options):
     except StreamingQueryException as error:
         return str(error)
     return None
+
+
+def checkpoint_files(remote, home):
+    """Return the batches that the kit finds in a checkpoint's folder `commits`."""
+    return sorted(_SparkFolder(_session(remote), str(home)).list_files("commits"))
 
 
 def once_batch(remote, home, url):

@@ -5,6 +5,7 @@ import shutil
 from collections import Counter
 from contextlib import closing
 from datetime import datetime
+from uuid import uuid4
 
 import pytest
 
@@ -136,6 +137,17 @@ def test_a_replayed_batch_is_skipped_and_rebuilds_sparks_state(run, tmp_path, as
     assert run("stream", checkpoint=checkpoint) is None
     assert sorted(file.name for file in checkpoint.glob("commits/[0-9]")) == ["0", "1"]
     assert_written(lines)
+
+
+def test_each_process_of_a_session_sees_the_checkpoint_as_it_is_now(spark_connect, tmp_path):
+    """Each start of a query gets a new process, which sends the same plans as the one before."""
+    arguments = ("checkpoint_files", f"{spark_connect.url}/;session_id={uuid4()}", tmp_path)
+    found = []
+    for batch in ("0", "1"):
+        world.write_lines(tmp_path / "commits" / batch, 1)
+        with client_pool() as process:
+            found.append(process.apply_async(connect_client.call, arguments).get(world.HANG_S))
+    assert found == [["0"], ["0", "1"]]
 
 
 def test_once_writes_a_batch(run, tmp_path, postgresql_url):

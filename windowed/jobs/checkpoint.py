@@ -27,6 +27,7 @@ from windowed.run_errors import WrongCheckpoint
 from windowed.spark import classic
 from windowlog.access.urls import shown_place
 from windowlog.errors import BadArgument
+from windowlog.spark.sessions import uncached_reader
 from windowlog.spark.versions import error_condition, is_classic
 
 IN_A_TEST = "To test a function with static frames, use windowed.testing.run_batches"
@@ -338,8 +339,9 @@ def _read_with_spark(spark: Any, path: str, names: Sequence[str]) -> dict[str, b
     escaped_folder = re.sub(r"[\\*?\[\]{}]", r"\\\g<0>", path.rstrip("/"))
     alternatives = ",".join(sorted({_METADATA, *names}))
     pattern = f"{escaped_folder}/{{{alternatives}}}"
+    reader = uncached_reader(spark).format("binaryFile")
     try:
-        rows = spark.read.format("binaryFile").load(pattern).select("path", "content").collect()
+        rows = reader.load(pattern).select("path", "content").collect()
     except AnalysisException as error:
         if error_condition(error) != "PATH_NOT_FOUND":
             raise

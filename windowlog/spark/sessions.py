@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
+from uuid import uuid4
 from weakref import WeakKeyDictionary
 
 from windowlog.spark.shipping import shipping
@@ -20,6 +21,16 @@ _LOGGERS = ("py4j.clientserver", "py4j.java_gateway")
 def is_connect(value: object) -> bool:
     """Tell whether a session or DataFrame belongs to Spark Connect."""
     return type(value).__module__.startswith("pyspark.sql.connect")
+
+
+def uncached_reader(spark: Any) -> Any:
+    """Return `spark.read` for files or a table that may have appeared since an earlier read.
+
+    A server of Spark Connect caches each plan with the files that it has listed, or with the table
+    that it has not found. Only a counter tells equal plans apart, and that starts at zero in each
+    process of a session: in the client, and for each start of a query with `foreachBatch`.
+    """
+    return spark.read.option("windowed.request", uuid4().hex) if is_connect(spark) else spark.read
 
 
 @contextmanager
