@@ -63,14 +63,6 @@ _COLUMNS_REMEDY = (
 _ABSOLUTE = re.compile(r"/|[A-Za-z][\w+.-]*:/")
 
 
-class _TableOfStream(LakeWrite):
-    """The table of `toTable`, which must be in the catalog when the query starts."""
-
-    def exists(self, frame: DataFrame) -> bool:
-        """Do not count a table that only its folder has."""
-        return frame.sparkSession.catalog.tableExists(self.label)
-
-
 def translate_delta_write(request: WriteRequest, frame: DataFrame) -> LakeWrite:
     """Implement `TakesSparkWrites.translate_write`."""
     spark = frame.sparkSession
@@ -99,8 +91,7 @@ def translate_delta_write(request: WriteRequest, frame: DataFrame) -> LakeWrite:
         properties = {k: v for k, v in request.options.items() if k.lower().startswith("delta.")}
         place = {"path": path, "properties": properties}
     sink = DeltaSink(**build_sink_arguments(request, evolve=evolve, **place))
-    target_class = _TableOfStream if request.is_stream and request.table else LakeWrite
-    return target_class(request.table or redacted(str(path)), with_writer_settings(sink, settings))
+    return LakeWrite(request.table or redacted(str(path)), with_writer_settings(sink, settings))
 
 
 def _refuse_settings(request: WriteRequest, spark: Any) -> None:
