@@ -48,10 +48,12 @@ def add_all_types(mirror):
     """Return the values that new rows get."""
     added = (f"ADD c{n} {kind} DEFAULT {text}" for n, (kind, text, _) in enumerate(POSTGRESQL))
     mirror.change(f"ALTER TABLE orders {', '.join(added)}")
-    return tuple(
+    values = [
         mirror.change(f"SELECT {text}")[0][0] if value is None else value
         for _, text, value in POSTGRESQL
-    )
+    ]
+    # A numeric with a negative scale is read as text, and a copy makes a decimal of it.
+    return [12000 if value == "12000" else value for value in values]
 
 
 @pytest.mark.sample(1)
@@ -70,8 +72,7 @@ def test_every_kind_of_change_reaches_the_table(mirror, lake, mode):
 @pytest.mark.sample(1)
 @BOTH_MODES
 def test_all_types_keep_their_values(mirror, lake, mode):
-    # A numeric with a negative scale is read as text, and a copy makes a decimal of it.
-    values = [12000 if value == "12000" else value for value in add_all_types(mirror)]
+    values = add_all_types(mirror)
     for statement in (insert(1, 2), CHANGES[0], "UPDATE orders SET state = state"):
         mirror.change(statement)
         run(mirror, lake, mode)

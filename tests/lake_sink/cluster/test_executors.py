@@ -14,6 +14,7 @@ from lake_sink.delta.table import Delta
 from lake_sink.errors import WrittenByDriver
 from tests.lake_sink.lakes import IcebergLake
 from windowed.testing.sink_story import Story, frame
+from windowlog.errors import KitWarning
 from windowlog.spark.shipping import pickled
 from windowlog.spark.versions import to_dataframe
 from windowlog.values import Plan
@@ -81,7 +82,9 @@ class TestOnACluster:
             with pytest.warns(WrittenByDriver) as warned:
                 write(story, rows)
             write(story, rows.selectExpr("word", "n + 1 AS n"))
-        assert (len(warned), lake.rows()) == (1, [("a", 3)])
+        # PySpark 3.5 adds warnings of its own.
+        kinds = [each.category for each in warned if issubclass(each.category, KitWarning)]
+        assert (kinds, lake.rows()) == ([WrittenByDriver], [("a", 3)])
         assert story.sink.widest_window_bytes() == DRIVER_WINDOW_BYTES
 
     def test_tasks_take_over_once_they_have_the_package(
