@@ -24,10 +24,14 @@ _SINK_NAME = "table"
 
 
 class LakeWrite(WriteTarget):
-    """A Delta or Iceberg table. Its sink is only copied, and never opened itself."""
+    """A Delta or Iceberg table. Its sink is only copied, and never opened itself.
 
-    def __init__(self, label: str, sink: LakeSink) -> None:
+    `name` is the table in Spark's SQL, if that is not its label.
+    """
+
+    def __init__(self, label: str, sink: LakeSink, name: str | None = None) -> None:
         self._label = label
+        self._name = name or label
         self._sink = sink
 
     @property
@@ -52,7 +56,7 @@ class LakeWrite(WriteTarget):
         """Look for the table in the frame's plan."""
         if folders := written_folders(self._sink):
             return reads_folder(frame, folders[0])
-        return reads_folder(frame, self._label) or reads_table(frame, self._label)
+        return reads_folder(frame, self._label) or reads_table(frame, self._name)
 
     def find_last_spark_batch(self, frame: DataFrame, query_id: str) -> int | None:
         """Look in the table's history, as far as it is kept."""

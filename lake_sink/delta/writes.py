@@ -91,7 +91,8 @@ def translate_delta_write(request: WriteRequest, frame: DataFrame) -> LakeWrite:
         properties = {k: v for k, v in request.options.items() if k.lower().startswith("delta.")}
         place = {"path": path, "properties": properties}
     sink = DeltaSink(**build_sink_arguments(request, evolve=evolve, **place))
-    return LakeWrite(request.table or redacted(str(path)), with_writer_settings(sink, settings))
+    label = request.table or redacted(str(path))
+    return LakeWrite(label, with_writer_settings(sink, settings), name=place.get("table"))
 
 
 def _refuse_settings(request: WriteRequest, spark: Any) -> None:

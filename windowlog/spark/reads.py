@@ -86,7 +86,9 @@ def _note_leaf(reads: Reads, leaf: Any) -> bool:
     """Add what a leaf reads. Return False if it may hide files."""
     kind = leaf.nodeName()
     if kind == "LogicalRelation":
-        kind = leaf.relation().getClass().getSimpleName()
+        java_class = leaf.relation().getClass()
+        # Delta reads through a subclass of HadoopFsRelation that has no name.
+        kind = java_class.getSimpleName() or java_class.getSuperclass().getSimpleName()
     if kind == "HadoopFsRelation":
         reads.urls += leaf.relation().location().rootPaths().mkString("\n").splitlines()
     elif kind == "JDBCRelation":
