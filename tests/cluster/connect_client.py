@@ -181,6 +181,15 @@ def once_batch(remote, home, url):
         windowed.once(lines).mode("overwrite").json(f"{home}/out")
 
 
+def retried_union(remote, home, url):
+    """Add a line to a folder by an overwrite that has cached the folder, and retry that."""
+    spark, folder = _session(remote), f"{home}/my out"
+    spark.sql("SELECT 'old' AS value").write.json(folder)
+    for _ in range(2):
+        rows = spark.read.json(folder).cache().union(spark.sql("SELECT 'new'"))
+        windowed.once(rows, "add", run=1, if_repeated="skip").mode("overwrite").json(folder)
+
+
 def once_stream(remote, home, url, checkpoint):
     """Copy the lines to a table."""
     lines = _session(remote).readStream.text(f"{home}/in")

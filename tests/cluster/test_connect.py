@@ -157,6 +157,11 @@ def test_once_writes_a_batch(run, tmp_path, postgresql_url):
     assert world.values_in_json(tmp_path / "out") == Counter(lines)
 
 
+def test_once_sees_that_a_cached_frame_reads_its_target(run, tmp_path):
+    run("retried_union")
+    assert world.values_in_json(tmp_path / "my out") == {"old": 1, "new": 1}
+
+
 def test_once_takes_over_sparks_stream(run, tmp_path):
     lines = world.write_lines(tmp_path / "in" / "a.txt", 5)
     run("json_stream", is_once=False)

@@ -16,6 +16,9 @@ from urllib.parse import unquote
 from windowlog.spark.sessions import is_connect
 from windowlog.spark.versions import is_classic
 
+# A formatted plan has such a line for each scan of files.
+_FIRST_PATH = re.compile(r"^Location: \w+ \[(.+?)(?:, \.\.\. \d+ entries)?\]$", re.MULTILINE)
+
 
 @dataclass
 class Reads:
@@ -40,6 +43,8 @@ def find_reads(frame: Any) -> Reads:
     with suppress(Exception):
         if is_connect(frame):
             reads.urls += map(unquote, frame.inputFiles())
+            # Only the plan's text shows what a cached frame has read.
+            reads.urls += _FIRST_PATH.findall(frame._explain_string(mode="formatted"))
         elif is_classic(frame):
             # Unlike `inputFiles`, the plan also shows the folder of a cached frame.
             plan = frame._jdf.queryExecution().analyzed()

@@ -12,7 +12,10 @@ from benchmarks.lakes import lake_spark
 from tests.spark_versions import run_tests
 
 HERE = os.path.dirname(__file__)
-ON_CONNECT = "second_driver or paused or own_insert or clean_up or stream or merge_as_in or flag"
+ON_CONNECT = (
+    "second_driver or paused or own_insert or clean_up or stream or merge_as_in or flag"
+    " or retried_union"
+)
 # A test takes about ten seconds. These have a merge, changes, fencing and `once` in both formats.
 SELECTION = "merge_as_in every_kind_of_change paused saved_as_by retried_union"
 
