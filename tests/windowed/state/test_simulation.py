@@ -99,6 +99,9 @@ class Life(RuleBasedStateMachine):
         hit = [newest]
         if not set(usable) - set(hit):
             return
+        if how != "record" and folder:
+            # The checkpoints of an unchanged state use two copies of its rows in turn.
+            hit = [key for key in world.records() if world.folder(*key) == folder]
         world.damage(*newest, what=how if folder else "record")
         self.damaged |= {key: data for key, data in world.records().items() if key in hit}
         self._run_well(every)
@@ -168,3 +171,19 @@ class Life(RuleBasedStateMachine):
 
 TestLife: Any = Life.TestCase
 TestLife.settings = settings(stateful_step_count=30)
+
+
+def test_a_restored_sink_is_refused_if_its_checkpoint_shares_damaged_rows():
+    life = Life()
+    try:
+        life.run(every=1)
+        life.produce(texts=[""])
+        life.damage(every=2, how="record")
+        life.back_up()
+        life.produce(texts=["", ""])
+        life.run(every=1)
+        life.damage(every=1, how="rows")
+        life.restore(age=1, every=1, names={"one"})
+        life.every_sink_holds_a_beginning()
+    finally:
+        life.teardown()
