@@ -151,7 +151,8 @@ class Inference:
             return reduce(merge_guesses, found, NO_VALUE)
         if types.is_struct(settled):
             names = set(inner_types(settled))
-            return self.fields(shapes.get(dict, []), names, settled, level)
+            objects = self._without_data_keys(shapes.get(dict, []), names)
+            return self.fields(objects, names, settled, level)
         if types.is_list(settled):
             items = list(chain.from_iterable(shapes.get(list, [])))
             return pyarrow.list_(self.type_of(items, settled.value_type, level + 1))
@@ -160,6 +161,15 @@ class Inference:
         if types.is_date(settled):
             return self._wider_date(shapes.get(str, []), level, name)
         return NO_VALUE
+
+    def _without_data_keys(self, objects: _Objects, known: Collection[str]) -> _Objects:
+        """Keep only the known keys if there are too many. The read then reports the others."""
+        keys = keys_in(objects)
+        if len(keys) <= FIELDS_MAX:
+            return objects
+        known_keys = set(map(name_key, known))
+        kept = {key for key in keys if name_key(key) in known_keys}
+        return [{key: value for key, value in one.items() if key in kept} for one in objects]
 
     def _uniform(
         self, values: Sequence[Any], shape: type, level: int, name: str

@@ -72,6 +72,10 @@ class _Guesses(Inference):
         # The decoder is faster with the key itself, so E becomes E__2 only in `Shape`.
         return {keys[0]: keys for keys in super()._columns(objects, known).values()}
 
+    def _without_data_keys(self, objects: Any, known: Collection[str]) -> Any:
+        """Keep all keys, because a message's decoder passes over those without a field."""
+        return objects
+
     def _uniform(self, values: Any, shape: type, level: int, name: str) -> pyarrow.DataType:
         found = super()._uniform(values, shape, level, "")
         if types.is_null(found) and shape is dict:

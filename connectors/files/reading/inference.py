@@ -62,7 +62,7 @@ from connectors.files.reading.scans import Question, Scanner
 from windowlog.caller import words
 from windowlog.errors import KitError, KitWarning, UnrelatedColumns, warn
 from windowlog.ownership.guesses import refuse_unrelated_columns
-from windowlog.rows.conversion import is_number
+from windowlog.rows.conversion import is_number, shape_of
 from windowlog.wiring import TargetColumns
 
 # The sample is read before the first window, which should not take more than seconds.
@@ -190,7 +190,9 @@ class Sampler:
         if not self.format.sparse:
             planned = list({piece.file: piece for piece in planned}.values())
         known, path = _keys(schema), printable(planned[0].path)
-        sampler = replace(self, format=self.format.replace(schema=schema))
+        # Otherwise, one word among objects would turn them into text, and hide their new keys.
+        settled = pyarrow.struct(field for field in schema if shape_of(field.type))
+        sampler = replace(self, format=self.format.replace(schema=schema, settled=settled))
         ranges = [
             (piece, columns)
             for piece, columns in sampler._infer_ranges(planned, scanner)

@@ -4,6 +4,7 @@ Most examples hand a topic's batches straight to its columns.
 tests/connectors/kafka/reading/test_like_files.py sends a few through a broker.
 """
 
+import json
 import tempfile
 from functools import partial
 from pathlib import Path
@@ -11,12 +12,12 @@ from unittest.mock import patch
 
 import pyarrow
 import pytest
-from hypothesis import example, given
+from hypothesis import assume, example, given
 from hypothesis import strategies as st
 
 from connectors import KafkaInput
 from connectors.decoding.learner import parts_of
-from connectors.files.read_errors import BadFileRecord
+from connectors.files.read_errors import BadFileRecord, ColumnsMismatch
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.reading.columns import TopicColumns
@@ -116,8 +117,23 @@ def one_task_each(batches, learn):
 @example([['{"e":"x"}'], ['{"E":1,"e":"y"}']], TARGETS[0], 1)
 @example(days_of(["[{}]"], ['[{"x":1}]']), TARGETS[1], 1)
 @example(days_of(["[]"], ["[null,{}]"]), TARGETS[1], 1)
+@example(days_of(['{"x":12}'], ['{"y":12}', '"007"']), TARGETS[0], 1)
 def test_a_folder_and_a_topic_give_the_same_rows_or_the_same_stop(days, target, size):
     assert from_folder(days, target, size) == from_topic(days, target, size)
+
+
+@pytest.mark.parametrize("size", [1, 2])
+@pytest.mark.parametrize("stray", ['"word"', "7", "[7]"])
+@pytest.mark.parametrize("nesting", ["%s", "[%s]", '{"inner":%s}'])
+def test_a_bad_record_hides_no_new_key_of_an_object(nesting, stray, size):
+    days = days_of([nesting % '{"x":1}'], [nesting % '{"y":2}', nesting % stray])
+    assert from_folder(days, TARGETS[0], size)[1:] == [STOP]
+
+
+def test_an_object_of_a_file_does_not_gain_thousands_of_fields():
+    keys_as_data = json.dumps({f"user{number}": 1 for number in range(2000)})
+    with pytest.raises(ColumnsMismatch, match="user0"):
+        from_folder(days_of(['{"x":1}'], [keys_as_data]), TARGETS[0])
 
 
 @pytest.mark.slow
@@ -134,6 +150,8 @@ def test_a_folder_and_a_topic_give_the_same_rows_or_the_same_stop(days, target, 
 @example(days_of(["null", "[]"]), TargetColumns(), False, True)
 @example([['{"id":1}', '{"b":null}', '{"a":1,"b":1}']], TargetColumns(adds=True), False, False)
 def test_the_borders_of_batches_and_tasks_decide_nothing(days, target, in_tasks, is_native):
+    # This exception is in docs/reference/json_values.md.
+    assume(target.is_typed or not any(map(has_huge_integer_and_fraction, days)))
     # Arrow's parser needs a batch of at least two records.
     days = [[record for record in records for _ in range(2)] for records in days]
     whole = from_topic(days, target)
@@ -143,6 +161,10 @@ def test_the_borders_of_batches_and_tasks_decide_nothing(days, target, in_tasks,
         # A new key that is null makes no field here, so only some batches note its position.
         whole, divided = (list(map(without_field_order, each)) for each in (whole, divided))
     assert divided == whole
+
+
+def has_huge_integer_and_fraction(records):
+    return all(number in "".join(records) for number in (LONG_NUMBERS[-1], "1.5"))
 
 
 def without_field_order(day):
