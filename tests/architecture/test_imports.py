@@ -60,6 +60,9 @@ WRONG = [
     ("windowlog", "pyspark"),
 ]
 
+# The imports of add-ons by the core that setup.cfg still allows. Lower this, and never raise it.
+FENCE_EXCEPTIONS = 118
+
 LINTER = [sys.executable, "-c", "from importlinter.cli import lint_imports_command as run; run()"]
 
 
@@ -77,6 +80,7 @@ def test_wrong_arrows_and_cycles_are_found(tmp_path: Path) -> None:
     for package, target in WRONG:
         (tmp_path / package / f"to_{target}.py").write_text(f"import {target}\n")
     (tmp_path / "connectors/rabbit/borrowing.py").write_text("import connectors.kafka.errors\n")
+    (tmp_path / "jdbc_sink/leaking.py").write_text("import jdbc_sink.mirrors.changes\n")
     (tmp_path / "file_sink/hen.py").write_text("import file_sink.egg\n")
     (tmp_path / "file_sink/egg.py").write_text("if TYPE_CHECKING:\n    import file_sink.hen\n")
     done = subprocess.run(
@@ -86,7 +90,17 @@ def test_wrong_arrows_and_cycles_are_found(tmp_path: Path) -> None:
     found = re.findall(r"^- +(\w+)\.to_\w+ -> (\w+) \(l\.1\)$", done.stdout, re.MULTILINE)
     assert sorted(set(found)) == sorted(WRONG)
     assert "connectors.rabbit.borrowing -> connectors.kafka.errors" in done.stdout
+    assert "jdbc_sink.leaking -> jdbc_sink.mirrors.changes" in done.stdout
     assert re.search(r"\.(hen|egg) -> \.(egg|hen)", done.stdout)
+
+
+def test_the_exceptions_to_the_fence_around_add_ons_only_get_fewer() -> None:
+    """import-linter itself refuses an exception that no import needs."""
+    settings = configparser.ConfigParser()
+    settings.read(ROOT / "setup.cfg")
+    exceptions = settings["importlinter:contract:core_without_add_ons"]["ignored_imports"]
+    assert "*" not in exceptions
+    assert exceptions.count("->") == FENCE_EXCEPTIONS
 
 
 @pytest.mark.sample(2)
