@@ -172,10 +172,11 @@ platform-wheel:
 	.run/wheel/bin/python .ci/platform_wheel.py --extras "$(EXTRAS)" --wheel-dir dist
 	@ls dist/*platform*.whl
 
-# Use Python 3.11, so that the versions exist for every supported one.
+# Use the oldest Python, so that the versions exist for every supported one. Debian 12 has 3.11.2.
 lock:
 	rm -rf .run/lock
-	@PYTHON=$${PYTHON:-python3.11} .ci/make_venv .run/lock --no-compile --editable '.[dev]'
+	@PYTHON=$${PYTHON:-$$(command -v /usr/bin/python3.11 || echo python3.11)} \
+		.ci/make_venv .run/lock --no-compile --editable '.[dev]'
 	head -n 1 constraints.txt > .run/lock/constraints.txt
 	.run/lock/bin/pip list --format=freeze --exclude pip --exclude windowed-connectors >> .run/lock/constraints.txt
 	mv .run/lock/constraints.txt constraints.txt

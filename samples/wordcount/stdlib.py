@@ -1,4 +1,4 @@
-"""Sample text: the `.py` files of the Python standard library, about 30 MB.
+"""Sample text: the `.py` files of the Python standard library, 10 to 30 MB.
 
 `python -m samples.wordcount.stdlib` copies them once, without site-packages, and prints the folder.
 """
