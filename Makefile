@@ -61,7 +61,7 @@ help:
 	@echo "make lock                  renew constraints.txt with the newest versions that setup.cfg allows"
 	@echo "make clean                 delete .venv, .run and all caches"
 
-wordcount: .venv/ready
+wordcount: .venv/kit-ready
 	@folder=$$($(BIN)/python -m samples.wordcount.stdlib) && \
 	$(PYTHON_WITH_JAVA) -m samples.wordcount "$$folder" --window-bytes 4000000
 
@@ -181,9 +181,17 @@ lock:
 	.run/lock/bin/pip list --format=freeze --exclude pip --exclude windowed-connectors >> .run/lock/constraints.txt
 	mv .run/lock/constraints.txt constraints.txt
 
-.venv/ready: setup.cfg pyproject.toml constraints.txt .ci/make_venv
-	@.ci/make_venv .venv --no-compile --constraint constraints.txt --editable '.[dev]'
+INSTALL = .ci/make_venv .venv --no-compile --constraint constraints.txt --editable
+INSTALL_INPUTS = setup.cfg pyproject.toml constraints.txt .ci/make_venv
+
+# The kit without extras. Other targets later add theirs to the same environment.
+.venv/kit-ready: $(INSTALL_INPUTS)
+	@$(INSTALL) .
 	@touch $@
+
+.venv/ready: $(INSTALL_INPUTS)
+	@$(INSTALL) '.[dev]'
+	@touch $@ .venv/kit-ready
 
 clean:
 	rm -rf .venv .run dist build *.egg-info .coverage* .hypothesis .pytest_cache .mypy_cache \
