@@ -26,7 +26,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount mirror demo test test-rest test-all \
 	cover check kill bench oldest newest-python thin-client lake-spark spark-versions server-versions mysql soak services \
-	services-stop long-run docs pictures wheel platform-wheel lock warm clean
+	services-stop long-run docs pictures wheel platform-wheel lock setup warm clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
@@ -57,6 +57,7 @@ help:
 	@echo "make services-stop         stop them"
 	@echo "make wheel                 build the wheel into dist/"
 	@echo "make platform-wheel        build one that keeps a platform's own PySpark: EXTRAS=postgresql,kafka"
+	@echo "make setup                 install the kit, its extras and the development tools into .venv"
 	@echo "make warm                  compile the tests and archive Spark's classes, so that a first test run starts sooner"
 	@echo "make lock                  renew constraints.txt with the newest versions that setup.cfg allows"
 	@echo "make clean                 delete .venv, .run and all caches"
@@ -79,6 +80,8 @@ lake-wordcount: .venv/ready
 
 mirror: .venv/ready
 	@$(BIN)/python -m samples.mirror.demo
+
+setup: .venv/ready
 
 # Compile the tests and archive Spark's classes. Otherwise, each worker would compile them all.
 warm: .venv/ready

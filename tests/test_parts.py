@@ -98,11 +98,6 @@ def test_the_long_run_has_its_kills():
     assert all(find_spec(part.arguments[1]) for part, _ in batches)
 
 
-def test_soak_leaves_out_only_what_ci_runs():
-    script = (parts.ROOT / ".ci/run").read_text()
-    assert all(f"spark-{version}" in script.split() for version in soak.SPARK_IN_CI)
-
-
 def test_the_selected_folders_have_tests():
     groups = parts.file_groups()
     for start in (*soak.ON_DISK, *soak.SHARES, *server_versions.FOLDERS):

@@ -15,8 +15,12 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    # The run may take 60 minutes. The rest is for the set-up and slow downloads.
     timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        # A test checks that these are the stages of .ci/run.
+        stages: [check docs, test, test-rest, spark-3.5, mysql, lake-spark]
     # The tests install Debian's servers as root, and keep their files in /dev/shm.
     container:
       image: python:3.11-bookworm
@@ -31,4 +35,4 @@ jobs:
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: apt-get update && apt-get install --yes --no-install-recommends openjdk-17-jdk-headless maven
-      - run: .ci/run
+      - run: .ci/run ${{ matrix.stages }}
