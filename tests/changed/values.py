@@ -1,0 +1,97 @@
+"""Finds the users of changed values, such as constants and the fields of a class.
+
+A module computes these when it is imported, which coverage attributes to no test. A test can
+therefore depend on `limits.SIZE_MAX` without executing a line of `limits.py`.
+"""
+
+import ast
+import functools
+import re
+
+_FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
+
+
+def users_of_changed_values(before, after):
+    """Return the paths of the Python files that name a changed value, or one computed from it.
+
+    Both arguments map paths to texts. Names are compared as words, which finds too many users
+    rather than too few.
+    """
+    texts = {path: text for path, text in after.items() if path.endswith(".py")}
+    values, functions = set(), set()
+    for path in before.keys() & texts.keys():
+        if before[path] != texts[path]:
+            values |= _changed(_values(before[path]), _values(texts[path]))
+            functions |= _changed(_functions(before[path]), _functions(texts[path]))
+    words = {path: _words(text) for path, text in texts.items()} if values | functions else {}
+    waiting = values | functions
+    while waiting:
+        computed = {
+            name
+            for path in words
+            if words[path] & waiting
+            for name, code in _values(texts[path]).items()
+            if _words(code) & waiting
+        }
+        waiting = computed - values
+        values |= computed
+    # Other files have private names of their own. testmon sees the change in the file itself.
+    public = {name for name in values if not name.startswith("_")}
+    return {path for path in words if words[path] & public}
+
+
+def _words(text):
+    return set(re.findall(r"\w+", text))
+
+
+def _changed(before, after):
+    """A new name is left out, because only changed code can use it."""
+    return {name for name in before if before[name] != after.get(name)}
+
+
+@functools.cache
+def _statements(text):
+    try:
+        return ast.parse(text).body
+    except SyntaxError:
+        return []  # pytest will report it.
+
+
+def _functions(text):
+    found = [node for node in _statements(text) if isinstance(node, _FUNCTIONS)]
+    return {node.name: ast.dump(node) for node in found}
+
+
+@functools.cache
+def _values(text):
+    """Map each name of a module to the code that computes it during the import."""
+    found = {}
+    for statement in _statements(text):
+        code = " ".join(map(ast.unparse, _run_at_import(statement)))
+        for name in _names(statement):
+            found[name] = f"{found.get(name, '')} {code}"
+    return found
+
+
+def _names(statement):
+    if isinstance(statement, (*_FUNCTIONS, ast.ClassDef)):
+        return [statement.name]
+    names = [node for node in ast.walk(statement) if isinstance(node, ast.Name)]
+    return [name.id for name in names if isinstance(name.ctx, ast.Store)]
+
+
+def _run_at_import(statement):
+    """Return the parts of a statement, without docstrings, types and the bodies of functions."""
+    match statement:
+        case ast.FunctionDef() | ast.AsyncFunctionDef():
+            return statement.decorator_list
+        case ast.ClassDef():
+            members = [part for member in statement.body for part in _run_at_import(member)]
+            return [*statement.decorator_list, *statement.bases, *members]
+        case ast.AnnAssign(value=None):
+            return [statement.target]
+        case ast.AnnAssign():
+            return [statement.target, statement.value]
+        case ast.Expr(value=ast.Constant()):
+            return []
+    return [statement]
