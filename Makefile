@@ -12,9 +12,12 @@ EXTRAS :=
 CLIENT_TESTS :=
 # Options for oldest, server-versions, soak and long-run, which run in parts: PARTS=--help lists them.
 PARTS :=
+# Options for mutate: MUTANTS=--help lists them.
+MUTANTS :=
 # Tests often wait for servers, so three workers keep two cores busy. tests/conftest.py sets the order.
 WORKERS ?= 3
 PARALLEL = -n $(WORKERS) --dist loadgroup --no-loadscope-reorder --shuffle=$(SHUFFLE)
+QUICK = -m "not soak and not (server or slow)"
 # The time of every test goes to .run/test.xml or .run/test-rest.xml, and the longest are shown.
 TIMES = --durations=10 --junitxml=.run/$@.xml
 # `make test SHUFFLE=1` runs the tests in the random order of that seed.
@@ -24,8 +27,8 @@ export PYTHON ?=
 # Packages are compiled at their first import, because most of their files are never imported.
 unexport PYTHONDONTWRITEBYTECODE
 
-.PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount mirror demo test test-rest test-all \
-	cover check kill bench oldest newest-python thin-client lake-spark spark-versions server-versions mysql soak services \
+.PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount mirror demo test test-changed test-rest \
+	test-all mutate cover check kill bench oldest newest-python thin-client lake-spark spark-versions server-versions mysql soak services \
 	services-stop long-run docs pictures wheel platform-wheel lock setup warm clean
 
 help:
@@ -36,8 +39,10 @@ help:
 	@echo "make lake-wordcount        run the same demo with a Delta table and the log in a local S3 server"
 	@echo "make mirror                mirror a local PostgreSQL in DuckDB under pgbench, and kill the driver repeatedly"
 	@echo "make test                  run the quick tests, which need only Python and Java: WORKERS=$(WORKERS)"
+	@echo "make test-changed          run only the quick tests whose code has changed since they last passed"
 	@echo "make test-all              also run the slow tests, and those on real servers, which it installs"
 	@echo "make test-rest             run only what test-all adds to test"
+	@echo "make mutate                plant faults in the protocol, and list those that no quick test catches: MUTANTS=--help"
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
 	@echo "make docs                  build the manual into .run/site, and fail on a broken link"
@@ -88,7 +93,11 @@ warm: .venv/ready
 	-@$(PYTHON_WITH_JAVA) -m pytest --collect-only > /dev/null
 
 test: .venv/ready
-	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory --sample $(PARALLEL) $(TIMES) -m "not soak and not (server or slow)"
+	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory --sample $(PARALLEL) $(TIMES) $(QUICK)
+
+# The groups of $(PARALLEL) would change the names under which testmon keeps its results.
+test-changed: .venv/ready
+	$(PYTHON_WITH_JAVA) -m tests.changed -q --in-memory --sample -n 2 --dist loadfile --no-loadscope-reorder $(QUICK)
 
 # These wait even more.
 test-rest: WORKERS = 4
@@ -97,6 +106,9 @@ test-rest: .venv/ready
 
 test-all: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory $(PARALLEL)
+
+mutate: .venv/ready
+	$(PYTHON_WITH_JAVA) -m tests.mutate $(MUTANTS)
 
 cover: .venv/ready
 	$(PYTHON_WITH_JAVA) -m coverage run -m pytest -q -m "not soak and not kill"
