@@ -14,6 +14,7 @@ from types import SimpleNamespace
 import pyarrow
 import pytest
 
+from file_sink.manifests import Rolled
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
@@ -133,19 +134,54 @@ def program(setting: Setting, run_id: str, take: int) -> Callable[[Perform], Non
 
 
 class ReadSink(ManifestSink):
-    """A sink whose readers take away what was published before the mark: `000000000003.taken`."""
+    """A sink whose readers take away all but the newest published window: `000000000003.taken`."""
+
+    def committed(self, window_id: int) -> None:
+        """And the readers come."""
+        super().committed(window_id)
+        for name in self._files.list():
+            if "." not in name and int(name) < window_id:
+                with suppress(RecordExists, RecordNotFound):
+                    self._files.move(name, f"{name}.taken")
+
+
+class RollingSink(ManifestSink):
+    """A sink that records a roll-up after each window that it has committed.
+
+    The roll-up joins no files, but takes a manifest's number and moves the mark like a real one.
+    Each `hold` that succeeds is written down, because only one driver may hear that it has won.
+    """
 
     def __init__(self, storage: SeamStorage) -> None:
         super().__init__(storage)
-        self._readers = storage.within("files")
+        self._winners = storage.within("winners")
+        self.rolling = _EmptyRollUps()
 
-    def purge(self, floor: int) -> None:
-        """And the readers come."""
-        super().purge(floor)
-        for name in self._readers.list():
-            if "." not in name and int(name) < floor:
-                with suppress(RecordExists, RecordNotFound):
-                    self._readers.move(name, f"{name}.taken")
+    def hold(self, window: Window) -> None:
+        """Hold the window, and write that down in one step."""
+        super().hold(window)
+        try:
+            self._winners.begin(str(window.id), b"")
+        except RecordExists as twice:
+            raise AssertionError(f"two drivers have held window {window.id}") from twice
+        self.rolling.built = Rolled(self._context.run_id, (), ())
+
+
+@dataclass
+class _EmptyRollUps:
+    """What `Committing` asks of `Rolling`, for roll-ups that have no files."""
+
+    built: Rolled | None = None
+    new_windows: int = 0
+
+    def take_built(self) -> Rolled | None:
+        built, self.built = self.built, None
+        return built
+
+    def _do_nothing(self, *_: object) -> None:
+        pass
+
+    existing = settle = sweep = start_if_due = warn_if_unswitched = _do_nothing
 
 
 class Told(Listener):

@@ -7,7 +7,13 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
 from tests.windowed.search.drivers import Setting, prepared, program
-from tests.windowed.search.promises import broken, misplaced, stuck, unforeseen
+from tests.windowed.search.promises import (
+    broken,
+    misplaced,
+    stuck,
+    undoes_unmarked_publishing,
+    unforeseen,
+)
 from tests.windowed.search.tracks import Place, Tracks, Universe
 from tests.windowed.search.world import World, cut_power, mixed
 
@@ -106,7 +112,10 @@ class Search:
                 present = self.universe.worlds[path[now][0]]
                 earlier = [self.universe.worlds[number] for number in {w for w, _ in path[:now]}]
                 for world in {
-                    self.universe.world(w) for old in earlier for w in mixed(old, present)
+                    self.universe.world(restored)
+                    for old in earlier
+                    for restored in mixed(old, present)
+                    if not undoes_unmarked_publishing(restored, present, self.setting)
                 }:
                     others = [start.number for start in starts[1:]]
                     self._from_state(self._pack(world, [place.number, *others]))

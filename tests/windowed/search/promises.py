@@ -7,7 +7,6 @@ import json
 from dataclasses import dataclass, field, replace
 
 from tests.windowed.search.drivers import INPUT, PIPELINE, Setting, drive
-from tests.windowed.search.manifest_sink import read_manifest
 from tests.windowed.search.world import Action, Record, World, act, damaged
 from windowed.testing.fakes import ListSink
 from windowlog import codec, records
@@ -93,6 +92,23 @@ def misplaced(world: World, setting: Setting) -> str | None:
             if problem is not None:
                 return f"{moment}sink {name}: {problem}"
     return None
+
+
+def undoes_unmarked_publishing(restored: World, present: World, setting: Setting) -> bool:
+    """Tell whether this is the one restore under a running driver that FileSink does not survive.
+
+    The driver has published window n and has yet to move the mark. The backup has manifest n, with
+    the rows still staged. The mark then says that those rows are published, and the sink takes
+    their absence for a reader's deletion. The manual says to stop a job before a restore."""
+    for name in setting.sinks:
+        mark = max(records.attempts_by_record(present.folder(f"{name}/marks")), default=0)
+        file = f"{mark + 1:012d}"
+        is_undone = file in present.folder(f"{name}/files").keys() - restored.folder(
+            f"{name}/files"
+        )
+        if is_undone and records.record_name(mark + 1) in restored.folder(f"{name}/manifests"):
+            return True
+    return False
 
 
 def stuck(world: World, setting: Setting) -> str | None:
@@ -218,9 +234,11 @@ def _files(world: World, name: str) -> Shown:
     numbers = [number for file in seen for (number,) in json.loads(files[file])]
     held, lost = None, False
     for number in (n for n in records.attempts_by_record(manifests) if n >= mark):
-        held = read_manifest(number, manifests[records.record_name(number)]).held
-        if number > 0 and held.window_id not in published:
-            staged = files.get(f"{held.window_id:012d}.{held.run_id}")
+        record = records.record_name(number)
+        body = codec.decode(manifests[record], kind="manifest", record_id=number, name=record)
+        held = body["memories"][name]
+        if body["folder"] and held["window"] not in published:
+            staged = files.get(body["folder"])
             lost = lost or staged is None
             # Nothing is published past what is lost.
             numbers += [] if lost or staged is None else [n for (n,) in json.loads(staged)]
@@ -229,6 +247,4 @@ def _files(world: World, name: str) -> Shown:
         numbers.append(-1)
     if held is None:
         return Shown(None, "", 0, numbers, last)
-    end = held.positions.get(INPUT, 0)
-    assert isinstance(end, int), "positions come from plans"
-    return Shown(held.window_id, held.digest, end, numbers, last)
+    return Shown(held["window"], held["digest"], held["positions"].get(INPUT, 0), numbers, last)

@@ -1,4 +1,4 @@
-"""The search's sink of files keeps the contract."""
+"""The search's sink of files, which has FileSink's manifests, keeps the contract."""
 
 from __future__ import annotations
 

@@ -160,6 +160,7 @@ def test_manifests_purged_without_a_mark_let_a_zombie_publish_again() -> None:
     )
 
 
+@pytest.mark.slow
 def test_manifests_whose_mark_comes_last_cannot_be_told_from_lost_ones() -> None:
     """A driver that reads meanwhile finds a manifest missing, and no mark that says why."""
     assert "RecordNotFound" in _problem(replace(FILES, sinks={"files": weakened.MarkLast}))

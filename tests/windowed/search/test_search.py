@@ -9,13 +9,14 @@ import sys
 
 import pytest
 
-from tests.windowed.search.drivers import ReadSink, Setting
+from tests.windowed.search.drivers import ReadSink, RollingSink, Setting
 from tests.windowed.search.explore import Driver, Found, Search
 from tests.windowed.search.manifest_sink import ManifestSink
 from windowed.testing.fakes import ListSink
 
 LEDGER = {"ledger": ListSink}
 FILES = {"files": ManifestSink}
+ROLLED_UP = {"files": RollingSink}
 BOTH = {"files": ManifestSink, "ledger": ListSink}
 TWO_LEDGERS = {"one": ListSink, "two": ListSink}
 # The one plans one number a window, the other two: two plans of the same window are never the same.
@@ -77,6 +78,20 @@ def test_two_drivers_and_files(count: int, capsys: pytest.CaptureFixture[str]) -
 
 
 @pytest.mark.slow
+def test_one_driver_that_crashes_in_a_roll_up(capsys: pytest.CaptureFixture[str]) -> None:
+    """Its next run finds the roll-up's manifest in any state, also after a power cut."""
+    search = Search(Setting(1, ROLLED_UP), [Driver("A", 1, 2)], power=True)
+    _holds("one driver, roll-ups", search.explore(), capsys)
+
+
+@pytest.mark.soak
+def test_two_drivers_and_roll_ups(capsys: pytest.CaptureFixture[str]) -> None:
+    """A driver that another one's roll-up overtakes must notice the window behind it."""
+    search = Search(Setting(1, ROLLED_UP), TWO_DRIVERS)
+    _holds("two drivers, roll-ups", search.explore(), capsys)
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("count", [3, pytest.param(4, marks=pytest.mark.soak)])
 def test_two_drivers_and_an_input_that_remembers(
     count: int, capsys: pytest.CaptureFixture[str]
@@ -107,7 +122,9 @@ def test_a_backup_restored_under_a_paused_driver(capsys: pytest.CaptureFixture[s
 def test_a_backup_restored_under_a_paused_driver_of_files(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """Rows that went with the backup are missed by the next driver, never in silence."""
+    """Rows that went with the backup are missed by the next driver.
+
+    `undoes_unmarked_publishing` describes the one exception, which the search leaves out."""
     search = Search(Setting(1, FILES), TWO_DRIVERS, rows_only=True)
     _holds("backup restored, files", search.explore_restored(), capsys)
 

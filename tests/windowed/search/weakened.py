@@ -7,8 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from file_sink.manifests import Manifest, Manifests
 from tests.windowed.search.drivers import ReadSink
-from tests.windowed.search.manifest_sink import Manifest, ManifestSink
+from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action
 from windowed.components import Parts
@@ -142,21 +143,30 @@ class PurgedOneMore(WindowLog):
             self._state = replace(self._last(), newest=last.newest)
 
 
+def _delete_manifests_below(manifests: Manifests, floor: int) -> None:
+    for number in manifests._numbers():
+        if number < floor:
+            manifests._records.delete(records.record_name(number), durable=False)
+
+
+class _Unmarked(Manifests):
+    def mark(self) -> int:
+        return 0
+
+    def published(self, number: int) -> None:
+        _delete_manifests_below(self, number)
+
+    def read(self, number: int) -> Manifest | None:
+        try:
+            return super().read(number)
+        except RecordNotFound:
+            return None  # purged, one would think
+
+
 class NoMark(ReadSink):
     """Manifests that are purged without a low-water mark."""
 
-    def mark(self) -> int:
-        """Nothing is below it."""
-        return 0
-
-    def write_mark(self, floor: int) -> None:
-        """Nothing is written."""
-
-    def _read(self, number: int) -> Manifest | None:
-        try:
-            return super()._read(number)
-        except RecordNotFound:
-            return None  # purged, one would think
+    manifests = _Unmarked
 
 
 class AnyManifest(ManifestSink):
@@ -171,20 +181,21 @@ class AnyManifest(ManifestSink):
 class ShownUnseen(ManifestSink):
     """Manifests that believe a published file, and do without one that is gone."""
 
-    def _show(self, found: Manifest) -> None:
+    def _publish(self, manifest: Manifest) -> None:
         with suppress(KitError):
-            super()._show(found)
+            super()._publish(manifest)
+
+
+class _MarkedLast(Manifests):
+    def published(self, number: int) -> None:
+        _delete_manifests_below(self, number)
+        super().published(number)
 
 
 class MarkLast(ManifestSink):
     """Manifests whose mark is written after what it is about is gone."""
 
-    def purge(self, floor: int) -> None:
-        """In the wrong order."""
-        for number in records.attempts_by_record(self._manifests.list()):
-            if number < floor:
-                self._manifests.delete(records.record_name(number), durable=False)
-        self.write_mark(floor)
+    manifests = _MarkedLast
 
 
 class ToldTooEarly(Loop):
