@@ -6,17 +6,17 @@ import os
 import shutil
 import stat
 from collections import Counter
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import pytest
 
 from file_sink.errors import FolderTaken, RollUpRefused
 from tests.file_sink.bench import Bench, words
-from tests.file_sink.publishing.test_fencing import Paused
+from tests.file_sink.publishing.test_fencing import Paused, others
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.rollups.test_joining import filled, roll_up, rows
-from windowlog.errors import KitError, StorageFailed
+from windowlog.errors import Fenced, KitError, StorageFailed
 
 
 def other(bench: Bench) -> Bench:
@@ -148,6 +148,32 @@ def test_a_joined_file_may_be_taken_away(tmp_path: Path) -> None:
     bench.publish(words(("y", 6)))
     roll_up(bench)
     assert sorted(rows_by_pyarrow(bench.path)) == [("x", 5), ("y", 6)]
+
+
+@pytest.mark.parametrize("rolls_up", [False, True], ids=["no roll-up", "roll-up"])
+@pytest.mark.parametrize("ahead", [0, 1, 2, 3])
+def test_a_paused_driver_is_fenced_by_any_window_but_not_by_a_roll_up(
+    tmp_path: Path, ahead: int, rolls_up: bool
+) -> None:
+    """Just before its commit, another driver commits `ahead` windows and may then roll up."""
+    tree = Paused()
+    bench = filled(tmp_path / "out", 2, storage=tree)
+    window = bench.stage(words(("paused", 3)))
+    theirs = [("other", 3 + number) for number in range(ahead)]
+
+    def overtake() -> None:
+        others(bench, *theirs)
+        if rolls_up:
+            roll_up(other(bench))
+
+    tree.at("create manifests", overtake)
+    with pytest.raises(Fenced) if theirs else nullcontext():
+        bench.sink.hold(window)
+    winners = theirs or [("paused", 3)]
+    bench.die()
+    assert bench.sink.held().window_id == 2 + len(winners)
+    bench.sink.committed(2 + len(winners))
+    assert Counter(rows_by_pyarrow(bench.path)) == rows(2) + Counter(winners)
 
 
 @pytest.mark.parametrize("layout", ["windows", "files"])
