@@ -291,6 +291,25 @@ def test_an_interrupted_redo_is_reported_until_it_is_finished(shop, log):
     assert "No problems" in shop.command("verify")
 
 
+@pytest.mark.parametrize("first", [1, 2])
+def test_a_run_deletes_no_source_file_that_an_unfinished_redo_needs(shop, first):
+    def remaining():
+        return sorted(int(file.stem) for file in shop.folder.glob("in/*.parquet"))
+
+    source = FileInput(shop.folder / "in", format="parquet", quiet_s=0, on_committed="delete")
+    shop.names, shop.options["inputs"] = ["files"], {"rows": source}
+    shop.run(2)
+    shop.interrupt(f"{first}..2")
+    shop.options["keep"] = 0
+    with pytest.warns(RedoUnfinished):
+        shop.run(1)
+    assert remaining() == list(range(first, 4))
+    shop.command(f"redo {first}..2 --apply")
+    shop.run(1)
+    assert shop.files() == expected(2 if first == 1 else 1, 2, 1, 1)
+    assert remaining() == []
+
+
 def test_a_run_publishes_what_a_redo_committed_and_a_redo_can_be_abandoned(shop):
     shop.run()
     shop.interrupt("1..2", (committing.Committing, "settle"))
