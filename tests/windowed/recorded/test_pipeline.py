@@ -11,8 +11,10 @@ from windowed import Pipeline, RetryPolicy
 from windowed.engine import loop as loop_module
 from windowed.errors import DecisionRefused
 from windowed.testing import Crash, ListSink, RowsInput, StorageState, crash_everywhere
-from windowlog.errors import BadArgument, KitError, NotHeld
+from windowed.testing.fakes import ListStore
+from windowlog.errors import BadArgument, Fenced, KitError, NotHeld
 from windowlog.log import WindowLog
+from windowlog.storage import MemoryStorage
 
 
 def run(folder, *listeners, **options):
@@ -200,6 +202,37 @@ def test_retries_use_the_decided_rows_and_end_with_the_way_out():
     pipeline.run(None, progress=False)
     assert len(sinks["a"].rows) == 1
     assert sinks["a"].rows == sinks["b"].rows
+
+
+@pytest.mark.parametrize("ahead", [1, 2, 3])
+def test_a_paused_driver_commits_no_rows_for_a_window_that_another_has_decided(ahead):
+    """The other driver commits `ahead` windows, and purges all decisions but the last.
+
+    Sink a is then restored from a backup, so its ledger would accept the paused driver's rows.
+    """
+    storage, stores = MemoryStorage(), {"a": ListStore(), "b": ListStore()}
+
+    def drive(transform):
+        Pipeline(
+            "tickets",
+            inputs={"rows": RowsInput([[(n,)] for n in range(ahead)], schema="n bigint")},
+            transform=transform,
+            sinks={name: ListSink(store) for name, store in stores.items()},
+            log=WindowLog(storage),
+            deterministic=False,
+        ).run(None, progress=False)
+
+    def paused(rows):
+        backup = dict(stores["a"].memory)
+        drive(tickets)
+        stores["a"].windows.clear()
+        stores["a"].memory.update(backup)
+        return tickets(rows)
+
+    with pytest.raises(Fenced):
+        drive(paused)
+    assert len(stores["b"].windows) == ahead
+    assert stores["a"].windows == {}
 
 
 def count_to_four(folder, transform=tickets, **options):
