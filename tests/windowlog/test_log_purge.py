@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pyarrow
 import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, records, tear
@@ -269,3 +270,23 @@ def test_any_operation_may_be_the_last_one_before_a_power_cut() -> None:
         _story(place, Fault(0))
         log = opened(place)
         assert (log.newest, log.read(4).plans) == (4, draft(4).plans), fault.struck
+
+
+def test_no_power_cut_brings_back_a_plan_whose_recording_was_deleted() -> None:
+    """One driver fails anywhere in its purge, and the next one deletes the recordings.
+
+    The power cut keeps those deletions, and takes back everything else that is not durable.
+    """
+    rows = pyarrow.table({"n": [1]})
+    for fault in every_fault("before", "midway", "after"):
+        place = ForgetfulStorage()
+        log = begun(place, 3)
+        pieces = {n: log.recordings.write(n, "run-a", rows) for n in (1, 2, 3)}
+        with fault.suffered():
+            opened(fault.over(place)).purge(3)
+        opened(place, run_id="run-b").purge_recordings()
+        place.power_loss(lambda path, history: history[-1 if "/rows/" in path else 0])
+        log = opened(place)
+        kept = [n for n, _ in log.plans_after("lines", 0)]
+        stored = place.within("rows").list()
+        assert stored == [name for n in kept for name in pieces[n]], fault.struck
