@@ -64,6 +64,21 @@ def test_a_silent_call_is_given_up_after_the_policys_time(answer):
         call_abandonable(lambda: answer.wait(30), "the shop")
 
 
+@pytest.mark.parametrize(("own_s", "limit_s"), [(None, 300), (100, 100), (500, 500)])
+def test_a_clients_own_limit_takes_the_place_of_the_runs(waits, answer, own_s, limit_s):
+    waits.silence_timeout_s = 300
+    silences_s = []
+
+    def let_200_seconds_pass(wait):
+        wait.since_s -= 200
+        silences_s.append(200)
+        return False
+
+    with pytest.raises(ConnectionSilent, match=f"no answer for {limit_s} s"):
+        call_abandonable(lambda: answer.wait(30), "the shop", let_200_seconds_pass, timeout_s=own_s)
+    assert sum(silences_s) == limit_s + 100
+
+
 def test_a_stop_ends_a_silent_call(waits, answer, monkeypatch):
     monkeypatch.setattr("windowlog.waits.STOP_GRACE_S", 0)
     waits.stop.set()
