@@ -4,6 +4,7 @@ import math
 import struct
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from itertools import product
 from unittest.mock import patch
 
 import pyarrow
@@ -143,6 +144,21 @@ def test_changes_are_the_difference_of_two_versions(data, kind, budget):
 )
 def test_keys_that_change_repeat_or_are_null(before, after, expected):
     assert changes(before, after) == expected
+
+
+@pytest.mark.parametrize("key", list(product([1, None], repeat=3)), ids=str)
+def test_a_compound_key_with_null_in_any_column_matches_no_other(key):
+    schema = pyarrow.schema(dict.fromkeys(["a", "b", "c", "version"], pyarrow.int64()))
+    before, after = (
+        [dict(zip(schema.names, (*one, version), strict=True)) for one in (key, (2, 2, 2))]
+        for version in (1, 2)
+    )
+    rows = frame(Window([Step("compare", rewrite(before, after, schema))], schema, ("a", "b", "c")))
+    found = [
+        (row["_op"], (row["a"], row["b"], row["c"]), row["version"]) for row in rows.to_pylist()
+    ]
+    expected = [("delete", key, 1), ("insert", key, 2)] if None in key else [("update", key, 2)]
+    assert sorted(found, key=repr) == [*expected, ("update", (2, 2, 2), 2)]
 
 
 def test_each_step_gives_its_position_and_time_and_no_field_id():
