@@ -95,9 +95,10 @@ warm: .venv/ready
 test: .venv/ready
 	$(PYTHON_WITH_JAVA) -m pytest -q --in-memory --sample $(PARALLEL) $(TIMES) $(QUICK)
 
-# The groups of $(PARALLEL) would change the names under which testmon keeps its results.
+# Each worker collects the tests, which is much of a short run.
+test-changed: WORKERS = 2
 test-changed: .venv/ready
-	$(PYTHON_WITH_JAVA) -m tests.changed -q --in-memory --sample -n 2 --dist loadfile --no-loadscope-reorder $(QUICK)
+	$(PYTHON_WITH_JAVA) -m tests.changed -q --in-memory --sample $(PARALLEL) $(QUICK)
 
 # These wait even more.
 test-rest: WORKERS = 4
