@@ -1,0 +1,1 @@
+"""The guard and its rulings, compared with a model of the manual."""
