@@ -120,7 +120,9 @@ def _with_logged_source(target: Target, facts: Facts) -> Target:
     for identity in facts.recorded_inputs().values():
         if identity.kind == "table":
             source = ResolvedLocation(resolve_local_path(identity).place.partition(", ")[0])
-            return replace(target, claim=replace(target.claim, source=source))
+            logged = replace(target, claim=replace(target.claim, source=source))
+            # The guard tells by the missing source that jobs shared the table before the upgrade.
+            return logged if logged.earlier_source() else target
     return target
 
 
