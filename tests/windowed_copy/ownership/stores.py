@@ -1,5 +1,6 @@
 """Targets of each kind, as a person reads and writes them without the kit."""
 
+import json
 from pathlib import Path
 from uuid import uuid4
 
@@ -26,6 +27,15 @@ def insert(url, table, rows):
     ask(url, f"CREATE TABLE IF NOT EXISTS {table} ({COLUMNS})")
     if rows:
         ask(url, f"INSERT INTO {table} VALUES {', '.join(map(repr, rows))}")
+
+
+def forget_claims(url):
+    """Make the ledger that version 0.4.0 would have written."""
+    for pipeline, text in ask(url, "SELECT pipeline, positions FROM window_ledger"):
+        positions = json.loads(text)
+        del positions[""]["claims"]
+        stored = json.dumps(positions).replace("'", "''")
+        ask(url, f"UPDATE window_ledger SET positions = '{stored}' WHERE pipeline = '{pipeline}'")
 
 
 def _as_arrow(rows):

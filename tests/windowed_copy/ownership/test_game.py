@@ -3,6 +3,7 @@
 import pytest
 
 from tests.windowed_copy.ownership.game import Game, Violation
+from tests.windowed_copy.ownership.openings import ChangedSource, EmptySource, OldRivals
 from tests.windowed_copy.ownership.stores import open_store
 from windowlog.ownership import guard
 
@@ -10,6 +11,8 @@ pytestmark = pytest.mark.filterwarnings("ignore::windowed.KitWarning")
 
 SEEDS = range(12)
 STEPS = 40
+OPENINGS = {"empty_source": EmptySource, "changed_source": ChangedSource, "old_rivals": OldRivals}
+STEPS_AFTER_OPENING = 5
 
 
 @pytest.mark.slow
@@ -27,6 +30,25 @@ def test_the_same_holds_at_length_in_other_targets(copy, request, database, seed
     game = Game(copy, open_store(database, request), seed)
     game.play(2 * STEPS)
     assert game.counts["required"] > 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("opening", OPENINGS)
+def test_the_same_holds_after_a_rare_opening(copy, request, opening, seed):
+    game = OPENINGS[opening](copy, open_store("sqlite", request), seed)
+    game.play(STEPS_AFTER_OPENING)
+    assert game.counts.keys() >= game.hard_cases
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("seed", range(100, 108))
+@pytest.mark.parametrize("database", ["sqlite", "duckdb", "postgresql"])
+@pytest.mark.parametrize("opening", OPENINGS)
+def test_the_same_holds_at_length_after_a_rare_opening(copy, request, opening, database, seed):
+    game = OPENINGS[opening](copy, open_store(database, request), seed)
+    game.play(STEPS)
+    assert game.counts.keys() >= game.hard_cases
 
 
 @pytest.mark.slow

@@ -1,6 +1,5 @@
 """Each way to meet rows from elsewhere stops once, and both of its remedies give the right rows."""
 
-import json
 import re
 from pathlib import Path
 
@@ -17,6 +16,7 @@ from tests.windowed_copy.ownership.stores import (
     Database,
     Folder,
     deliver,
+    forget_claims,
     insert,
     open_store,
     sales,
@@ -35,15 +35,6 @@ SHARED = KINDS[:5]
 @pytest.fixture
 def store(database, request):
     return open_store(database, request)
-
-
-def forget_claims(url):
-    """Make the ledger that version 0.4.0 would have written."""
-    for pipeline, text in ask(url, "SELECT pipeline, positions FROM window_ledger"):
-        positions = json.loads(text)
-        del positions[""]["claims"]
-        stored = json.dumps(positions).replace("'", "''")
-        ask(url, f"UPDATE window_ledger SET positions = '{stored}' WHERE pipeline = '{pipeline}'")
 
 
 def other_copy(copy, store, flag="--replace"):
