@@ -48,6 +48,7 @@ def test_options_limit_what_runs(run):
         run(codes, "--only", "a", "c")
 
 
+@pytest.mark.slow
 def test_the_shares_together_run_each_part_once(run):
     codes = dict.fromkeys("abcde", "")
     assert run(codes, "--share", "1/2") == (0, "ace")
@@ -78,6 +79,7 @@ def test_a_hung_part_fails(run, monkeypatch):
     assert run({"a": "time.sleep(600)"})[0] == 1
 
 
+@pytest.mark.slow
 def test_a_failure_and_a_pass_last_until_the_product_changes(run, tmp_path):
     codes = {"a": "open('README.md')", "b": ""}
     assert run(codes, one_version=True) == (1, "ab")

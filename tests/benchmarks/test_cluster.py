@@ -14,6 +14,7 @@ from benchmarks.cluster.orders import Orders
 from benchmarks.harness.versions import NOW, ROOT, environment_for
 
 
+@pytest.mark.slow
 def test_a_lost_doubled_or_changed_order_is_noticed():
     orders = Orders(rows=3, note_bytes=8)
     first, second, third = (

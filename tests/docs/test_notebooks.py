@@ -3,11 +3,13 @@
 import re
 
 import duckdb
+import pytest
 
 from tests.connectors.kafka.broker import until
 from tests.docs.blocks import DOCS
 
 
+@pytest.mark.slow
 def test_the_cells_load_each_line_once_and_skip_the_rest(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     text = (DOCS / "tasks/notebooks.md").read_text()

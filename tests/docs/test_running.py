@@ -75,6 +75,7 @@ def test_the_lines_shown_are_logged(job, caplog):
     assert block("Logging", "text") in re.sub(r"\d+\.\d+ s", "1.20 s", logged)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("job")
 def test_a_copy_keeps_its_rejects():
     Path("landing").mkdir()

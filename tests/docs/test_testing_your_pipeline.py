@@ -35,6 +35,7 @@ test_each_word_is_seen_once = _page.test_each_word_is_seen_once_wherever_the_dri
 test_what_comes_later = _page.test_what_comes_later_is_stamped_later
 
 
+@pytest.mark.slow
 def test_the_crash_example_passes_without_a_crash():
     """The full search opens a database for every crash, so it is a soak test."""
     pipeline = _page.build()

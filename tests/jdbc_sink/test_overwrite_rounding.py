@@ -36,6 +36,7 @@ def test_each_remedy_of_the_warning_works(job):
     assert write(job, 5, 0.4, 1.6, evolve="widen") == [0.4, 1.6]
 
 
+@pytest.mark.slow
 @pytest.mark.sample(4)
 @pytest.mark.parametrize(
     ("database", "kind", "value", "wide"),

@@ -8,6 +8,7 @@ from windowed import KitError
 ROW = {"id": [1]}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("database", "name"),
     [

@@ -22,6 +22,7 @@ def test_a_csv_driver_is_killed_at_every_moment(tmp_path, action):
     landing.finish()
 
 
+@pytest.mark.slow
 def test_the_check_notices_an_early_deletion_and_a_doubled_reject(tmp_path):
     landing = Landing(tmp_path, random.Random(2), "delete")
     landing.kill_at(REMOVED)

@@ -105,6 +105,7 @@ def test_the_check_notices_a_lost_row_and_a_doubled_one(tmp_path: Path) -> None:
         Checker(world).check()
 
 
+@pytest.mark.slow
 def test_the_check_notices_a_window_that_was_read_before_it_was_logged(tmp_path: Path) -> None:
     """A driver died between the two, and the log ends where the sink does."""
     world = World(tmp_path / "world", plain_gear.new_rng(7))

@@ -87,6 +87,7 @@ def test_totals_of_spark_on_hdfs_survive_a_kill(
     assert spark_gear.run(made(quick_folder, on_hdfs, hdfs.hdfs_url), rounds=1).windows > 2
 
 
+@pytest.mark.slow
 def test_the_check_notices_a_state_that_forgets(
     quick_folder: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

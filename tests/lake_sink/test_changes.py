@@ -19,6 +19,7 @@ def days(*rows):
     return pyarrow.Table.from_pylist([dict(zip(DAYS.names, r, strict=True)) for r in rows], DAYS)
 
 
+@pytest.mark.slow
 def test_a_flag_deletes_its_key_unless_the_stored_row_is_newer(lake):
     required = pyarrow.field("word", "string", nullable=False)
     lake.create(pyarrow.schema([("id", "int64"), ("at", "int64"), required]))
@@ -35,6 +36,7 @@ def test_a_flag_deletes_its_key_unless_the_stored_row_is_newer(lake):
     assert lake.rows() == [(2, 5, "b"), (3, 7, "back")]
 
 
+@pytest.mark.slow
 def test_a_window_may_delete_every_row(lake):
     lake.create(pyarrow.schema({"id": "int64"}))
     for gone in (False, True, True):
@@ -48,6 +50,7 @@ def test_a_delete_and_an_update_that_tie_are_refused(lake):
         lake.write({"id": [1, 1], "gone": [True, False]}, mode=upsert("id", delete="gone"))
 
 
+@pytest.mark.slow
 def test_an_overwrite_replaces_all_rows_and_refuses_an_empty_frame(lake):
     lake.create(DAYS)
     lake.append(days(("other", 1, 1)))
@@ -70,6 +73,7 @@ def test_an_overwrite_by_groups_replaces_only_those_of_the_frame(lake):
     assert lake.rows() == sorted(kept + new, key=repr)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mode", [overwrite(by="day"), upsert("day", order_by="n")], ids=lambda mode: mode.name
 )
@@ -127,6 +131,7 @@ def test_new_columns_and_fields_are_added_and_missing_fields_are_null(lake, opti
     ]
 
 
+@pytest.mark.slow
 def test_widening_gives_columns_and_fields_the_types_of_the_frame(iceberg):
     narrow = {"n": "int32", "price": pyarrow.decimal128(3, 2), "in": pyarrow.struct({"n": "int32"})}
     first = {"n": [1], "price": [Decimal("1.50")], "in": [{"n": 1}]}
@@ -149,6 +154,7 @@ def test_compaction_joins_small_files_and_keeps_rows_and_runs(lake):
     assert lake.rows() == [("mon", 1, n) for n in range(7)]
 
 
+@pytest.mark.slow
 def test_of_a_topics_records_the_greatest_version_since_the_last_delete_wins(lake):
     with pytest.raises(TableUnsuitable, match="lacks the column 'versoin'"):
         lake.write(records((1,)), mode=apply_changes(order_by="versoin"))

@@ -66,6 +66,7 @@ def assert_days(rows, places, names=CHANGES):
     assert [{name: row[name] for name in names} for row in found] == expected
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [DuckDB, DeltaLake, IcebergLake])
 @pytest.mark.parametrize(
     "mode", [MODES[0], *(pytest.param(m, marks=pytest.mark.slow, id=m.name) for m in MODES[1:])]
@@ -120,6 +121,7 @@ def test_tasks_write_untyped_and_narrower_columns(delta, spark):
 # No value yet
 
 
+@pytest.mark.slow
 def test_first_values_need_no_evolve_and_only_delta_rewrites_for_them(lake):
     lake.write({"text": [None], "n": [None], "id": [1]})
     first = lake.live_files()
@@ -162,6 +164,7 @@ def test_text_without_a_value_leaves_a_copys_numbers_alone(delta, tmp_path):
 # What a rewrite keeps
 
 
+@pytest.mark.slow
 def test_a_delta_table_keeps_its_definition(delta):
     def definition():
         table = DeltaTable(delta.url)
@@ -189,6 +192,7 @@ def test_a_delta_table_keeps_its_definition(delta):
     assert delta.rows() == [(1, 1, 1, NOON.replace(hour=0), None), (2, 2**40, 2.5, NOON, "x")]
 
 
+@pytest.mark.slow
 def test_an_iceberg_table_keeps_its_definition(iceberg):
     fields = [pyarrow.field(name, "int32", False, {"doc": "Mine"}) for name in ("id", "n")]
     iceberg.create(pyarrow.schema(fields))
@@ -237,6 +241,7 @@ def test_a_full_load_also_widens_its_partition_column(lake, tmp_path):
     assert lake.rows() == [(2**40, True)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "mode", [MODES[0], *(pytest.param(m, marks=pytest.mark.slow, id=m.name) for m in MODES[1::2])]
 )

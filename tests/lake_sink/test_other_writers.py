@@ -142,6 +142,7 @@ def test_the_next_start_replays_the_windows_that_were_rolled_back(lake, tmp_path
     assert total(lake) == 115
 
 
+@pytest.mark.slow
 def test_a_rollback_that_was_undone_replays_nothing(lake, tmp_path):
     run(lake, tmp_path, 1)
     early = lake.version()
@@ -153,6 +154,7 @@ def test_a_rollback_that_was_undone_replays_nothing(lake, tmp_path):
     assert total(lake) == 7
 
 
+@pytest.mark.slow
 def test_a_rollback_to_before_the_pipeline_is_refused(lake, tmp_path):
     lake.create(SCHEMA)
     lake.append({"word": ["z"], "n": [100]})
@@ -240,6 +242,7 @@ def test_an_outcome_that_cannot_be_read_stops_the_sink_and_keeps_the_files(
     assert lake.rows() == [("a", 1), ("b", 2)]
 
 
+@pytest.mark.slow
 def test_a_commit_that_a_reader_of_sqlites_catalog_has_blocked_does_not_count(tmp_path):
     """The connection of the failed COMMIT still saw its own update, and the rows were lost."""
     path = tmp_path / "catalog.db"

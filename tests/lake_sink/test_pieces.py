@@ -59,6 +59,7 @@ def test_upserts_with_deletes(lake, draw):
         assert stored(lake, "a b at v") == sorted(key + row for key, row in model.items())
 
 
+@pytest.mark.slow
 def test_sums_even_of_floats(lake, draw):
     model = defaultdict(float)
     for window in keys(draw):

@@ -60,6 +60,7 @@ def test_a_frame_that_cannot_be_applied_is_refused(lake, rows, mode, reason):
     assert lake.rows() == []
 
 
+@pytest.mark.slow
 def test_stored_values_are_those_of_the_version_that_the_commit_follows(lake):
     lake.write({"id": [1], "n": [1], "body": ["old"]}, mode="overwrite")
     story, rows = Story(lake.sink(mode=apply_changes("id"))), pyarrow.table(LACKING)

@@ -168,6 +168,7 @@ def test_a_table_in_a_bucket_is_cleaned_up(lake_on_s3, on_s3):
     assert lake_on_s3.rows() == [("a", 3)]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_iceberg_is_cleaned_up_through_fsspec(iceberg):
     iceberg.settings["py-io-impl"] = "pyiceberg.io.fsspec.FsspecFileIO"
@@ -213,6 +214,7 @@ def test_a_table_of_spark_refuses_the_upkeep(kind, options):
 # What survives
 
 
+@pytest.mark.slow
 def test_a_version_stays_for_the_retention_after_it_was_replaced(lake):
     with days_ago(30):
         job = Job(lake, properties={"delta.checkpointInterval": "1"}, **UPSERT)
@@ -231,6 +233,7 @@ def test_a_version_stays_for_the_retention_after_it_was_replaced(lake):
         assert lake.rows_at(version) == [{"word": "a", "n": age}]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_a_longer_retention_applies_before_anything_is_deleted(lake):
     job = Job(lake, **UPSERT)
@@ -306,6 +309,7 @@ def test_every_retained_snapshot_keeps_its_rows_among_other_writers(iceberg, see
                     assert first_read.setdefault(version, rows) == rows
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_a_tag_that_is_made_during_the_clean_up_keeps_its_files(iceberg, monkeypatch):
     def tag():
@@ -322,6 +326,7 @@ def test_a_tag_that_is_made_during_the_clean_up_keeps_its_files(iceberg, monkeyp
     assert iceberg.rows_at(version) == [{"word": "a", "n": 1}]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_a_renamed_table_keeps_its_files_in_the_folder_of_a_new_one(iceberg):
     Job(iceberg).run(1)
@@ -477,6 +482,7 @@ def test_only_the_first_run_of_a_period_lists_the_files(lake, tmp_path, monkeypa
     assert len(listings) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("every_window")
 def test_a_clean_up_reads_one_snapshot_of_a_long_history(iceberg, monkeypatch):
     job = Job(iceberg, retention_s=600, compact_every=99)

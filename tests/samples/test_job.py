@@ -58,6 +58,7 @@ def test_lines_are_counted_together(spark: SparkSession) -> None:
     assert _counted(spark, list(CASES)) == dict(expected)
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_no_lines_have_no_words_but_the_same_columns(spark: SparkSession) -> None:
     """The sink creates its table from them."""

@@ -164,6 +164,7 @@ def test_one_run_with_input_log_staging_and_output_on_hdfs(
     assert not place.state.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_an_empty_folder_is_counted_too(place: Place, one_session: None) -> None:
     """There is a table, without words."""

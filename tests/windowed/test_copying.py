@@ -42,6 +42,7 @@ def test_several_inputs_go_to_the_sinks_of_their_names():
     assert [words(sink) for sink in sinks.values()] == [["l"], ["r"]]
 
 
+@pytest.mark.slow
 def test_rejects_go_to_the_table_of_their_name(tmp_path):
     source = orders(tmp_path, "1,a", "x,b", on_bad_record="set_aside")
     database = duckdb.connect()

@@ -144,6 +144,7 @@ class Crashing(ListSink):
         super().hold(window)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", SOURCES)
 @settings(max_examples=settings().max_examples // 5)
 @example(steps=["order", "order", "order", "crash", "south", "crash", "west"], has_state=True)

@@ -38,6 +38,7 @@ def test_dropped_changes_are_counted_across_pieces():
         DroppedChanges({"out": sink}).check({"in": changes}, {"out": output}, {})
 
 
+@pytest.mark.slow
 def test_a_comparison_deletes_abandoned_folders_but_not_one_in_use(tmp_path, monkeypatch):
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     abandoned = tmp_path / "windowed-comparison-killed"

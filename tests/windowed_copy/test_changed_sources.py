@@ -44,6 +44,7 @@ def test_mysql_is_not_altered_by_a_check_or_before_the_guard_agrees(copy, mariad
     assert ask(mariadb_url, "SELECT job, n FROM jobs") == [("a", 0.5)]
 
 
+@pytest.mark.slow
 def test_starting_over_copies_keys_that_the_stored_numbers_cannot_spell(copy):
     source = "duckdb:///app.duckdb"
     ask(source, "CREATE TABLE t (k decimal(9,2), seen int)", "INSERT INTO t VALUES (1.5, 1)")

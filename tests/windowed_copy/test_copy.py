@@ -56,6 +56,7 @@ def test_a_file_or_glob_selects_what_a_shell_would(copy, path):
     assert rows() == FIRST
 
 
+@pytest.mark.slow
 def test_a_mistyped_file_is_reported_in_a_later_run(copy):
     copy(ORDERS)
     for name, is_missing in (("a.csv", False), ("typo.csv", True)):
@@ -63,6 +64,7 @@ def test_a_mistyped_file_is_reported_in_a_later_run(copy):
         assert ("no file matches" in copy.said) is is_missing
 
 
+@pytest.mark.slow
 def test_a_key_keeps_the_newest_row(copy):
     copy(f"{ORDERS} --key id")
     put("landing/b.csv", "id,item\n1,pad\n")
@@ -107,6 +109,7 @@ def test_a_bucket_as_target_log_and_source(copy, on_s3):
     assert rows() == FIRST
 
 
+@pytest.mark.slow
 def test_files_that_a_roll_up_has_joined_are_not_read_again_silently(copy):
     copy("landing out")
     put("landing/b.csv", "id,item\n3,pad\n")
@@ -117,6 +120,7 @@ def test_files_that_a_roll_up_has_joined_are_not_read_again_silently(copy):
     assert rows() == [*FIRST, (3, "pad")]
 
 
+@pytest.mark.slow
 def test_a_table_by_its_cursor(copy):
     old = "sqlite:///old.db"
     ask(old, "CREATE TABLE sales (id integer PRIMARY KEY, item text, version integer)")
@@ -126,6 +130,7 @@ def test_a_table_by_its_cursor(copy):
     assert rows() == FIRST
 
 
+@pytest.mark.slow
 def test_the_command_in_a_warning_names_the_job(copy):
     line = f"old.sqlite {LITE} --table orders --cursor at --key id -s lag_s=0"
     ask(
@@ -139,6 +144,7 @@ def test_the_command_in_a_warning_names_the_job(copy):
         copy(line)
 
 
+@pytest.mark.slow
 def test_widened_numbers_stay_numbers_in_sqlite(copy):
     copy(line := "landing shop.sqlite --table orders -t evolve=widen")
     put("landing/b.csv", "id,item\n2.5,pad\n")
@@ -146,6 +152,7 @@ def test_widened_numbers_stay_numbers_in_sqlite(copy):
     assert rows(url="sqlite:///shop.sqlite") == [*FIRST, (2.5, "pad")]
 
 
+@pytest.mark.slow
 def test_numbers_that_become_text_in_sqlite_are_reported(copy):
     copy(line := "landing shop.sqlite --table orders -t evolve=widen")
     put("landing/b.csv", "id,item\n12345678901234567.5,pad\n")

@@ -235,6 +235,7 @@ def test_a_connector_that_cannot_be_used_says_why(capsys, line, expected):
     assert sorted(os.listdir()) == ["landing", "site"]
 
 
+@pytest.mark.slow
 def test_broken_entry_points_do_not_disturb_other_copies(copy):
     assert "SCHEME://PLACE" in copy("--help")
     copy(ORDERS)

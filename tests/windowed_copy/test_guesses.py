@@ -143,6 +143,7 @@ def test_an_error_page_stops_the_copy_and_is_not_consumed(copy, target, mode, pa
     assert target.types() == before
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("flags", ["", "--evolve", "--replace --evolve"])
 @pytest.mark.parametrize("page", PAGES)
 @pytest.mark.parametrize("is_first", [True, False])
@@ -183,6 +184,7 @@ def test_each_remedy_loads_a_source_whose_columns_are_all_new(copy, target, reme
     assert target.rows("code, name") == [(7, "cap")]
 
 
+@pytest.mark.slow
 @on("sqlite", *LAKES)
 def test_one_shared_column_or_an_empty_table_is_enough(copy, target):
     line = f"landing/ {target.words} --replace --allow-empty"
@@ -221,6 +223,7 @@ def changed_columns(before, after):
     return sorted(name for name in after if after[name] != before.get(name))
 
 
+@pytest.mark.slow
 @on("duckdb", *SERVERS)
 @pytest.mark.parametrize(
     ("values", "widened"),
@@ -244,6 +247,7 @@ def test_only_a_column_that_a_later_value_outgrows_is_widened(copy, target, valu
     assert target.rows("id, stock, price")[-1] == (3, int(stock), Decimal(price))
 
 
+@pytest.mark.slow
 @on("duckdb")
 def test_a_declared_type_widens_whatever_the_values_are(copy, target):
     ask(target.url, f"CREATE TABLE t ({NARROW})")
@@ -285,6 +289,7 @@ def test_a_topic_widens_only_what_its_values_need(copy, broker, target, monkeypa
 # Windows that fail
 
 
+@pytest.mark.slow
 @on("sqlite", "duckdb", "postgresql")
 @pytest.mark.parametrize("flags", ["", "--replace", "--key id"])
 def test_rows_that_the_database_refuses_alter_no_table(copy, target, flags):
@@ -301,6 +306,7 @@ def test_rows_that_the_database_refuses_alter_no_table(copy, target, flags):
     assert target.rows("id, stock + 0, colour")[-1] == (2, 2.5, "red")
 
 
+@pytest.mark.slow
 @on("sqlite", "duckdb", "postgresql", *LAKES)
 def test_a_row_without_its_key_adds_no_column(copy, target):
     line = f"landing/ {target.words} --key id"

@@ -52,6 +52,7 @@ def check_later_exclusions(copy, origin, flags=""):
     assert rows(columns="*") == [(1, "pen", None), (2, "ink", None), (3, "pad", None)]
 
 
+@pytest.mark.slow
 def test_only_a_misspelt_exclusion_of_files_is_reported(copy):
     check_later_exclusions(copy, Folder())
 
@@ -121,6 +122,7 @@ def check_days_of_an_old_window(copy, origin):
     assert rows(url=SHOP, columns="*") == [(1, date(1989, 3, 2))]
 
 
+@pytest.mark.slow
 def test_an_old_window_of_files_warns_of_its_days(copy):
     check_days_of_an_old_window(copy, Folder())
 

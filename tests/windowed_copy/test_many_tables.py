@@ -55,6 +55,7 @@ def test_the_places_of_the_tables(target, from_table, table, place):
     assert f'"{place}"' in build_job(CommandLine(PG, target, from_table, table, changes=True)).text
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "kind", [Folders, pytest.param(Deltas, marks=SLOW), pytest.param(Icebergs, marks=SOAK)]
 )
@@ -82,6 +83,7 @@ def test_a_refresh_follows_new_emptied_and_deleted_tables(copy, tmp_path, kind):
     assert place.rows("orders") == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("takes_over", [False, True])
 def test_a_pattern_stops_at_a_table_with_rows_from_elsewhere(copy, tmp_path, takes_over):
     import pyarrow
@@ -97,6 +99,7 @@ def test_a_pattern_stops_at_a_table_with_rows_from_elsewhere(copy, tmp_path, tak
     assert (place.rows("users"), place.rows("users_2")) == wanted
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Folders, pytest.param(Icebergs, marks=SOAK)])
 def test_a_second_database_is_offered_names_of_its_own(copy, tmp_path, kind):
     place = kind(tmp_path)
@@ -206,6 +209,7 @@ def test_a_table_may_be_idle_in_the_middle_of_its_copy(source, tmp_path):
     assert place.rows("orders") == [(1, "pen"), (3, "pad")]
 
 
+@pytest.mark.slow
 def test_the_offered_replay_gives_each_table_only_what_it_lacks(copy, tmp_path):
     place, windows = Deltas(tmp_path), [*WINDOWS, [("b", 6)]]
     Path("shop.py").write_text(

@@ -27,6 +27,7 @@ with warnings.catch_warnings(action="error", category=KitWarning):
 """
 
 
+@pytest.mark.slow
 @pytest.mark.sample(3)
 @pytest.mark.parametrize(
     ("setup", "is_in_file"),

@@ -415,6 +415,7 @@ def test_ordinary_records_take_the_native_path(case):
     assert check(ORDER_DDL, [record] * messages.NATIVE_RECORDS_MIN, options) == 0
 
 
+@pytest.mark.slow
 def test_bad_records_leave_the_others_native():
     records = [json.dumps(ORDER)] * 1200
     records[:5] = ["", "{", '{"id":"x"}', '{"ID":1}', '{"note":"a"}']
@@ -440,6 +441,7 @@ def test_a_schema_that_does_not_suit_arrow_is_not_tried(kind):
         assert decoder_of(f"a int, v {kind}").natively(column_of(['{"a":1}'])).null_count == 1
 
 
+@pytest.mark.slow
 def test_a_used_decoder_can_be_shipped_to_tasks():
     decoder, column = decoder_of("v int"), column_of(['{"v":1}'])
     decoder.natively(column)

@@ -276,6 +276,7 @@ def test_a_bad_option_says_what_to_pass(option, value, message):
         OPTION_PARSERS[option](value)
 
 
+@pytest.mark.slow
 @quick
 @given(
     st.lists(st.decimals(-(10**9), 10**9, places=2)),
@@ -286,6 +287,7 @@ def test_amounts_come_back_from_every_notation(amounts, marks):
     assert convert([f"{each:,}".translate(table) for each in amounts], MONEY) == (amounts, {})
 
 
+@pytest.mark.slow
 @quick
 @given(
     st.lists(st.datetimes(at("1000-01-01"), timezones=st.just(UTC))),
@@ -297,6 +299,7 @@ def test_times_come_back_from_every_notation(times, form):
     assert convert(texts, INSTANT, {"timeZone": "UTC"}) == (times, {})
 
 
+@pytest.mark.slow
 @quick
 @given(st.text("0019.,-+ex ", max_size=8), st.sampled_from([INT, MONEY, DOUBLE]))
 def test_a_number_does_not_depend_on_its_neighbours(text, target):

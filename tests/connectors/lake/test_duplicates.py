@@ -20,6 +20,7 @@ def delete_a_duplicate(source):
     return job
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Delta, DeltaWithFeed, ICEBERG])
 def test_a_row_in_another_file_keeps_its_key_also_in_a_replay(kind, tmp_path):
     with closing(kind(tmp_path).create()) as source:
@@ -28,6 +29,7 @@ def test_a_row_in_another_file_keeps_its_key_also_in_a_replay(kind, tmp_path):
         assert job.run().rows() == [(1, "a"), (2, "a")]
 
 
+@pytest.mark.slow
 def test_a_feed_hides_a_duplicate_of_a_long_text_in_the_same_file(tmp_path):
     source = DeltaWithFeed(tmp_path).create()
     text = "é" * 100
@@ -68,6 +70,7 @@ def test_a_large_search_is_exact_and_warns_once(tmp_path, monkeypatch):
     assert (len(given), job.rows()) == (1, [(1, "a"), (2, "a")])
 
 
+@pytest.mark.slow
 def test_a_key_that_is_assumed_unique_is_left_to_compare(tmp_path):
     job = delete_a_duplicate(Delta(tmp_path).create())
     assert job.command("compare") == 0

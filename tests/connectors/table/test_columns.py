@@ -26,6 +26,7 @@ def add_a_column_between_two_windows(copy):
     return [row.get("phone") for row in copy.rows]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("source", [{}, {"query": "SELECT * FROM orders"}])
 def test_a_new_column_arrives_in_the_next_window(url, tmp_path, source):
     assert add_a_column_between_two_windows(Copy(url, tmp_path, **source)) == [None, None, "555"]

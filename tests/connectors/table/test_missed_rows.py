@@ -23,6 +23,7 @@ def test_a_row_below_the_position_is_reported_until_the_next_window(url, tmp_pat
     assert copy.run() == []
 
 
+@pytest.mark.slow
 def test_an_id_that_sqlite_gives_to_a_second_row_is_reported(tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
     ask(url, ORDERS, THREE)
@@ -49,6 +50,7 @@ def test_updates_do_not_hide_a_late_row_of_a_later_window(postgresql_url, tmp_pa
             assert step(run) == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("window", [1, 20])
 def test_only_the_newest_rows_are_watched(tmp_path, monkeypatch, window):
     monkeypatch.setattr("connectors.table.recent._RECENT_ROWS", 3)

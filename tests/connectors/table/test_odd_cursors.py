@@ -128,6 +128,7 @@ def test_a_value_that_does_not_fit_is_named(request, tmp_path, name, kind, liter
         Copy(url, tmp_path).run()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind", "change"),
     [
@@ -157,6 +158,7 @@ def test_a_type_that_sqlalchemy_lacks_causes_no_warning(mariadb_url, tmp_path):
         assert ids(Copy(mariadb_url, tmp_path).run()) == [1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind"),
     [

@@ -29,6 +29,7 @@ ORDERS = "CREATE TABLE orders (id integer PRIMARY KEY, version integer, state te
 THREE = "INSERT INTO orders VALUES (1, 1, 'new'), (2, 2, 'new'), (3, 3, 'new')"
 
 
+@pytest.mark.slow
 def test_an_update_after_a_kill_does_not_change_the_replay(url, tmp_path):
     ask(url, ORDERS, THREE)
     copy = Copy(url, tmp_path, cursor="version")

@@ -106,6 +106,7 @@ def test_a_value_that_is_corrected_in_the_source_lets_the_run_go_on(postgresql_u
     assert job.run() == [{"id": 1, "due": None}]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "kind", "good", "bad"),
     [

@@ -227,6 +227,7 @@ def test_dataframes_are_converted_or_refused(tmp_path, spark, first, fitting, ch
     assert read(bench) == values
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_spark_writes_a_csv_column_without_a_type(tmp_path, spark):
     bench = Bench(tmp_path / "out", format="csv")

@@ -57,6 +57,7 @@ def test_a_glob_for_the_windows_of_all_sinks_finds_no_manifest(tmp_path):
         assert db.sql(f"select n from '{tmp_path}/*/*/*.json'").fetchall() == [(1,)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("name", "glob", "recursive"), [("out", "", True), ("day=1", "", False), ("day=1", "/*", True)]
 )
@@ -100,6 +101,7 @@ def test_an_earlier_folder_keeps_its_runs_and_its_form(request, kind):
         assert {"_windowed/" in name for name in out.staging()} == {out is not old}
 
 
+@pytest.mark.slow
 def test_two_drivers_that_create_the_folder_share_one_ledger(tmp_path):
     for step in count(1):
         out = Local(tmp_path)

@@ -47,6 +47,7 @@ def test_a_pipeline_may_be_killed_everywhere(quick_folder: Path, layout: str) ->
     assert crash_everywhere(build, check) > 100
 
 
+@pytest.mark.slow
 def test_files_and_a_table_hold_the_same(tmp_path: Path) -> None:
     """Two sinks of two kinds."""
     pipeline = Pipeline(

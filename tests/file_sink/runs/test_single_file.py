@@ -137,6 +137,7 @@ def test_starting_over_names_the_edits_that_it_deletes(tmp_path):
     assert path.read_text() == '"word"|"n"\n"a"|1\n"b"|2\n"c"|3\n"d"|4\n'
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_a_frame_of_spark_becomes_one_file(tmp_path, spark):
     for run in range(2):
@@ -222,6 +223,7 @@ def test_lost_staged_rows_are_reported(tmp_path, lost):
     assert pairs(path) == ROWS[:2]
 
 
+@pytest.mark.slow
 def test_a_backlog_does_not_rewrite_a_large_file_for_each_window(tmp_path, monkeypatch):
     monkeypatch.setattr(single_file, "WAITS_FROM_BYTES", 0)
     steps = []

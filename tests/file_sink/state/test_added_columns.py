@@ -49,6 +49,7 @@ class Job:
             self.pipeline(schema).run(spark, progress=False)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("place", "session", "deterministic"),
     [
@@ -73,6 +74,7 @@ def test_stored_rows_get_null(request, indexed, capsys, place, session, determin
     assert capsys.readouterr().err == (notice if place else "")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("schema", ["k long", f"{OLD}, note string not null", "k long, m long"])
 @pytest.mark.parametrize("in_files", [True, False])
 def test_any_other_change_is_refused(tmp_path, schema, in_files):

@@ -120,6 +120,7 @@ def test_what_is_deleted_may_have_more_columns(spark: SparkSession) -> None:
         state.change(delete=frame.selectExpr("1 AS word"))
 
 
+@pytest.mark.slow
 def test_another_error_of_spark_is_not_taken_for_a_key_twice(
     tmp_path: Path, spark: SparkSession
 ) -> None:

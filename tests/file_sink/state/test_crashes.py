@@ -111,6 +111,7 @@ def test_nothing_grows(tmp_path: Path) -> None:
     assert len(states(tmp_path / "state")) <= 4
 
 
+@pytest.mark.slow
 def test_a_pipeline_that_fails_again_and_again_leaves_nothing(
     tmp_path: Path, no_fsync: None
 ) -> None:

@@ -81,6 +81,7 @@ def test_spark_agrees_with_a_dict(request, spark, indexed, monkeypatch, place, m
     assert sorted(job.rows) == list(range(8))
 
 
+@pytest.mark.slow
 def test_rows_beyond_the_budget_give_the_same_state(tmp_path, indexed, tiny_budget, monkeypatch):
     monkeypatch.setattr("windowed.engine.lookups.DRIVER_ROWS", 150)
     job = Job(tmp_path)
@@ -131,6 +132,7 @@ def test_keys_are_equal_as_in_spark(request, tmp_path, indexed, kind, on_spark):
 PAIRS = st.tuples(*[st.none() | st.text("01:", max_size=3)] * 2)
 
 
+@pytest.mark.slow
 @given(st.lists(PAIRS, unique=True), st.lists(PAIRS))
 def test_the_columns_of_a_key_do_not_run_together(stored, asked):
     def table(pairs):
@@ -147,6 +149,7 @@ TIMES = st.none() | st.fixed_dictionaries({"at": st.sampled_from([None, 0, 1, 11
 NESTED = st.none() | st.lists(st.none() | st.lists(TIMES, max_size=2), max_size=2)
 
 
+@pytest.mark.slow
 @given(st.lists(NESTED, unique_by=repr), st.lists(NESTED))
 def test_nested_keys_are_equal_if_their_values_are(stored, asked):
     def table(keys):

@@ -96,6 +96,7 @@ def test_an_empty_window_publishes_nothing(tmp_path: Path, spark: SparkSession, 
     assert path.startswith("window_id=00000004/part-00000004-")
 
 
+@pytest.mark.slow
 def test_json_of_several_lines_a_row_is_taken(tmp_path: Path, spark: SparkSession) -> None:
     """Its lines are no count of its rows: it was refused for ever."""
     bench = Bench(tmp_path / "out", format="json", options={"pretty": True})
@@ -105,6 +106,7 @@ def test_json_of_several_lines_a_row_is_taken(tmp_path: Path, spark: SparkSessio
     assert min(text.count("\n") for text in texts) > 1
 
 
+@pytest.mark.slow
 def test_a_task_without_rows_leaves_no_file(tmp_path: Path, spark: SparkSession) -> None:
     """Spark writes one for its first task; here only files with rows are published."""
     bench = Bench(tmp_path / "out", layout="files")
@@ -169,6 +171,7 @@ def test_what_cannot_be_counted_is_not(
     assert len(bench.published()) == 2
 
 
+@pytest.mark.slow
 @pytest.mark.spark_4
 def test_a_file_of_a_strange_name_is_an_error(tmp_path: Path, spark: SparkSession) -> None:
     """It would be left out, silently."""
@@ -178,6 +181,7 @@ def test_a_file_of_a_strange_name_is_an_error(tmp_path: Path, spark: SparkSessio
         bench.stage(numbers(spark, 6))
 
 
+@pytest.mark.slow
 def test_a_failing_frame_leaves_nothing(tmp_path: Path, spark: SparkSession) -> None:
     """Spark's own error passes; the next attempt finds a clean place."""
     bench = Bench(tmp_path / "out")
@@ -187,6 +191,7 @@ def test_a_failing_frame_leaves_nothing(tmp_path: Path, spark: SparkSession) -> 
     assert [p for p in bench.staging() if p.startswith(("spark/", "staged/"))] == []
 
 
+@pytest.mark.slow
 def test_a_value_that_is_too_long_for_a_folders_name_is_named(
     tmp_path: Path, spark: SparkSession
 ) -> None:
@@ -232,6 +237,7 @@ def test_a_replay_gives_the_same_names_and_bytes(
         assert len(found[0]) >= 9
 
 
+@pytest.mark.slow
 def test_rows_are_sorted_in_each_file(tmp_path: Path, spark: SparkSession) -> None:
     """With partitions too, whose order Spark asks for."""
     arguments = {"layout": "files", "format": "text", "partition_by": "k", "sort_by": "t"}
@@ -242,6 +248,7 @@ def test_rows_are_sorted_in_each_file(tmp_path: Path, spark: SparkSession) -> No
     assert [lines for lines in files if lines != sorted(lines)] == []
 
 
+@pytest.mark.slow
 def test_executors_that_outlive_their_driver_change_nothing(
     tmp_path: Path, spark: SparkSession
 ) -> None:
@@ -257,6 +264,7 @@ def test_executors_that_outlive_their_driver_change_nothing(
     assert not late.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["a b ü[x]{y}* 50%20 a:b a#b?c", "k=v"])
 def test_odd_folders_are_folders(tmp_path: Path, spark: SparkSession, name: str) -> None:
     """Spark is told of the very folder that the driver looks into."""
@@ -267,6 +275,7 @@ def test_odd_folders_are_folders(tmp_path: Path, spark: SparkSession, name: str)
     assert {path.name for path in tmp_path.iterdir()} == {name, staging}
 
 
+@pytest.mark.slow
 def test_odd_columns_are_columns(tmp_path: Path, spark: SparkSession) -> None:
     """A dot or a backtick in a name is no path into a column."""
     arguments = {"layout": "files", "partition_by": "a.b", "sort_by": ["c`d", "select"]}
@@ -282,6 +291,7 @@ def test_a_dataframe_is_checked_like_a_table(tmp_path: Path, spark: SparkSession
         bench.stage(numbers(spark, 1).withColumnRenamed("n", "Window_ID"))
 
 
+@pytest.mark.slow
 @variants("parquet", name=FORMATS)
 def test_spark_writes_no_checksums_that_nobody_would_read(
     tmp_path: Path, spark: SparkSession, name: str

@@ -79,6 +79,7 @@ def test_files_stay_below_the_size_of_one_copy_and_keep_their_order(spark, out, 
     assert list(map(int, b"".join(files.values()).split())) == list(range(25_000))[::-1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("task", [uploading._Task, tasks._task], ids=["files", "lake"])
 def test_a_task_loads_without_the_kit(task):
     code = "import pickle, sys; sys.modules.update(file_sink=None, lake_sink=None, windowlog=None)"

@@ -135,6 +135,7 @@ def test_a_roll_up_of_orc_changes_no_value(tmp_path, session, column, joined):
     assert "spark" not in misread(bench, "orc", pa.concat_tables([table] * 2), session)
 
 
+@pytest.mark.slow
 @variants("last_second", column=["last_second", "gap_day"])
 def test_values_that_orc_changes_are_reported(tmp_path, session, column):
     table = table_of([column])
@@ -156,6 +157,7 @@ def test_a_csv_row_of_blanks_is_kept(tmp_path, spark, writer):
     assert [row.t for row in spark.read.csv(str(path), "t string").collect()] == values
 
 
+@pytest.mark.slow
 def test_the_users_options_win(tmp_path, session):
     options = {"ESCAPE": "\\", "timestampformat": "HH:mm"}
     bench = Bench(tmp_path / "out", format="csv", options=options)
@@ -171,6 +173,7 @@ PARTITIONS = {
 }
 
 
+@pytest.mark.slow
 @variants(("text", "arrow"), kind=list(PARTITIONS), writer=WRITERS)
 def test_readers_get_partition_values_when_told_their_type(tmp_path, spark, kind, writer):
     values = PARTITIONS[kind]

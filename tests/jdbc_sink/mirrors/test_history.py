@@ -49,6 +49,7 @@ def microseconds(job):
     return job.ask(f"SELECT id, body, {times} FROM t ORDER BY 1, 3")
 
 
+@pytest.mark.slow
 @everywhere(("sqlite", False), ("postgresql", True))
 def test_late_rows_are_put_in_their_place(any_job):
     job = any_job
@@ -108,6 +109,7 @@ def test_stored_values_neither_look_changed_nor_change(any_job, is_generic):
     assert job.ask(VERSIONS) == [(1, None, 1, 2), (1, "new", 2, 3), (1, None, 3, None)]
 
 
+@pytest.mark.slow
 @on("sqlite", "postgresql", soak("duckdb"), soak("mariadb"))
 def test_unchanged_values_of_each_large_type_are_kept(job):
     values = {"b": b"\0\xff", "f": [0.1, 2.0, None], "d": [Decimal("1.10")], "s": ['"é"', None]}
@@ -176,6 +178,7 @@ def test_spellings_of_a_uuid_are_one_key(job):
     assert [row[1:] for row in job.ask(VERSIONS)] == [(1, 1, 2), (2, 2, None)]
 
 
+@pytest.mark.slow
 @on("sqlite")
 def test_a_rejected_row_closes_no_version(job):
     create(job, "id INT, body TEXT CHECK (body <> 'bad')")
@@ -196,6 +199,7 @@ def test_versions_of_another_program_are_continued(job):
     assert job.ask(VERSIONS) == [(1, "x", 1, 2), (1, "a", 2, 3), (1, "b", 3, 4), (1, "c", 4, None)]
 
 
+@pytest.mark.slow
 @on("sqlite")
 @pytest.mark.parametrize("mode", [history(), apply_changes()])
 def test_a_frame_without_columns_changes_nothing(job, mode):

@@ -72,6 +72,7 @@ def test_any_two_numbers_share_a_column_also_in_a_key(job):
     assert found == [[column[0].as_py() for column in columns] for columns in (later, first)]
 
 
+@pytest.mark.slow
 @everywhere
 def test_a_stored_value_that_the_wider_type_lacks_stops_a_job_and_makes_text_in_a_copy(job, path):
     large = decimal("9" * 30, 38, 0)
@@ -106,6 +107,7 @@ def test_sqlite_widens_the_key_and_the_required_columns_of_a_users_table(job):
 # Text
 
 
+@pytest.mark.slow
 @everywhere
 def test_keys_that_become_text_are_found_by_their_sources_texts(path, database):
     # MySQL stores an instant as a local time.
@@ -149,6 +151,7 @@ def test_mysql_finishes_the_texts_after_a_kill_before_any_step(path, database):
     assert sorted(copy.ask("SELECT * FROM words")) == [("100", "true"), ("€", "€")]
 
 
+@pytest.mark.slow
 def test_texts_that_fit_leave_a_column_that_the_user_has_converted(path):
     price = with_declared(pyarrow.field("price", "string"), Declared("postgresql", "numeric"))
     schema = pyarrow.schema([price, ("day", "string"), ("empty", "string")])
@@ -163,6 +166,7 @@ def test_texts_that_fit_leave_a_column_that_the_user_has_converted(path):
     assert copy.types() == chosen
 
 
+@pytest.mark.slow
 @everywhere
 def test_a_history_gets_no_version_from_a_change_of_type(path, database):
     warnings.simplefilter("ignore", ColumnBecomesText)

@@ -163,6 +163,7 @@ def test_a_row_beyond_the_servers_packet_becomes_a_cut_dead_letter(job):
     assert job.ask("SELECT k FROM t") == [(1,)]
 
 
+@pytest.mark.slow
 @on("sqlite")
 def test_evolve_is_advised_only_for_a_missing_column(job):
     job.ask("CREATE TABLE t (k BIGINT)")

@@ -65,6 +65,7 @@ def assert_is_copy(copy, key, columns):
     assert sorted(found, key=repr) == sorted(zip(*columns.values(), strict=True), key=repr)
 
 
+@pytest.mark.slow
 @everywhere
 def test_the_key_is_renamed_extended_retyped_lost_and_gained(path, database):
     copy = Copy(path, database, mode="overwrite")

@@ -65,6 +65,7 @@ def test_a_table_that_cannot_take_the_rows_is_refused(
         assert finding in str(refused.value)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "statement",
     [
@@ -118,6 +119,7 @@ def test_what_is_wrong_with_the_frame_is_said_before_a_table_is_made(
     assert table_names(bench.path, database) == ["window_ledger"]
 
 
+@pytest.mark.slow
 def test_a_schema_is_part_of_the_name(tmp_path: Path) -> None:
     """Table and ledger may stand in another schema, which must be there."""
     bench = Bench(tmp_path / "x.duckdb", table="words")
@@ -168,6 +170,7 @@ def test_a_key_whose_collation_makes_distinct_keys_equal_is_refused(
         bench.sink.prepare(schema)
 
 
+@pytest.mark.slow
 def test_a_collation_elsewhere_does_no_harm(tmp_path: Path) -> None:
     """A column that is no key, or only called like one."""
     bench = Bench(tmp_path / "x.duckdb", mode=COUNT)
@@ -193,6 +196,7 @@ def test_what_cannot_be_added_is_a_finding(tmp_path: Path, database: str) -> Non
     assert table_names(bench.path, database) == ["window_ledger"]
 
 
+@pytest.mark.slow
 def test_a_key_that_the_database_cannot_index_is_a_finding(tmp_path: Path) -> None:
     """In its own words."""
     bench = Bench(tmp_path / "x.duckdb", mode=COUNT)
@@ -201,6 +205,7 @@ def test_a_key_that_the_database_cannot_index_is_a_finding(tmp_path: Path) -> No
         bench.sink.prepare(schema)
 
 
+@pytest.mark.slow
 @everywhere
 def test_sums_have_room_in_a_new_table(tmp_path: Path, database: str) -> None:
     """They outgrow their summands."""

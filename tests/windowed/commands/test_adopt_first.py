@@ -53,6 +53,7 @@ def fresh(quick_folder: Path) -> Fresh:
     return Fresh(quick_folder / "world")
 
 
+@pytest.mark.slow
 def test_a_new_pipeline_may_start_behind_what_is_there(
     fresh: Fresh, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -38,6 +38,7 @@ def _choices(world: FileWorld) -> list[str]:
     return [line.split("' ")[-1] for why, line in caught.value.choices if line]
 
 
+@pytest.mark.slow
 def test_a_moved_input_keeps_its_position_also_under_replay(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -56,6 +57,7 @@ def test_a_moved_input_keeps_its_position_also_under_replay(
     assert world.counts() == counted(*LINES, MORE)
 
 
+@pytest.mark.slow
 def test_a_new_input_may_join_under_replay(world: FileWorld) -> None:
     """It has no part in the windows that are replayed."""
     world.folder("extra").mkdir()
@@ -66,6 +68,7 @@ def test_a_new_input_may_join_under_replay(world: FileWorld) -> None:
     assert world.counts() == counted(*LINES, "extra1")
 
 
+@pytest.mark.slow
 def test_an_input_is_not_removed_while_its_windows_are_replayed(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -84,6 +87,7 @@ def test_an_input_is_not_removed_while_its_windows_are_replayed(
     assert world.counts() == counted(*LINES, MORE)
 
 
+@pytest.mark.slow
 def test_windows_of_an_input_that_is_gone_are_not_replayed_without_it(tmp_path: Path) -> None:
     """An older database comes back after an input was let go: nothing is written without its rows,
     until a user does without them."""
@@ -109,6 +113,7 @@ def test_windows_of_an_input_that_is_gone_are_not_replayed_without_it(tmp_path: 
     assert world.counts() == counted(LINES[0])
 
 
+@pytest.mark.slow
 def test_several_inputs_are_adopted_one_by_one(tmp_path: Path) -> None:
     """One gone, one moved, one new: in any order; no window is lost between."""
     world = FileWorld(tmp_path / "world")
@@ -238,6 +243,7 @@ def copied(tmp_path: Path) -> FileWorld:
     return world
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("apply", [[], ["--apply"]])
 def test_a_folder_with_other_files_is_not_the_same_one(
     copied: FileWorld, apply: list[str], capsys: pytest.CaptureFixture[str]
@@ -256,6 +262,7 @@ def test_a_folder_with_other_files_is_not_the_same_one(
     assert copied.counts() == counted(*LINES[:2], MORE)
 
 
+@pytest.mark.slow
 def test_a_moved_folder_is_recognised_file_by_file(
     copied: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:

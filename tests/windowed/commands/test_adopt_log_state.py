@@ -49,6 +49,7 @@ def test_the_state_continues_in_the_new_log(capsys: pytest.CaptureFixture[str]) 
     assert world.command("verify") == 0
 
 
+@pytest.mark.slow
 def test_a_state_that_was_handed_on_and_is_lost_is_missed() -> None:
     """It is not taken for empty: a start is refused, and what it prints leads on."""
     world = _lost()

@@ -93,6 +93,7 @@ def test_folders_without_the_right_to_write_are_errors(tmp_path, monkeypatch):
     assert {each.subject for each in findings.errors} == {"log", "input rows", "sink out"}
 
 
+@pytest.mark.slow
 def test_a_refusal_does_not_hide_the_other_findings(snapshot):
     pipeline(numbers(1), JdbcSink("sqlite:///a.db", table="t")).run(progress=False)
     changed = JdbcSink("sqlite:///a.db", table="t", mode="upsert", key="id")
@@ -101,6 +102,7 @@ def test_a_refusal_does_not_hide_the_other_findings(snapshot):
     assert causes == ["TargetChanged", "TargetUnsuitable"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("deterministic", [True, False])
 def test_the_window_that_a_run_would_replay_is_tried(snapshot, deterministic):
     ask("sqlite:///a.db", "CREATE TABLE t (id INTEGER NOT NULL)")

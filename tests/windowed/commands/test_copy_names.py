@@ -66,6 +66,7 @@ def test_each_command_loads_the_job_that_is_meant(line, saved_text, monkeypatch)
     expect("jobs:pipeline", 1, "loads jobs")
 
 
+@pytest.mark.slow
 def test_a_dry_run_prints_a_command_that_still_works_beside_a_second_copy():
     assert f"know this copy as {ORDERS}\n" in copy().err
     answer = windowed("reset orders --to beginning")

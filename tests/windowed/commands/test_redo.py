@@ -383,6 +383,7 @@ def test_a_restored_log_continues_after_the_numbers_of_the_sinks(shop):
     assert shop.db.ask("SELECT window_id FROM window_ledger WHERE sink = 'db/run/redo'") == [(3,)]
 
 
+@pytest.mark.slow
 def test_a_later_sink_gets_earlier_windows_only_on_request(shop):
     shop.names = ["files"]
     shop.run(2)

@@ -116,6 +116,7 @@ def _counts_or_refusal(restored: Restored) -> dict[str, int] | None:
         return None
 
 
+@pytest.mark.slow
 def test_a_reset_of_one_input_deletes_what_others_remember_beyond_the_log(
     quick_folder: Path,
 ) -> None:
@@ -137,6 +138,7 @@ def test_a_reset_of_one_input_deletes_what_others_remember_beyond_the_log(
     assert world.counts() == counted(*LINES, LATER[0], MORE)
 
 
+@pytest.mark.slow
 def test_what_a_living_driver_remembers_is_not_deleted(
     quick_folder: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -46,6 +46,7 @@ def _own_folder(tmp_path, monkeypatch):
     monkeypatch.setattr(sys, "path", list(sys.path))
 
 
+@pytest.mark.slow
 def test_status_show_and_the_page_agree_on_every_state():
     copy()
     for state in JobState:
@@ -93,6 +94,7 @@ def test_a_printed_job_needs_no_password_either():
     assert [line[1] for line in answer.cells] == ["ended", "ended", "unknown"]
 
 
+@pytest.mark.slow
 def test_broken_and_remote_jobs_do_not_hide_the_others():
     assert windowed("status").status == 2
     copy()
@@ -126,6 +128,7 @@ def test_a_password_in_a_locator_is_not_listed():
     assert password not in answer.out + answer.err
 
 
+@pytest.mark.slow
 def test_show_measures_what_came_after_the_last_run_and_keeps_its_tables_for_a_flag():
     copy()
     Path("in/b.csv").write_text("id,item\n4,rye\n")

@@ -43,6 +43,7 @@ def _verified(world: FileWorld, capsys: pytest.CaptureFixture[str]) -> tuple[int
     return status, capsys.readouterr().err
 
 
+@pytest.mark.slow
 def test_a_sound_pipeline_has_no_findings(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -64,6 +65,7 @@ def test_before_the_first_start_there_is_nothing_to_find(
     assert fresh.bytes() == {}
 
 
+@pytest.mark.slow
 def test_every_flipped_byte_of_the_log_is_found(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -145,6 +147,7 @@ def test_what_no_start_would_notice_is_found(
     assert finding in err
 
 
+@pytest.mark.slow
 def test_a_log_without_its_header_is_a_finding(
     world: FileWorld, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -191,12 +191,14 @@ def run_or_start_over(world):
     world.run()
 
 
+@pytest.mark.slow
 def test_a_killed_start_over_has_changed_nothing_or_must_be_repeated():
     for world in crashes(loaded, start_over):
         run_or_start_over(world)
         world.has("one", "two", "three")
 
 
+@pytest.mark.slow
 def test_a_paused_driver_adds_no_row_after_a_start_over():
     for world in pauses(loaded, lambda world, fuse: world.run(fuse=fuse), start_over):
         world.run().has("one", "two", "three")

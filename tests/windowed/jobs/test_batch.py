@@ -235,6 +235,7 @@ def test_a_killed_redo_of_an_unpublished_run_is_completed(place):
     assert numbers(place) == [2]
 
 
+@pytest.mark.slow
 @on("sqlite")
 def test_a_redo_replaces_dead_letters_and_a_failed_one_changes_nothing(place):
     query(place, "CREATE TABLE t (n INTEGER CHECK (n > 0), window_id INTEGER)")
@@ -284,6 +285,7 @@ def test_the_name_of_a_pipeline_is_refused(place):
     assert (numbers(place), first.store.memory) == ([9], {})
 
 
+@pytest.mark.slow
 @on("files", "sqlite")
 def test_others_cannot_take_over_the_runs_of_a_job(place):
     write(place, "day", [1])
@@ -313,6 +315,7 @@ def test_a_dropped_target_needs_a_decision(place, adopt, expected):
     assert numbers(place) == expected
 
 
+@pytest.mark.slow
 @on("sqlite")
 def test_a_changed_mode_needs_a_decision(place):
     old = sink_at(place, mode=append())

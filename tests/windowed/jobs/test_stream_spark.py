@@ -270,6 +270,7 @@ def test_only_the_first_batch_of_unknown_size_is_staged(query, postgresql_url, m
     assert collected == [1]
 
 
+@pytest.mark.slow
 def test_sinks_are_closed_when_the_query_ends(query):
     closed = threading.Event()
 

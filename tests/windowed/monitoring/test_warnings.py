@@ -41,6 +41,7 @@ def fill_target():
     ask(URL, "CREATE TABLE lines (value TEXT)", "INSERT INTO lines VALUES ('old')")
 
 
+@pytest.mark.slow
 def test_a_warning_of_the_start_reaches_the_log_the_metrics_and_the_page(caplog):
     fill_target()
     registry = CollectorRegistry()
@@ -82,6 +83,7 @@ def test_a_strict_start_writes_nothing_and_is_heard():
     assert ask(URL, "SELECT value FROM lines") == [("old",)]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [{}, {"deterministic": False, "record_in": "recordings"}])
 def test_a_strict_warning_in_a_transaction_rolls_back_and_is_not_retried(options):
     def write(run, n, **more):

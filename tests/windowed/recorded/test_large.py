@@ -33,6 +33,7 @@ def small_limits(monkeypatch):
     monkeypatch.setattr(recordings, "PIECE_BYTES", 2**18)
 
 
+@pytest.mark.slow
 def test_sinks_get_the_rows_from_disk_at_first_and_in_a_replay(spark, tmp_path, small_results):
     def tickets(rows):
         return spark.range(ROWS, numPartitions=2).selectExpr("id", "uuid() AS ticket")

@@ -138,6 +138,7 @@ def two_sinks():
     return {"a": ListSink(), "b": ListSink()}
 
 
+@pytest.mark.slow
 def test_a_random_plan_for_two_sinks_warns_once(spark, tmp_path):
     options = {"deterministic": True, "name": uuid4().hex}
     transform = with_column("upper(uuid())")
@@ -148,6 +149,7 @@ def test_a_random_plan_for_two_sinks_warns_once(spark, tmp_path):
     pipeline(tmp_path / "second", transform, two_sinks(), **options).run(spark)
 
 
+@pytest.mark.slow
 def test_a_random_state_warns(spark, tmp_path):
     def remember(rows, state):
         return rows, state.replace(rows.selectExpr("rand() AS x"))

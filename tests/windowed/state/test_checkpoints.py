@@ -204,6 +204,7 @@ def test_plans_stay_as_far_back_as_the_older_checkpoint(monkeypatch: pytest.Monk
     world.is_right()
 
 
+@pytest.mark.slow
 def test_a_run_remembers_no_more_than_two_checkpoints() -> None:
     """A service runs for years."""
     world = World(*"ab" * 30)

@@ -69,6 +69,7 @@ def test_a_crash_shows_whether_random_values_agree(tmp_path, records):
     assert not list(tmp_path.iterdir())
 
 
+@pytest.mark.slow
 def test_a_caught_error_fails_the_test_as_it_would_the_query(windowed_duckdb, tmp_path):
     windowed_duckdb.execute("CREATE TABLE t (key text, n bigint CHECK (n <> 2))")
     write = exactly_once("orders", sinks={"out": JdbcSink(f"sqlite:///{tmp_path}/a", table="t")})
@@ -84,6 +85,7 @@ def test_a_caught_error_fails_the_test_as_it_would_the_query(windowed_duckdb, tm
         write(FRAMES[0], 0)
 
 
+@pytest.mark.slow
 def test_what_a_query_refuses_is_refused(tmp_path):
     sinks = {"out": JdbcSink(f"sqlite:///{tmp_path}/a", table="t")}
     write = exactly_once("twice", sinks=sinks)

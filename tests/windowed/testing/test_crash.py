@@ -40,6 +40,7 @@ def seconds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("windowed.testing.faults.time", clock)
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("seconds")
 def test_it_says_now_and_then_how_far_it_is() -> None:
     """The total is what an undisturbed run does, before and after."""
@@ -106,6 +107,7 @@ def test_a_seam_forwards_the_hooks_of_a_duck_typed_sink_and_adds_the_others():
     assert (seam.free_from(), seam.folders()) == (7, ())
 
 
+@pytest.mark.slow
 def test_it_crashes_around_a_read_that_sets_records_aside():
     def build_with_rejects():
         source = rows(["a"])

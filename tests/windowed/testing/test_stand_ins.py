@@ -93,6 +93,7 @@ def test_only_a_real_write_needs_the_sinks_extra():
     subprocess.run([sys.executable, "-c", WITHOUT_EXTRAS], check=True)
 
 
+@pytest.mark.slow
 def test_a_batch_job_crashes_and_is_repeated_as_asked(tmp_path):
     steps = []
 

@@ -80,6 +80,7 @@ def test_an_append_is_not_written_again_after_a_compaction(spark, folder, scope)
     assert folder.read() == [10]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_overwrite_that_reads_its_target_applies_once(kind, request, monkeypatch, capsys):
     def add_row(row, run, **settings):
@@ -105,6 +106,7 @@ def test_an_overwrite_that_reads_its_target_applies_once(kind, request, monkeypa
     assert place.read() == [10, 20, 21]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS[1:])
 def test_the_runs_of_write_once_count_as_written(kind, request, capsys):
     place = make_place(kind, request)

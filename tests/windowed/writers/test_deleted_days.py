@@ -61,6 +61,7 @@ def find_answer(text):
     return re.search('adopt="(write-.*?)"', str(text))[1]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 9))]
 )
@@ -81,6 +82,7 @@ def test_each_day_is_there_once_after_any_retries(place, kind, seed):
         assert place.read() == sorted(n for numbers in loaded.values() for n in numbers)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", DATABASES)
 def test_an_ordinary_retry_is_skipped(place, capsys):
     no_rows = make_rows(2, [0]).slice(0, 0)

@@ -130,6 +130,7 @@ def test_any_program_ends_right_after_a_retry_that_is_killed(place, seed):
     assert place.read() == expect_rows(program)
 
 
+@pytest.mark.slow
 @everywhere
 def test_a_retry_writes_what_was_overwritten_or_dropped(place):
     for _ in range(2):
@@ -295,6 +296,7 @@ def test_a_run_is_written_again_only_if_all_of_its_files_are_gone(place):
     assert place.read() == [10, 20, 30]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS[1:])
 def test_an_append_is_not_skipped_after_an_overwrite_by_write_once(place):
     place.append([10])
@@ -305,6 +307,7 @@ def test_an_append_is_not_skipped_after_an_overwrite_by_write_once(place):
         assert place.read() == [10, 20]
 
 
+@pytest.mark.slow
 @on_table
 def test_overwrites_by_different_columns_leave_an_append_in_doubt(place):
     place.append([10, 20])
@@ -439,12 +442,14 @@ def test_the_turn_of_a_dead_call_expires(place, monkeypatch, capsys):
 # The stored history
 
 
+@pytest.mark.slow
 @given(st.dictionaries(st.text("a1 \té"), st.builds(WrittenRun, receipt=st.text())))
 def test_a_history_is_read_as_it_was_stored(runs):
     history = History(runs=runs, replaced={key: run.window_id for key, run in runs.items()})
     assert History.from_json(history.to_json(), "t") == history
 
 
+@pytest.mark.slow
 def test_hourly_runs_need_less_than_a_byte_each():
     start = datetime(2026, 1, 1, tzinfo=UTC)
     runs = {

@@ -62,6 +62,7 @@ def test_each_of_sparks_methods_is_there_with_its_parameters():
             assert ours[: len(theirs)] == theirs, name
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "unfinished",
     [pytest.param("none", marks=pytest.mark.soak), "committed", "only its files"],
@@ -80,6 +81,7 @@ def test_sparks_file_stream_is_taken_over_without_a_stop(query, unfinished):
     assert in_folder(query) == [1, 2, 3, 4]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("make_writer", "error"), [(by_spark, TakeoverInDoubt), (once, OtherQuery)]
 )
@@ -93,6 +95,7 @@ def test_a_folder_refuses_a_new_checkpoint_at_the_start(query, make_writer, erro
     assert in_folder(query) == [1, 1, 2]
 
 
+@pytest.mark.slow
 def test_a_folder_exists_at_once_and_can_be_deleted_with_its_checkpoint(query):
     run(query, to_folder(query))
     query.spark.readStream.schema("n bigint").parquet(str(query.folder / "out"))
@@ -103,6 +106,7 @@ def test_a_folder_exists_at_once_and_can_be_deleted_with_its_checkpoint(query):
     assert in_folder(query) == [1, 2]
 
 
+@pytest.mark.slow
 def test_a_query_that_still_runs_is_stopped_and_taken_over(query):
     query.trigger = {"processingTime": "0 seconds"}
     query.feed(1)
@@ -115,6 +119,7 @@ def test_a_query_that_still_runs_is_stopped_and_taken_over(query):
     assert query.stored() == [1, 2]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("output", "mode"), [("Complete", None), ("update", upsert("n"))])
 def test_totals_replace_the_earlier_ones(query, output, mode):
     query.shape = lambda stream: stream.groupBy("n").count()
@@ -123,6 +128,7 @@ def test_totals_replace_the_earlier_ones(query, output, mode):
     assert query.ask("SELECT * FROM out ORDER BY n") == [(1, 1), (2, 2)]
 
 
+@pytest.mark.slow
 def test_the_session_and_the_querys_name_give_the_checkpoint(query, spark):
     query.spark = spark.newSession()
     query.spark.conf.set("spark.sql.streaming.checkpointLocation", f"file://{query.folder}/")
@@ -158,6 +164,7 @@ def test_a_refused_setting_creates_nothing(query, change, text):
     assert [path.name for path in query.folder.iterdir()] == ["in"]
 
 
+@pytest.mark.slow
 def test_each_way_to_reach_a_checkpoint_reads_what_the_others_wrote(query, spark):
     path = str(query.checkpoint)
     checkpoint = Checkpoint("orders", path, pyarrow.table({}), None)

@@ -122,6 +122,7 @@ def test_the_manual_has_the_types_that_a_copy_gets(request, copy, database, post
     assert [line for line in lines if line.startswith(f"| {PRODUCTS[database]} `")] == rows
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("key", ["", "--key id"])
 @pytest.mark.parametrize("target_kind", ends.TARGETS[:-1])
 def test_a_list_keeps_its_items_while_their_field_has_no_value(request, copy, target_kind, key):

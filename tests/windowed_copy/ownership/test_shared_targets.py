@@ -86,6 +86,7 @@ MEETINGS = {
 }
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("keeps", [True, False])
 @pytest.mark.parametrize(
     ("meeting", "database"), [(meeting, kind) for meeting in MEETINGS for kind in MEETINGS[meeting]]
@@ -136,6 +137,7 @@ def test_the_saved_job_stops_too_and_consent_covers_no_later_table(copy):
     assert (store.rows(), store.rows("stock")) == (NEW, OLD)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", SHARED)
 def test_a_named_table_and_tomorrows_file_go_on_and_other_rows_are_told(copy, store):
     store.add(OLD)
@@ -147,6 +149,7 @@ def test_a_named_table_and_tomorrows_file_go_on_and_other_rows_are_told(copy, st
         store.add(OLD[:1])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", SHARED)
 def test_two_copies_replace_groups_of_their_own_in_one_table(copy, store):
     for day in (1, 2):
@@ -196,6 +199,7 @@ def test_a_database_is_known_under_another_address(copy, store):
     assert store.rows() == OLD
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", SHARED)
 @pytest.mark.parametrize("flags", ["--start-over", "--replace --take-over sales"])
 @pytest.mark.parametrize("choice", ["reload", "ignore"])
@@ -228,6 +232,7 @@ def test_a_program_overwrites_as_it_says_and_the_other_job_is_warned_once(copy, 
     assert len(warned) == 1
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", SQL)
 def test_rows_that_arrive_just_before_the_commit_are_kept(store):
     deliver("north/a.csv", OLD)
@@ -311,6 +316,7 @@ def test_a_program_that_overwrites_groups_tells_only_of_the_rows_of_others(copy,
     assert store.rows() == [(1, "west", 1), (3, "north", 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::windowed.KitWarning")
 def test_a_reload_says_that_bad_records_are_set_aside_again(copy):
     put("north/a.csv", "id,shop,amount\n1,north,1\n2,north,1,too,long\n3,north,1\n")

@@ -35,6 +35,7 @@ def line(copy, store):
     return line
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", KINDS)
 def test_the_dry_run_counts_what_goes_and_what_comes_back(copy, store, line):
     Path("north/b.csv").unlink()
@@ -79,6 +80,7 @@ def test_the_user_can_allow_that_nothing_comes_back(copy, store, line):
     assert store.rows() == []
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("database", KINDS[:4])
 @pytest.mark.parametrize("flags", ["", "--key id", "--replace", "--key name"])
 def test_a_table_that_stays_the_same_keeps_its_index(copy, store, flags):

@@ -161,6 +161,7 @@ def join(job, **options):
     return other
 
 
+@pytest.mark.slow
 @pytest.mark.sample(28)
 @pytest.mark.parametrize("offer", [0, 1])
 @pytest.mark.parametrize(("place", "mode", "name"), CASES, indirect=["place"])
@@ -209,6 +210,7 @@ def test_keep_also_protects_rows_that_no_job_has_written(place, name):
         assert job.run(other_rows="keep", evolve="widen")[7] == "archived"
 
 
+@pytest.mark.slow
 @pytest.mark.sample(2)
 @on("sqlite", "duckdb", "postgresql", "mariadb", "delta")
 def test_a_new_column_gets_its_default_unasked_also_in_a_replay(place, monkeypatch):
@@ -224,6 +226,7 @@ def test_a_new_column_gets_its_default_unasked_also_in_a_replay(place, monkeypat
     assert dict(job.select("id", "note")) == {1: "none", 2: "late", 7: "none", 8: "none"}
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::windowlog.errors.OtherRowsKept")
 @on("sqlite", "delta")
 def test_both_sources_rename_a_column_in_turn_and_a_copy_corrects_the_second(place):
@@ -239,6 +242,7 @@ def test_both_sources_rename_a_column_in_turn_and_a_copy_corrects_the_second(pla
     assert dict(job.select("id", "phase")) == {1: "10", 2: "20", 7: "moved"}
 
 
+@pytest.mark.slow
 @on("sqlite", "delta")
 def test_an_empty_shared_table_is_truncated_unasked(place):
     join(job := alone(place))
@@ -247,6 +251,7 @@ def test_an_empty_shared_table_is_truncated_unasked(place):
     assert job.run() == {3: "30"}
 
 
+@pytest.mark.slow
 def test_a_log_of_an_earlier_release_warns_and_its_advice_removes_the_rows(place):
     join(job := alone(place))
     job.script.may_ask = False
@@ -257,6 +262,7 @@ def test_a_log_of_an_earlier_release_warns_and_its_advice_removes_the_rows(place
     assert job.run(other_rows="remove") == {1: "10"}
 
 
+@pytest.mark.slow
 def test_a_default_does_not_fill_the_nulls_among_another_jobs_values(place):
     other = join(job := alone(place))
     other.script.change(("update", 1, "north"), ("update", 8, None))
@@ -268,6 +274,7 @@ def test_a_default_does_not_fill_the_nulls_among_another_jobs_values(place):
         assert job.run(evolve="fail", other_rows="keep") == {7: "north", 8: None}
 
 
+@pytest.mark.slow
 @on("sqlite", "delta")
 def test_a_truncation_needs_no_announcement_as_in_a_stream(place, monkeypatch):
     sink = JdbcSink if isinstance(place, str) else type(place.sink())
@@ -289,6 +296,7 @@ def before_first_call(monkeypatch, owner, name, action):
     monkeypatch.setattr(owner, name, interrupted)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("place", "owner", "step"),
     [
@@ -316,6 +324,7 @@ def test_a_job_that_joins_just_before_the_commit_keeps_its_rows(place, owner, st
     assert job.rows() == {1: "10", **dict(THEIRS)}
 
 
+@pytest.mark.slow
 @on("sqlite", "delta")
 def test_ordinary_windows_do_not_look_for_other_writers(place, monkeypatch):
     join(job := alone(place))

@@ -134,6 +134,7 @@ def full_load(place, value, **options):
     return Pipeline("shop", inputs=inputs, sinks=sinks, log=place.base / "log")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_the_replay_of_a_full_load_gives_all_tables_one_snapshot(tmp_path, kind):
     place = kind(tmp_path)
@@ -144,6 +145,7 @@ def test_the_replay_of_a_full_load_gives_all_tables_one_snapshot(tmp_path, kind)
     assert stored(place) == [(1, 3), (1, 3)]
 
 
+@pytest.mark.slow
 def test_single_files_get_one_snapshot_too(tmp_path):
     place, options = Folders(tmp_path), {"name": "{table}.csv", "single_file": True}
     for value in (1, 3):
@@ -176,6 +178,7 @@ def test_that_replay_can_be_interrupted_at_each_step(tmp_path, kind, event):
         assert stored(place) == [(1, 4), (1, 4)], (at, reached)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_a_start_over_fences_a_driver_between_two_commits(tmp_path, kind):
     place = kind(tmp_path)
@@ -211,6 +214,7 @@ def test_a_paused_driver_cannot_write_a_table_that_the_replay_has_left_out(tmp_p
     assert stored(place) == [("a", 1)]
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
 def test_a_first_window_that_one_table_has_is_not_planned_afresh(tmp_path):
     place = Deltas(tmp_path)
@@ -228,6 +232,7 @@ def test_a_first_window_that_one_table_has_is_not_planned_afresh(tmp_path):
     assert [len(place.read(name)) for name in "abc"] == [1, 1, 1]
 
 
+@pytest.mark.slow
 def test_a_log_that_lacks_an_unfinished_window_is_noticed(tmp_path):
     place = Deltas(tmp_path)
     run(job(place, WINDOWS[:1]))
@@ -259,6 +264,7 @@ def with_empty_frames(rows):
     return {"out": {name: rows.filter(compute.field("name") == name) for name in "abc"}}
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_idle_table_gets_no_commit_and_is_missed_if_it_is_deleted(tmp_path, kind):
     place = kind(tmp_path)
@@ -274,6 +280,7 @@ def test_an_idle_table_gets_no_commit_and_is_missed_if_it_is_deleted(tmp_path, k
     assert stored(place) == expected(WINDOWS)
 
 
+@pytest.mark.slow
 def test_a_table_that_was_never_written_may_be_deleted(tmp_path):
     place = Deltas(tmp_path)
     run(job(place, WINDOWS[:1]))
@@ -284,6 +291,7 @@ def test_a_table_that_was_never_written_may_be_deleted(tmp_path):
     assert stored(place) == expected(WINDOWS)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS[1:])
 def test_a_restore_is_noticed_during_a_run_and_at_a_start(tmp_path, kind):
     place, windows = kind(tmp_path), [[("a", 1)], [("a", 2)], [("a", 3)]]
@@ -367,6 +375,7 @@ def test_iceberg_has_one_connection_and_its_ledger_stays_small(tmp_path, monkeyp
     assert 0 < len(list(place.root.glob("*/_windowed/metadata/*.avro"))) <= 3
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [pytest.param(Folders, marks=SOAK), Deltas])
 def test_a_transform_in_spark(spark, tmp_path, kind):
     def split(rows):

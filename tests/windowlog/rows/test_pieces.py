@@ -36,6 +36,7 @@ def grouped(*sides):
     return groups
 
 
+@pytest.mark.slow
 @given(ROWS, st.integers(1, 400))
 def test_slices_have_all_rows_in_order_within_the_size(rows, size):
     found = [some["body"].to_pylist() for some in slices(table(rows), size)]

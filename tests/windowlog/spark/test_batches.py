@@ -72,6 +72,7 @@ def test_tasks_get_the_settings_of_the_session_and_report_to_an_observation(sess
     assert seen.get["rows"] >= 7
 
 
+@pytest.mark.slow
 def test_an_error_of_a_task_keeps_its_class(session):
     session.conf.set("spark.sql.ansi.enabled", "true")
     with pytest.raises(task_error(ArithmeticException), match="DIVIDE_BY_ZERO"):
@@ -129,6 +130,7 @@ def test_the_blocks_are_deleted_if_the_consumer_gives_up(session):
     pytest.fail("the block is still there")
 
 
+@pytest.mark.slow
 def test_blocks_that_are_lost_again_and_again_give_an_error(session):
     def lose_one(batches):
         next(batches)
@@ -139,6 +141,7 @@ def test_blocks_that_are_lost_again_and_again_give_an_error(session):
         fetched(session.range(12, numPartitions=2), lose_one)
 
 
+@pytest.mark.slow
 def test_javas_words_for_a_full_disk_give_an_error_with_sparks_folder(session, either_way):
     failure = "cast(raise_error('java.io.IOException: No space left on device') AS int) AS n"
     with pytest.raises(StorageFailed, match="TMPDIR") as caught:

@@ -69,6 +69,7 @@ def as_text(frame):
     return frame.select(*(f.col(name).cast("string") for name in frame.columns)).collect()
 
 
+@pytest.mark.slow
 def test_values_at_their_limits_leave_spark_unchanged(session):
     frame = session.range(2).selectExpr(*LITERALS)
     rows = to_arrow(frame)
@@ -149,6 +150,7 @@ def test_utf8_is_what_python_takes_for_it(session):
     assert found == [True] * len(valid) + [False] * len(invalid) + [None]
 
 
+@pytest.mark.slow
 def test_map_in_arrow_needs_no_pandas(spark, monkeypatch):
     monkeypatch.setitem(sys.modules, "pandas", None)
     assert map_in_arrow(spark.range(2), lambda each: each, "id long").collect() == [(0,), (1,)]
@@ -175,6 +177,7 @@ def test_rows_that_tasks_read_are_not_taken_for_a_small_table(spark, tmp_path):
     assert "Broadcast" not in plans[0]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("in_session", [None, "TIMESTAMP_MILLIS"])
 def test_other_readers_find_the_same_times_in_parquet(spark, tmp_path, in_session):
     own, setting = spark.newSession(), "spark.sql.parquet.outputTimestampType"
@@ -188,6 +191,7 @@ def test_other_readers_find_the_same_times_in_parquet(spark, tmp_path, in_sessio
     assert own.conf.get(setting, None) == in_session
 
 
+@pytest.mark.slow
 def test_a_folder_keeps_the_int96_that_its_manifest_does_not_record(spark, tmp_path):
     old = spark.newSession()
     old.conf.set("spark.sql.parquet.outputTimestampType", "INT96")
@@ -198,6 +202,7 @@ def test_a_folder_keeps_the_int96_that_its_manifest_does_not_record(spark, tmp_p
     assert [parquet.read_metadata(file).schema[0].physical_type for file in files] == ["INT96"] * 2
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("prefix", ["spark.sql", *(["spark.sql.legacy"] * ON_SPARK_3)])
 def test_the_session_keeps_its_rule_for_old_dates(spark, tmp_path, prefix):
     strict = spark.newSession()
@@ -240,6 +245,7 @@ def test_storing_rows_frees_those_that_nothing_refers_to(spark, monkeypatch):
     assert kept.count() == 3
 
 
+@pytest.mark.slow
 @pytest.mark.spark_4
 def test_rows_are_stored_twice_once_an_executor_was_lost(spark, monkeypatch):
     monkeypatch.setattr(versions, "_losing_executors", set())

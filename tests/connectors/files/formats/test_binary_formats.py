@@ -128,6 +128,7 @@ def test_a_damaged_file_is_named_and_can_be_replaced(make_world, name):
 
 
 # Some damage to an ORC file aborts pyarrow 18, which `make oldest` uses.
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["parquet", "avro", pytest.param("orc", marks=pytest.mark.soak)])
 def test_a_flipped_bit_never_drops_rows_silently(name):
     data = saved(name)

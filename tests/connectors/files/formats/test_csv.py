@@ -195,6 +195,7 @@ def test_a_huge_record_is_refused_before_all_of_it_is_read(monkeypatch, before):
     assert raised.value.offset == len(before)
 
 
+@pytest.mark.slow
 def test_a_wide_file_has_its_repeated_header_found():
     names = [f"a rather long name of column {at}" for at in range(3000)]
     header, schema = ",".join(names) + "\n", ", ".join(f"`{name}` string" for name in names)

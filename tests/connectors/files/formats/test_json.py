@@ -406,6 +406,7 @@ def test_plain_lines_are_not_taken_apart_in_python(end):
     assert (rows, offsets) == ([{"v": "é0"}, {"v": "é1"}, {"v": "é2"}], [0, size, 2 * size])
 
 
+@pytest.mark.slow
 @quick
 @given(digits=st.integers(-(10**14) + 1, 10**14 - 1), places=st.integers(0, 9))
 def test_the_fast_path_keeps_decimals_exact(digits, places):

@@ -47,6 +47,7 @@ def test_lines_are_those_written_by_hand(
     assert _lines(data) == expected
 
 
+@pytest.mark.slow
 def test_lines_of_random_bytes_are_those_of_python(monkeypatch: pytest.MonkeyPatch) -> None:
     """Cut at line feeds and decoded one by one."""
     monkeypatch.setattr(lines, "BLOCK_BYTES", 16)
@@ -91,6 +92,7 @@ def test_each_reader_gives_the_same_rows(
     ]  # fmt: skip
 
 
+@pytest.mark.slow
 @pytest.mark.spark
 def test_lines_are_those_of_sparks_text_reader(make_world: MakeWorld, spark: SparkSession) -> None:
     """Where the two can be compared: without a lone carriage return, and with valid text."""

@@ -67,6 +67,7 @@ def test_a_listing_in_columns_equals_one_of_objects(any_world, monkeypatch, glob
     assert sorted(paths) == ["b.txt", "other.log", "sub/c.txt", "\udcff\n.txt"]
 
 
+@pytest.mark.slow
 def test_a_backlog_is_read_oldest_first_in_full_windows_across_crashes(make_world):
     world = make_world(max_files_per_window=3)
     lines = fill(world, 12)

@@ -162,6 +162,7 @@ def test_no_row_comes_again_without_a_word(
         assert {2 * job.day, 2 * job.day + 1} <= known_ids
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("writer", ["redo", "days"])
 @pytest.mark.parametrize("on_committed", ["keep", "delete"])
 def test_old_files_may_be_deleted_and_are_still_remembered(tmp_path, writer, on_committed):
@@ -178,6 +179,7 @@ def test_old_files_may_be_deleted_and_are_still_remembered(tmp_path, writer, on_
     assert reader.run().warned
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("by", [[], ["day"]])
 @pytest.mark.parametrize("uses_once", [False, True])
 def test_an_overwrite_by_spark_or_once_is_told_from_an_append(spark, tmp_path, by, uses_once):
@@ -223,6 +225,7 @@ def stored_ids(folder):
         return [row[0] for row in db.execute("select id from t order by id")]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("kind", [Runs, RolledUp])
 @pytest.mark.parametrize("remedy", ["skip", "upsert", "overwrite"])
 def test_a_copy_stops_before_it_appends_a_window_again(tmp_path, monkeypatch, kind, remedy):
@@ -256,6 +259,7 @@ def test_a_copy_stops_before_it_appends_a_window_again(tmp_path, monkeypatch, ki
     assert stored_ids(tmp_path) == [2, 3, 4, 5, 6, 7]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("advice", "options", "mode"),
     [

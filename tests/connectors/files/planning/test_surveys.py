@@ -140,6 +140,7 @@ def test_joined_checksums_are_that_of_all_bytes(first, second, padding):
     assert joined == zlib.crc32(first + second)
 
 
+@pytest.mark.slow
 @settings(max_examples=25, suppress_health_check=list(HealthCheck), deadline=None)
 @given(
     notes=st.lists(st.text('a,"\n', min_size=1, max_size=40), min_size=5, max_size=25),
@@ -201,6 +202,7 @@ def test_tasks_find_what_the_driver_would(
     assert (len(cluster.jobs), searches, repeats) == (1, [], [])
 
 
+@pytest.mark.slow
 def test_a_task_needs_no_kit(cluster, tmp_path):
     (tmp_path / "a.csv").write_bytes(saved("csv"))
     (tmp_path / "b.csv.gz").write_bytes(gzip.compress(saved("csv")))
@@ -281,6 +283,7 @@ def write_logs(folder, numbers, pack=gzip.compress, suffix=".gz"):
         os.utime(path, (1e9 + number,) * 2)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("reader", ["driver", "auto"])
 def test_only_the_files_at_hand_are_unpacked_and_each_once(cluster, monkeypatch, tmp_path, reader):
     write_logs(tmp_path, range(2))

@@ -74,6 +74,7 @@ def test_any_invalid_line_has_a_guess_that_decodes_it():
         data.decode(guessed_encodings(data)[0].encoding)
 
 
+@pytest.mark.slow
 def test_one_fix_has_all_that_a_banks_export_needs(copy):
     copy.into("Tag date, Betrag decimal(12,2)")
     fixes = stop_at(copy, STATEMENT.encode("cp1252")).fixes

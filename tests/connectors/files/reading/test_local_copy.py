@@ -84,6 +84,7 @@ def test_rows_keep_their_order_while_files_grow_and_rotate(session, world, split
     assert rows_of(sink) == first + ROWS
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-16"])
 def test_the_cores_share_one_file(spark, world, monkeypatch, encoding):
     monkeypatch.setattr(reading, "SHARE_BYTES_MIN", 1)
@@ -155,6 +156,7 @@ def test_a_copy_stays_as_long_as_something_can_read_it(session, world, scratch):
     collect_until(session, scratch, files=0)
 
 
+@pytest.mark.slow
 def test_executors_read_while_too_many_copies_are_kept(spark, world, monkeypatch):
     kept = []
 
@@ -202,6 +204,7 @@ def test_a_lost_copy_fails_even_if_the_session_ignores_bad_files(session, world,
     assert sink.rows == []
 
 
+@pytest.mark.slow
 def test_executors_read_if_the_disk_is_full(spark, world, scratch, monkeypatch, caplog):
     def write(path, batches):
         Path(path).touch()

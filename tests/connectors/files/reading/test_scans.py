@@ -110,6 +110,7 @@ def outcome(folder, seed, format_name, capsys, recwarn):
     return repr([seen, sorted(os.listdir(copy.folder))]).replace(str(folder), "")
 
 
+@pytest.mark.slow
 @pytest.mark.filterwarnings("always")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.parametrize("format_name", ["csv", "json", "parquet"])

@@ -256,6 +256,7 @@ def test_a_new_encoding_applies_to_a_logged_window(job):
     assert job.out.rows == [{"id": 1, "name": "Zoë"}]
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("logged_first")
 def test_a_file_that_is_corrected_after_its_window_was_logged_is_read_once(job, monkeypatch):
     monkeypatch.setattr(planner, "PART_BYTES", 20)

@@ -41,6 +41,7 @@ def at(*offsets: int, name: str = "t", topic_id: str = "A") -> Position:
     return Position("C", {name: TopicPosition(topic_id, offsets)})
 
 
+@pytest.mark.slow
 def test_shares_are_whole_within_the_limit_and_fair() -> None:
     """All small cases: the sum is the limit or all there is, none exceeds its lag, equal lags
     differ by one at most, a longer one never gets less, and with room none gets nothing."""

@@ -141,6 +141,7 @@ def check(records, new_decoder):
     assert told(new_decoder()(batch)) == told(alone)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("truncate_nanos", [False, True])
 def test_random_records_give_the_same_events(truncate_nanos):
     draw, options = random.Random(truncate_nanos), JsonOptions(truncate_nanos=truncate_nanos)

@@ -50,6 +50,7 @@ def infer(parts, call=None, before=None, options=FLAT):
     return columns.plan(before, pieces, None, lambda: (batch for batch in batches), in_tasks)
 
 
+@pytest.mark.slow
 @given(
     parts=st.lists(st.lists(RECORDS, min_size=1, max_size=2), min_size=2, max_size=3),
     before=st.sampled_from([None, {"schema": "id bigint, number bigint, day date"}]),

@@ -50,6 +50,7 @@ def pieces(draw: st.DrawFn) -> list[OffsetRange]:
     return found
 
 
+@pytest.mark.slow
 @given(pieces(), st.integers(1, 70))
 def test_tasks_are_all_ranges_in_their_order(ranges: list[OffsetRange], count: int) -> None:
     """Each task has an equal part, whatever the partitions have."""

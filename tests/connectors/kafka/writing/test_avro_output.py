@@ -66,6 +66,7 @@ def test_a_null_struct_of_spark_is_a_tombstone(broker, registry, confluent, spar
     assert (confluent.decode(target.topic, first), second) == ({"at": AT, "tags": {"x": 1}}, None)
 
 
+@pytest.mark.slow
 def test_the_bytes_are_those_of_confluents_serializer(registry, confluent):
     topic = secrets.token_hex(4)
     schema = record(

@@ -108,6 +108,7 @@ class Story:
         self.vectors[path] = self.writer.add_vector(path, positions, partition)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "seed", [*range(3), *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(3, 30))]
 )

@@ -312,6 +312,7 @@ def test_the_digits_of_a_computed_bit_are_not_taken_for_its_bytes(request, maria
     assert copy.ask("SELECT typeof(m), mask FROM t WHERE flag") == [("blob", 6)]
 
 
+@pytest.mark.slow
 def test_the_sums_of_duckdb_are_numbers(request):
     copy = Copy(request, url_of(request, "duckdb"), "full", "sqlite")
     copy.run("CREATE TABLE t AS SELECT sum(n) AS price FROM range(9, 12) r (n) GROUP BY n")

@@ -32,6 +32,7 @@ def rebuilt(path: Path, factor: int) -> Path:
     return path
 
 
+@pytest.mark.slow
 def test_nothing_is_put_back_into_another_database_of_the_same_header(tmp_path: Path) -> None:
     """A header says where things are, and not whose: daily rebuilds have the same one."""
     path = rebuilt(tmp_path / "x.duckdb", 3)
@@ -77,6 +78,7 @@ def test_another_working_folder_takes_no_copy_away(
         assert (tmp_path / "x.duckdb.doublewrite").exists()
 
 
+@pytest.mark.slow
 def test_sinks_of_one_process_share_one_copy(tmp_path: Path) -> None:
     """Made anew in the middle of another one's checkpoint it would have what that has half
     written."""
@@ -93,6 +95,7 @@ def test_sinks_of_one_process_share_one_copy(tmp_path: Path) -> None:
     assert not copy.exists()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["~/x.duckdb", "a:b.duckdb"])
 def test_names_that_duckdb_reads_as_files_are_files(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

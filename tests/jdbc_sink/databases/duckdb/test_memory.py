@@ -61,6 +61,7 @@ def test_wide_updates_keep_other_columns_references_and_indexes_after_a_kill(job
             assert again.execute(f"FROM t WHERE {name} = 3").fetchall() == [(3, "x" * 4000, 3, 3)]
 
 
+@pytest.mark.slow
 def test_temporary_files_of_a_killed_process_are_deleted(job, tmp_path):
     (folder := tmp_path / "x.db.tmp").mkdir()
     (folder / "duckdb_temp_storage_DEFAULT-0.tmp").touch()

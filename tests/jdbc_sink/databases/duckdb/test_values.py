@@ -87,6 +87,7 @@ def test_values_come_back_as_they_were(
     assert held(own, rows).to_pydict() == rows.to_pydict()
 
 
+@pytest.mark.slow
 def test_minus_zero_stays_minus_zero(own: duckdb.DuckDBPyConnection) -> None:
     """Which equals zero, so that the comparison above does not see it."""
     rows = pyarrow.table({"x": [-0.0, float("nan")]})

@@ -218,6 +218,7 @@ def test_an_abandoned_window_leaves_nothing(tmp_path: Path, kind: str) -> None:
     assert not list(tmp_path.rglob("*.parquet"))
 
 
+@pytest.mark.slow
 def test_a_rivals_spool_stays_until_its_window_is_held(tmp_path: Path, kind: str) -> None:
     """Then the rival is fenced, with and without its files, and a new run sweeps them."""
     spooled = Spooled(tmp_path, kind, append())

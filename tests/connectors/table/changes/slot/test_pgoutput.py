@@ -61,6 +61,7 @@ def test_changes_keep_their_order_in_runs(oid, kind, old, new, order):
     assert found == [*changes, Commit(2)]
 
 
+@pytest.mark.slow
 @given(st.integers(0, 2**32), st.sampled_from([1, 7, 300]), st.sampled_from([3, 255, 65_536]))
 def test_columns(seed, row_count, longest):
     def value():
@@ -80,6 +81,7 @@ def test_columns(seed, row_count, longest):
         assert ([each.to_pylist() for each in found.texts], found.unchanged) == expected
 
 
+@pytest.mark.slow
 @given(OIDS, NAMES, NAMES, st.lists(st.tuples(st.booleans(), NAMES, OIDS), max_size=9))
 def test_relations(oid, schema, table, columns):
     data = b"R" + struct.pack(">I", oid) + f"{schema}\0{table}\0d".encode()
