@@ -22,8 +22,15 @@ _running_test = SimpleNamespace(looked_outside=False)
 
 
 def _watch(event, arguments):
+    if event == "subprocess.Popen" and _only_splits_words(arguments[1]):
+        return
     if event in _NEW_PROCESS or (event == "open" and _is_data_file(arguments[0])):
         _running_test.looked_outside = True
+
+
+def _only_splits_words(command):
+    """The tests of commands let a shell split each line, and then run it in their own process."""
+    return " ".join(map(str, command)).startswith("sh -fc printf ")
 
 
 def _is_data_file(path):
