@@ -42,6 +42,11 @@ class Source:
             gc.freeze()
             gc.enable()
 
+    @functools.cached_property
+    def nodes(self) -> list[ast.AST]:
+        """All nodes of the tree. Walking it costs as much as parsing it."""
+        return list(ast.walk(self.tree))
+
     @property
     def package(self) -> str:
         """The top-level folder it lies in."""
@@ -50,7 +55,7 @@ class Source:
     @property
     def functions(self) -> list[Function]:
         """All of them, methods and inner ones too."""
-        return [node for node in ast.walk(self.tree) if isinstance(node, Function)]
+        return [node for node in self.nodes if isinstance(node, Function)]
 
     @property
     def public(self) -> list[Function | ast.ClassDef]:

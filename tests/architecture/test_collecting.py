@@ -52,7 +52,7 @@ def test_no_other_code_collects_a_frame():
         str(source.path)
         for source in product()
         if not source.path.is_relative_to("windowed/testing")
-        for node in ast.walk(source.tree)
+        for node in source.nodes
         if collects(node)
     )
     assert found == ALLOWED, "Use collected() or consume_batches(), which are limited in bytes."

@@ -164,7 +164,7 @@ def test_only_what_spark_connect_has_is_used() -> None:
 def _classic_only(source: Source) -> list[str]:
     return [
         f"{source.path}:{node.lineno} {node.attr}"
-        for node in ast.walk(source.tree)
+        for node in source.nodes
         if isinstance(node, ast.Attribute) and node.attr in CLASSIC_ONLY
     ]
 

@@ -23,6 +23,6 @@ def test_no_other_code_sleeps():
         str(source.path)
         for source in product()
         if not source.path.is_relative_to("windowed/testing")
-        and any(map(sleeps, ast.walk(source.tree)))
+        and any(map(sleeps, source.nodes))
     }
     assert found == ALLOWED, "Use windowlog.waiting.pause."

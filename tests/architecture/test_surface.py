@@ -58,7 +58,7 @@ def test_all_is_sorted_and_complete(source: Source) -> None:
     module = importlib.import_module(".".join(source.path.parent.parts))
     imported = {
         alias.asname or alias.name
-        for node in ast.walk(source.tree)
+        for node in source.nodes
         if isinstance(node, ast.ImportFrom) and node.module != "__future__"
         for alias in node.names
         if not alias.name.startswith("_")

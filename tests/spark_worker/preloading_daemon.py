@@ -7,6 +7,7 @@ compile PySpark again. This file has a folder to itself so that workers can impo
 import gc
 import importlib
 import sys
+from contextlib import suppress
 from importlib.machinery import PathFinder
 
 if __name__ == "__main__":
@@ -16,6 +17,9 @@ if __name__ == "__main__":
         sys.path[:] = unzipped
         sys.path_importer_cache.clear()
     importlib.import_module("pyspark.worker")
+    for name in ("pyarrow", "pandas"):
+        with suppress(ImportError):
+            importlib.import_module(name)
     # A worker collects garbage after each task. It need not look at the modules.
     gc.freeze()
     importlib.import_module("pyspark.daemon").manager()
