@@ -17,7 +17,7 @@ _PYTEST = (sys.executable, "-m", "pytest", "-q", "--in-memory", "-p", "tests.mut
 _QUICK = ("--sample", "-m", "not (soak or server or slow or spark or kill)")
 # Thousands of tests execute some lines. A mutant meets this many seconds of its nearest tests, and
 # then as many of the others.
-_ROUND_S = 25
+_ROUND_S = 20
 # A test that takes this long is caught in a loop.
 _HANG_S = 60
 _TESTS_FAILED = 1
@@ -36,7 +36,7 @@ def record_lines(file, workers):
     tests = {test: facts for test, facts in stored["tests"].items() if _file_of(test) in current}
     if outdated := [path for path in paths if path not in current]:
         sys.stderr.write(f"Recording the lines that {len(outdated)} files of tests execute.\n")
-        tests |= _run_recorded(outdated, workers)
+        tests |= _record_all_but(current, workers)
         file.write_text(json.dumps({"digests": digests, "tests": tests}))
     return tests
 
@@ -49,10 +49,12 @@ def _file_of(test):
     return test.partition("::")[0]
 
 
-def _run_recorded(paths, workers):
+def _record_all_but(paths, workers):
+    # Naming the other files instead would also run those that a conftest.py leaves out.
+    ignored = [f"--ignore={path}" for path in sorted(paths)]
     with tempfile.TemporaryDirectory() as folder:
         parallel = [f"--numprocesses={workers}", "--dist=loadfile"]
-        command = [*_PYTEST, *_QUICK, *parallel, f"--record-lines={folder}", *paths]
+        command = [*_PYTEST, *_QUICK, *parallel, f"--record-lines={folder}", *ignored]
         # With status 5, none of the files has a quick test.
         if (status := subprocess.call(command, cwd=ROOT)) not in (0, _TESTS_FAILED, 5):
             sys.exit(f"pytest ended with status {status}. Its message is above.")
