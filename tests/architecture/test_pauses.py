@@ -22,7 +22,6 @@ def test_no_other_code_sleeps():
     found = {
         str(source.path)
         for source in product()
-        if not source.path.is_relative_to("windowed/testing")
-        and any(map(sleeps, source.nodes))
+        if not source.path.is_relative_to("windowed/testing") and any(map(sleeps, source.nodes))
     }
     assert found == ALLOWED, "Use windowlog.waiting.pause."

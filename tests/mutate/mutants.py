@@ -71,7 +71,7 @@ class Mutant:
     Attributes:
         name: Stays the same when other lines of the file change.
         lines: The changed line, and then the earlier lines of its statement.
-        in_function: False for code that runs when the module is imported.
+        function_lines: The body of its function. Empty for code that runs during the import.
     """
 
     name: str
@@ -80,7 +80,7 @@ class Mutant:
     operator: Operator
     occurrence: int
     lines: range
-    in_function: bool
+    function_lines: range
 
     def mutated(self):
         return mutate_code(self.source, self.operator, self.occurrence)
@@ -110,7 +110,7 @@ def mutants_of(path, source):
                 operator=operator,
                 occurrence=occurrence,
                 lines=range(line, _statement_of(node).start_pos[0] - 1, -1),
-                in_function=any(map(_is_function_body, _lineage(node))),
+                function_lines=_function_lines(node),
             )
 
 
@@ -124,8 +124,11 @@ def _statement_of(node):
     return next(part for part in _lineage(node) if part.parent.type in ("suite", "file_input"))
 
 
-def _is_function_body(node):
-    return node.type == "suite" and node.parent.type == "funcdef"
+def _function_lines(node):
+    for part in _lineage(node):
+        if part.type == "suite" and part.parent.type == "funcdef":
+            return range(part.start_pos[0] + 1, part.end_pos[0])
+    return range(0)
 
 
 def _only_declares(node):

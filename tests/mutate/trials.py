@@ -66,7 +66,7 @@ def try_mutant(mutant, tests):
     """Return the test that catches the mutant, or None, and a sentence on the tests that ran."""
     covering = _covering(mutant, tests)
     nearest = {test for test in covering if test.startswith(PROTOCOL[mutant.path])}
-    rounds = [_within_time(group, tests) for group in (nearest, covering - nearest)]
+    rounds = [_choose(mutant, group, tests) for group in (nearest, covering - nearest)]
     for chosen in filter(None, rounds):
         if catcher := _first_failure(mutant, chosen):
             return catcher, ""
@@ -80,17 +80,24 @@ def _covering(mutant, tests):
     for line in mutant.lines:
         if found := {test for test in lines if line in lines[test]}:
             return found
-    return set() if mutant.in_function else {test for test in lines if lines[test]}
+    return set() if mutant.function_lines else {test for test in lines if lines[test]}
 
 
-def _within_time(group, tests):
-    """Take the quickest variant of each test first, then the second variant, and so on."""
-    variants_seen = Counter()
+def _choose(mutant, group, tests):
+    """Return the tests of one round, the most different ones first.
+
+    The quickest test of each path through the mutant's function comes first, then that of each
+    path through its file, then the second quickest of each, and so on.
+    """
+    paths_in_function = set()
+    paths_in_file = Counter()
     ranks = {}
     for test in sorted(group, key=lambda test: (tests[test]["seconds"], test)):
-        function = test.partition("[")[0]
-        variants_seen[function] += 1
-        ranks[test] = variants_seen[function]
+        in_file = frozenset(tests[test]["lines"][mutant.path])
+        in_function = in_file.intersection(mutant.function_lines)
+        paths_in_file[in_file] += 1
+        ranks[test] = paths_in_file[in_file] if in_function in paths_in_function else 0
+        paths_in_function.add(in_function)
     chosen = []
     total_s = 0
     for test in sorted(ranks, key=ranks.get):

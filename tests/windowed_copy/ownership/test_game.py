@@ -63,6 +63,7 @@ def test_the_games_fail_without_any_one_rule(copy, request, tmp_path, monkeypatc
         for seed in SEEDS:
             (tmp_path / str(seed)).mkdir()
             monkeypatch.chdir(tmp_path / str(seed))
+            request.node.user_properties.append(("seed", seed))
             Game(copy, open_store("sqlite", request), seed).play(STEPS)
 
     with pytest.raises(Violation, match=r"(has lost .*|has changed rows|without need)\Z"):
