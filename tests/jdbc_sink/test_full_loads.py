@@ -7,9 +7,12 @@ from datetime import date
 import pyarrow
 import pytest
 
+from connectors import TableInput
+from jdbc_sink import JdbcSink, overwrite
 from jdbc_sink.errors import OverwriteRefused
 from tests.jdbc_sink.windows import Copy, ask, everywhere, home_schema
-from windowlog.errors import KitError
+from windowed import Pipeline, RetryPolicy
+from windowlog.errors import KitError, NotHeld
 
 
 @pytest.fixture
@@ -86,3 +89,29 @@ def test_errors_about_keys_name_arguments_that_help(path, arguments, wanted):
     fixed = Copy(path, "sqlite", **{**arguments, **wanted})
     fixed.hold_all(rows if "order_by" in wanted else rows.slice(0, 1))
     assert fixed.ask("SELECT * FROM words") == [(1, "2001-01-02")]
+
+
+def test_a_load_whose_new_window_fails_does_not_begin_anew_in_that_run(tmp_path):
+    """Only the plan of an earlier run can be outdated. The next run reads the corrected rows."""
+    source, target = tmp_path / "source.db", tmp_path / "target.db"
+    ask(source, "sqlite", "CREATE TABLE t AS SELECT 1 AS n")
+    ask(target, "sqlite", "CREATE TABLE t (n BIGINT CHECK (n < 9))")
+
+    def run():
+        Pipeline(
+            "load",
+            inputs={"t": TableInput(f"sqlite:///{source}", table="t")},
+            sinks={"t": JdbcSink(f"sqlite:///{target}", table="t", mode=overwrite())},
+            log=tmp_path / "log",
+            retry=RetryPolicy(window_attempts=1, run_attempts=1),
+        ).run(None, progress=False)
+
+    run()
+    ledger = ask(target, "sqlite", "SELECT log_id, window_id, digest FROM window_ledger")
+    ask(source, "sqlite", "UPDATE t SET n = 9")
+    with pytest.raises(NotHeld):
+        run()
+    assert ask(target, "sqlite", "SELECT log_id, window_id, digest FROM window_ledger") == ledger
+    ask(source, "sqlite", "UPDATE t SET n = 2")
+    run()
+    assert ask(target, "sqlite", "SELECT n FROM t") == [(2,)]

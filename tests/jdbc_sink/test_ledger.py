@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from jdbc_sink.errors import LedgerUnsuitable
-from tests.jdbc_sink.windows import Bench, everywhere, sink_on, table_names
+from tests.jdbc_sink.windows import Bench, ask, everywhere, sink_on, table_names
 from windowed.testing.sink_story import SCHEMA, Story, frame, hold
 from windowlog.contracts import SinkContext
 from windowlog.errors import Fenced, NotHeld
@@ -146,7 +146,7 @@ def test_two_drivers_at_one_row_at_one_moment(
 
     def meanwhile(*arguments: Any) -> None:
         load(*arguments)
-        with pytest.raises(NotHeld):
+        with pytest.raises(NotHeld, match="the ledger did not move"):
             bench.sink.hold(window)
 
     monkeypatch.setattr(rival._database.loader, "append", meanwhile)
@@ -212,3 +212,26 @@ def test_a_time_that_is_none_stops_nobody(tmp_path: Path) -> None:
     bench.ask("UPDATE window_ledger SET updated_at = 'yesterday'")
     bench.hold(("b", 1))
     assert bench.ask("SELECT window_id FROM window_ledger") == [(2,)]
+
+
+@pytest.mark.parametrize("database", ["mariadb"])
+def test_names_of_200_characters_fit(tmp_path: Path, database: str) -> None:
+    """Only MySQL and MariaDB limit the length of the key's columns."""
+    bench = Bench(tmp_path / "x.db", database)
+    sink, beginning = bench.make(), bench.story.beginning
+    sink.open(SinkContext("p" * 200, "s" * 200, beginning.log_id, "run"))
+    sink.adopt(None, beginning)
+    assert ("p" * 200, "s" * 200) in bench.ask("SELECT pipeline, sink FROM window_ledger")
+
+
+@pytest.mark.parametrize("database", ["postgresql"])
+def test_a_row_that_is_fenced_at_its_window_is_no_lost_commit(
+    tmp_path: Path, database: str
+) -> None:
+    """A start-over changes only the digest. Only a lower window shows that a server lost one."""
+    bench = Bench(tmp_path / "x.db", database)
+    bench.hold(("a", 1))
+    ask(bench.path, database, "UPDATE window_ledger SET digest = 'fenced'")
+    with pytest.raises(Fenced):
+        bench.hold(("b", 2))
+    assert bench.ask("SELECT word FROM words") == [("a",)]

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pyarrow
 import pytest
+import sqlalchemy
 
 from jdbc_sink import JdbcSink, accumulate, append, call, overwrite, sql, upsert
 from jdbc_sink.errors import OverwriteRefused, RedoOfOlderRun, TargetUnsuitable
@@ -304,3 +305,12 @@ def test_a_killed_run_leaves_the_old_rows_or_the_new_ones(job, story, step):
     )
     assert done.returncode == 0, done.stderr
     assert int(done.stdout) > 5
+
+
+@on("mariadb")
+def test_a_programs_overwrite_needs_only_one_connection_of_its_engine(job):
+    engine = sqlalchemy.create_engine(job.url, pool_size=1, max_overflow=0, pool_timeout=1)
+    for run in (1, 2):
+        job.write(run, days(("a", run)), url=engine, mode=overwrite())
+    engine.dispose()
+    assert job.ask(ROWS) == [("a", 2)]

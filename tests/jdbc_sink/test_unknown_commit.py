@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sqlite3
 from collections.abc import Callable
 from dataclasses import replace
@@ -11,9 +12,10 @@ from typing import Any
 import duckdb
 import pytest
 
+from jdbc_sink.errors import TransactionEnded
 from jdbc_sink.ledger import Verdict, judge_commit
 from tests.jdbc_sink.windows import DATABASES, Bench
-from windowed.testing.sink_story import Story, frame
+from windowed.testing.sink_story import Story, frame, hold
 from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
 from windowlog.window import Window
 from windowlog.wiring import Held
@@ -207,3 +209,39 @@ def test_a_statement_that_fails_before_the_commit_is_no_doubt(bench: Bench) -> N
     with pytest.raises(NotHeld, match="words"):
         bench.sink.hold(window)
     assert bench.ask("SELECT window_id FROM window_ledger") == [(1,)]
+
+
+def test_an_interrupted_window_whose_rollback_fails_is_not_left_open(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    window = bench.stage(frame(("b", 2)))
+    append = bench.sink._database.loader.append
+
+    def interrupted(*arguments: Any) -> None:
+        append(*arguments)
+        raise KeyboardInterrupt
+
+    def fail(*_: Any) -> None:
+        raise RuntimeError("the rollback failed")
+
+    with monkeypatch.context() as patched:
+        patched.setattr(bench.sink._database.loader, "append", interrupted)
+        patched.setattr(type(bench.sink._connections._engine.dialect), "do_rollback", fail)
+        with pytest.raises(KeyboardInterrupt):
+            bench.sink.hold(window)
+    bench.sink.hold(window)
+    assert bench.ask("SELECT word FROM words ORDER BY n") == [("a",), ("b",)]
+
+
+def test_a_window_that_the_users_code_has_committed_in_part_waits_for_the_printed_remedy(
+    bench: Bench,
+) -> None:
+    bench.ask("UPDATE window_ledger SET run_id = 'unfinished'")
+    bench.story.open(bench.sink)
+    window = bench.stage(frame(("b", 2)))
+    with pytest.raises(TransactionEnded, match="committed in the middle") as stop:
+        bench.sink.hold(window)
+    assert bench.ask("SELECT word FROM words") == [("a",)]
+    bench.ask(re.search("UPDATE .* sink = 'out'", str(stop.value))[0])
+    hold(bench.story.open(bench.sink), window, ("b", 2))
+    assert bench.ask("SELECT word FROM words ORDER BY n") == [("a",), ("b",)]

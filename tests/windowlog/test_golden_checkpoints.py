@@ -100,3 +100,10 @@ def test_a_record_of_a_later_version_is_an_error() -> None:
     place.create("000000000040.json", b"%s %08x\n%s" % (start, crc, body))
     with pytest.raises(NewerFormat):
         CheckpointRecords(storage, "totals", LOG_ID).all()
+
+
+def test_the_files_of_format_1_are_one_layer_without_stamps() -> None:
+    """Spark would read a missing column of stamps as nulls."""
+    empty, filled = CheckpointRecords(LocalStorage(GOLDEN), "totals", LOG_ID).all()
+    assert empty.all_layers() == ()
+    assert filled.all_layers() == (SavedLayer(FOLDER, FOLDER, is_stamped=False, files=FILES),)

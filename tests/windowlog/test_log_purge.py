@@ -290,3 +290,10 @@ def test_no_power_cut_brings_back_a_plan_whose_recording_was_deleted() -> None:
         kept = [n for n, _ in log.plans_after("lines", 0)]
         stored = place.within("rows").list()
         assert stored == [name for n in kept for name in pieces[n]], fault.struck
+
+
+def test_a_log_without_windows_has_no_recordings_to_spare(storage: MemoryStorage) -> None:
+    """A run whose dimension is not ready yet ends without a window, and still purges."""
+    log = begun(storage, 0)
+    log.purge_recordings(reused=lambda window: pytest.fail(f"there is no window {window.id}"))
+    assert storage.within("rows").list() == []

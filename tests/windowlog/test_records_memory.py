@@ -6,6 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
+from tests.windowlog.drafts import PIPELINE, opened
 from windowed.testing.faults import ForgetfulStorage, every_fault
 from windowlog import codec
 from windowlog.errors import RecordNotFound, RecordTorn
@@ -196,3 +197,20 @@ def test_any_operation_may_fail() -> None:
 def _save_more(memory: LogMemory) -> None:
     for window_id in (2, 3, 4):
         memory.save(window_id, b"%d" % window_id)
+
+
+@pytest.mark.parametrize("version", [0, 3, 4, 5])
+@pytest.mark.parametrize("is_continued", [False, True])
+def test_a_new_log_ignores_what_an_input_saved_before_it_unless_it_continues_that_input(
+    storage: MemoryStorage, version: int, is_continued: bool
+) -> None:
+    """The new log begins with window 5, so version 4 is what the input knows at its start."""
+    log = opened(storage)
+    log.memory("lines").save(version, b"saved")
+    log.renew(PIPELINE, "run-b", 5, {"lines": 7} if is_continued else {})
+    assert log.memory("lines").version() == (version if is_continued or version >= 4 else None)
+
+
+def test_a_version_from_before_the_first_window_counts(storage: MemoryStorage) -> None:
+    LogMemory(storage).save(0, b"zero")
+    assert LogMemory(storage).newest() == (0, b"zero")

@@ -7,6 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from windowlog import records
+from windowlog.errors import BadArgument
+from windowlog.records import check_name
 
 
 @given(st.integers(0, 10**18 - 1), st.integers(0, 10**9 - 1))
@@ -54,3 +56,9 @@ def test_attempts_are_gathered_by_record_in_order() -> None:
     names += ["000000000007.json"]
     assert list(records.attempts_by_record(names).items()) == [(2, [0]), (7, [0, 9, 10])]
     assert records.attempts_by_record([]) == {}
+
+
+@pytest.mark.parametrize("name", ["", None, 7, b"a", ["a"], ".a", "a/b", "a\0"])
+def test_a_name_that_is_no_single_path_component_is_refused(name: object) -> None:
+    with pytest.raises(BadArgument, match="single path component"):
+        check_name(name)

@@ -192,6 +192,8 @@ def test_a_full_load_is_not_overwritten_by_the_window_of_another_input(sqlite, t
     with pytest.warns(DimensionNotChosen), pytest.raises(WindowLacksSource):
         Pipeline("load", inputs=dict(inputs), **parts).run(progress=False)
     assert list(parts["sinks"]["out"].store.windows) == [1]
+    # A logged window would be replayed without the table, whatever the user chose next.
+    assert [plan.stem for plan in tmp_path.glob("log/windows/*")] == ["000000000001"]
 
 
 # Several tables

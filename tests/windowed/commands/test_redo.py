@@ -301,8 +301,9 @@ def test_a_run_deletes_no_source_file_that_an_unfinished_redo_needs(shop, first)
     shop.run(2)
     shop.interrupt(f"{first}..2")
     shop.options["keep"] = 0
-    with pytest.warns(RedoUnfinished):
+    with pytest.warns(RedoUnfinished) as warned:
         shop.run(1)
+    assert len(warned) == 1
     assert remaining() == list(range(first, 4))
     shop.command(f"redo {first}..2 --apply")
     shop.run(1)

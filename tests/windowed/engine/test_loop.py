@@ -10,11 +10,14 @@ from typing import Any
 import pytest
 
 from tests.windowed.made import Ear, HeardInput, HeardSink, pipeline, rows, same, words
+from tests.windowed.recorded.shop import DiesAfter
 from windowed.engine import loop as loop_module
+from windowed.errors import ReadDifferently
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
+from windowed.testing import Crash, StorageState
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
-from windowlog.contracts import Input
+from windowlog.contracts import ChecksReplays, DropsDuplicates, Input, Lag
 from windowlog.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
@@ -262,3 +265,84 @@ def test_a_run_that_ends_leaves_the_newest_plan_alone() -> None:
     storage, _ = _run(loop_module.PURGE_EVERY + 3)
     newest = f"{loop_module.PURGE_EVERY + 3:012d}.json"
     assert storage.within("windows").list() == [newest]
+
+
+@pytest.mark.parametrize(("size", "mark"), [(63 * 2**20, 1), (64 * 2**20, 2)])
+def test_recordings_of_64_mib_are_purged_without_waiting_for_more_windows(size, mark) -> None:
+    log, marks = WindowLog.in_memory(), []
+
+    def transform(lines):
+        marks.append(log.low_water_mark())
+        log.recordings.written_bytes = size
+        return lines
+
+    made = pipeline(rows(["a"], ["b"], ["c"]), transform=transform, log=log, deterministic=False)
+    made.run(None, progress=False)
+    assert marks == [1, 1, mark]
+
+
+class Queue(RowsInput, DropsDuplicates):
+    """Drops two duplicates for each window that it has read."""
+
+    limits_deliveries = True
+    dropped = 0
+
+    def read(self, plan, skips):
+        self.dropped += 2
+        return super().read(plan, skips)
+
+    def duplicate_count(self):
+        return self.dropped
+
+
+def test_a_queues_first_run_creates_the_ledgers_once_and_reports_each_duplicate_once() -> None:
+    counts = []
+
+    class Counts(Listener):
+        def dropped_duplicates(self, count):
+            counts.append(count)
+
+    made = pipeline(Queue([[("a",)], [("b",)]], schema="word string"))
+    summary = made.run(None, progress=False, listeners=[Counts()])
+    assert words(made.sinks["out"]) == ["a", "b"]
+    assert (counts, summary.duplicates) == ([2, 2], 4)
+
+
+def test_bytes_that_are_left_after_a_window_make_a_lag_in_seconds() -> None:
+    lags = []
+
+    class Files(RowsInput):
+        def lag_behind(self, position, bounds):
+            return Lag(records=None, bytes=10 * (2 - (position or 0)))
+
+    class Lags(Listener):
+        def measured(self, metrics):
+            lags.append(metrics.lag["lines"].seconds)
+
+    made = pipeline(Files([[("a",)], [("b",)]], schema="word string"))
+    made.run(None, progress=False, listeners=[Lags()])
+    assert [seconds > 0 for seconds in lags] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("has_state", "others"), [(False, "sink b"), (True, "sink b and the state")]
+)
+def test_a_replay_that_may_read_other_rows_names_all_that_get_them(has_state, others) -> None:
+    class Upgraded(RowsInput, ChecksReplays):
+        def reads_differently(self, plan):
+            return "it was planned under older rules"
+
+        def may_lack_records(self, plan, skips):
+            return None
+
+    with_state = {
+        "state": StorageState("word string", key=["word"]),
+        "transform": lambda lines, state: (lines, state.change(put=lines)),
+    }
+    sinks = {"a": ListSink(), "b": ListSink()}
+    source = Upgraded([[("x",)]], schema="word string")
+    made = pipeline(source, sinks, **(with_state if has_state else {}))
+    with pytest.raises(Crash):
+        made.run(None, progress=False, listeners=[DiesAfter("a")])
+    with pytest.warns(ReadDifferently, match=rf"sink a already holds .* those of {others}\."):
+        made.run(None, progress=False)

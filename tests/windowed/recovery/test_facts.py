@@ -36,3 +36,13 @@ def test_sinks_that_may_have_held_a_window_with_fewer_skips_are_named(
     beside = [Skip(5, "input0", f"part {n}", "all", "why", n + 1) for n in range(recorded)]
     replayed = replace(facts.log.window, skips=tuple(beside))
     assert facts.sinks_with_skipped_rows(replayed) == (["sink0"] if named else [])
+
+
+@pytest.mark.parametrize(
+    ("windows", "expected"),
+    [((), ("old", "older")), ((4, 2), ("old",)), ((2, 4), ("older",)), ((4, 4), ("old", "older"))],
+)
+def test_the_predecessors_of_a_sink_are_those_that_may_have_written_last(windows, expected) -> None:
+    facts = facts_of(ALog(3, 5), [ASink()], [AnInput()])
+    target = replace(facts.sinks[0].target, other_sinks=("old", "older"), other_windows=windows)
+    assert facts.predecessors(replace(facts.sinks[0], target=target)) == expected

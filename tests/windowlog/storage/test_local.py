@@ -14,9 +14,12 @@ from pathlib import Path
 import pytest
 
 from tests.windowlog.storage import create_as_nobody, race
-from windowlog.errors import BadArgument, RecordExists, StorageFailed, StorageUnsuitable
+from windowlog.access.folders import remember_folder
+from windowlog.caller import calling
+from windowlog.errors import BadArgument, FolderAway, RecordExists, StorageFailed, StorageUnsuitable
 from windowlog.storage import LocalStorage
 from windowlog.storage.local import STALE_S
+from windowlog.waits import Waits
 
 RACERS = "abcd"
 
@@ -272,3 +275,14 @@ def run(module: str, *arguments: str) -> str:
     """What a program of this folder prints."""
     output, _ = start(module, *arguments).communicate()
     return output
+
+
+def test_a_service_does_not_take_a_folder_that_is_away_for_an_empty_one(tmp_path: Path) -> None:
+    storage = LocalStorage(tmp_path / "log")
+    storage.create("a", b"1")
+    with calling(waits=Waits(is_service=True)):
+        remember_folder(str(tmp_path / "log"))
+        (tmp_path / "log").rename(tmp_path / "away")
+        with pytest.raises(FolderAway):
+            storage.list()
+    assert storage.list() == []
