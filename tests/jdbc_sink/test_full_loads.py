@@ -95,7 +95,6 @@ def test_a_load_whose_new_window_fails_does_not_begin_anew_in_that_run(tmp_path)
     """Only the plan of an earlier run can be outdated. The next run reads the corrected rows."""
     source, target = tmp_path / "source.db", tmp_path / "target.db"
     ask(source, "sqlite", "CREATE TABLE t AS SELECT 1 AS n")
-    ask(target, "sqlite", "CREATE TABLE t (n BIGINT CHECK (n < 9))")
 
     def run():
         Pipeline(
@@ -103,15 +102,14 @@ def test_a_load_whose_new_window_fails_does_not_begin_anew_in_that_run(tmp_path)
             inputs={"t": TableInput(f"sqlite:///{source}", table="t")},
             sinks={"t": JdbcSink(f"sqlite:///{target}", table="t", mode=overwrite())},
             log=tmp_path / "log",
-            retry=RetryPolicy(window_attempts=1, run_attempts=1),
         ).run(None, progress=False)
 
     run()
     ledger = ask(target, "sqlite", "SELECT log_id, window_id, digest FROM window_ledger")
-    ask(source, "sqlite", "UPDATE t SET n = 9")
-    with pytest.raises(NotHeld):
+    ask(source, "sqlite", "DELETE FROM t")
+    with pytest.raises(OverwriteRefused):
         run()
     assert ask(target, "sqlite", "SELECT log_id, window_id, digest FROM window_ledger") == ledger
-    ask(source, "sqlite", "UPDATE t SET n = 2")
+    ask(source, "sqlite", "INSERT INTO t VALUES (2)")
     run()
     assert ask(target, "sqlite", "SELECT n FROM t") == [(2,)]

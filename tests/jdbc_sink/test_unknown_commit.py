@@ -14,7 +14,7 @@ import pytest
 
 from jdbc_sink.errors import TransactionEnded
 from jdbc_sink.ledger import Verdict, judge_commit
-from tests.jdbc_sink.windows import DATABASES, Bench
+from tests.jdbc_sink.windows import DATABASES, Bench, ask
 from windowed.testing.sink_story import Story, frame, hold
 from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
 from windowlog.window import Window
@@ -211,7 +211,7 @@ def test_a_statement_that_fails_before_the_commit_is_no_doubt(bench: Bench) -> N
     assert bench.ask("SELECT window_id FROM window_ledger") == [(1,)]
 
 
-def test_an_interrupted_window_whose_rollback_fails_is_not_left_open(
+def test_an_interrupted_window_whose_rollback_fails_keeps_no_lock(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     window = bench.stage(frame(("b", 2)))
@@ -229,8 +229,9 @@ def test_an_interrupted_window_whose_rollback_fails_is_not_left_open(
         patched.setattr(type(bench.sink._connections._engine.dialect), "do_rollback", fail)
         with pytest.raises(KeyboardInterrupt):
             bench.sink.hold(window)
+    ask(bench.path, bench.database, "INSERT INTO words (word, n) VALUES ('other', 3)")
     bench.sink.hold(window)
-    assert bench.ask("SELECT word FROM words ORDER BY n") == [("a",), ("b",)]
+    assert bench.ask("SELECT word FROM words ORDER BY n") == [("a",), ("b",), ("other",)]
 
 
 def test_a_window_that_the_users_code_has_committed_in_part_waits_for_the_printed_remedy(
