@@ -309,7 +309,8 @@ def test_a_killed_run_leaves_the_old_rows_or_the_new_ones(job, story, step):
 
 @on("mariadb")
 def test_a_programs_overwrite_needs_only_one_connection_of_its_engine(job):
-    engine = sqlalchemy.create_engine(job.url, pool_size=1, max_overflow=0, pool_timeout=1)
+    url = sqlalchemy.make_url(job.url).set(drivername="mysql+pymysql")
+    engine = sqlalchemy.create_engine(url, pool_size=1, max_overflow=0, pool_timeout=1)
     for run in (1, 2):
         job.write(run, days(("a", run)), url=engine, mode=overwrite())
     engine.dispose()
