@@ -13,6 +13,13 @@ SEEDS = range(12)
 STEPS = 40
 OPENINGS = {"empty_source": EmptySource, "changed_source": ChangedSource, "old_rivals": OldRivals}
 STEPS_AFTER_OPENING = 5
+# The game that misses a rule is played first, to save time. The test's XML report names its seed.
+FIRST_SEEDS = {
+    "nothing is stored": 3,
+    "only a guess": 4,
+    "named, and no other job's": 5,
+    "unknown data": 1,
+}
 
 
 @pytest.mark.slow
@@ -60,7 +67,7 @@ def test_the_games_fail_without_any_one_rule(copy, request, tmp_path, monkeypatc
     monkeypatch.setattr(guard, "RULES", [*rules, guard.Rule("the rest", lambda _: True, opposite)])
 
     def play_all():
-        for seed in SEEDS:
+        for seed in sorted(SEEDS, key=lambda seed: seed != FIRST_SEEDS.get(removed.name)):
             (tmp_path / str(seed)).mkdir()
             monkeypatch.chdir(tmp_path / str(seed))
             request.node.user_properties.append(("seed", seed))
