@@ -11,8 +11,8 @@ from connectors import TableInput
 from jdbc_sink import JdbcSink, overwrite
 from jdbc_sink.errors import OverwriteRefused
 from tests.jdbc_sink.windows import Copy, ask, everywhere, home_schema
-from windowed import Pipeline, RetryPolicy
-from windowlog.errors import KitError, NotHeld
+from windowed import Pipeline
+from windowlog.errors import KitError
 
 
 @pytest.fixture
