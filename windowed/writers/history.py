@@ -5,15 +5,12 @@ It is committed together with each write's rows, so no crash can make the two di
 
 from __future__ import annotations
 
-import base64
-import json
 import uuid
-import zlib
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from os.path import commonprefix
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from windowed.jobs.packing import pack_rows, unpack_rows
 from windowlog.errors import NewerFormat
 
 if TYPE_CHECKING:
@@ -112,9 +109,9 @@ class History:
         return {
             **vars(self),
             "format": _FORMAT,
-            "runs": _pack_rows((key, *run) for key, run in self.runs.items()),
-            "replaced": _pack_rows(self.replaced.items()),
-            "overwrites": _pack_rows(self.overwrites.items()),
+            "runs": pack_rows((key, *run) for key, run in self.runs.items()),
+            "replaced": pack_rows(self.replaced.items()),
+            "overwrites": pack_rows(self.overwrites.items()),
             "turn": list(self.turn) if self.turn else None,
         }
 
@@ -128,48 +125,16 @@ class History:
             ledger_id=stored["ledger_id"],
             runs={
                 key: WrittenRun(int(window_id), receipt, int(complete_at))
-                for key, window_id, receipt, complete_at in _unpack_rows(stored["runs"])
+                for key, window_id, receipt, complete_at in unpack_rows(stored["runs"])
             },
-            replaced={key: int(last_id) for key, last_id in _unpack_rows(stored["replaced"])},
+            replaced={key: int(last_id) for key, last_id in unpack_rows(stored["replaced"])},
             partition_columns=stored["partition_columns"],
             unknown_at=stored["unknown_at"],
             creation=stored["creation"],
             creator=stored["creator"],
             first_overwrite=stored["first_overwrite"],
-            overwrites={key: int(last_id) for key, last_id in _unpack_rows(stored["overwrites"])},
+            overwrites={key: int(last_id) for key, last_id in unpack_rows(stored["overwrites"])},
             overwrite_receipt=stored["overwrite_receipt"],
             reset_at=stored["reset_at"],
             turn=Turn(*stored["turn"]) if stored["turn"] else None,
         )
-
-
-def _pack_rows(rows: Iterable[tuple[str | int, ...]]) -> str:
-    """Compress rows, so that years of scheduled runs fit an entry and none has to be forgotten.
-
-    Each value is stored as the length that it shares with the one above it, and the rest. For times
-    and counters these differences repeat, and compress to almost nothing.
-    """
-    columns = [list(_shorten_texts(map(str, column))) for column in zip(*sorted(rows), strict=True)]
-    text = json.dumps(columns, separators=(",", ":"))
-    return base64.b64encode(zlib.compress(text.encode())).decode()
-
-
-def _shorten_texts(texts: Iterable[str]) -> Iterator[str]:
-    previous = ""
-    for text in texts:
-        shared_length = len(commonprefix((previous, text)))  # noqa: RUF071 (these are no paths)
-        yield f"{shared_length} {text[shared_length:]}"
-        previous = text
-
-
-def _unpack_rows(packed: str) -> Iterator[tuple[str, ...]]:
-    columns = json.loads(zlib.decompress(base64.b64decode(packed)))
-    return zip(*map(_restore_texts, columns), strict=True)
-
-
-def _restore_texts(shortened: Iterable[str]) -> Iterator[str]:
-    text = ""
-    for difference in shortened:
-        shared_length, _, rest = difference.partition(" ")
-        text = text[: int(shared_length)] + rest
-        yield text
