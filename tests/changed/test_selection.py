@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from tests.architecture.source import ROOT
+from tests.changed.values import users_of_changed_values
 
 PROJECT = {
     "setup.cfg": "[tool:pytest]\npythonpath = .\naddopts = --import-mode=importlib\n",
@@ -120,3 +121,15 @@ def test_a_test_stays_selected_until_it_has_passed(project):
     assert run_changed(project, "-k", "child") == [{"child"}, set()]
     assert run_changed(project)[1] == {"constant"}
     assert run_changed(project) == [set(), {"constant"}]
+
+
+def test_a_name_reaches_only_the_files_that_can_import_it():
+    before = {
+        "a/limits.py": "SIZE = 1",
+        "a/__init__.py": "from a.limits import SIZE",
+        "user.py": "import a\nDOUBLE = 2 * a.SIZE",
+        "namesake.py": "SIZE = 7\nOTHER = SIZE",
+        "last.py": "from user import DOUBLE\nfrom namesake import OTHER",
+    }
+    users = users_of_changed_values(before, before | {"a/limits.py": "SIZE = 2"})
+    assert users == {"a/__init__.py", "user.py", "last.py"}

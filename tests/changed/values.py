@@ -7,6 +7,7 @@ therefore depend on `limits.SIZE_MAX` without executing a line of `limits.py`.
 import ast
 import functools
 import re
+from pathlib import Path
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
@@ -14,39 +15,54 @@ _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 def users_of_changed_values(before, after):
     """Return the paths of the Python files that name a changed value, or one computed from it.
 
-    Both arguments map paths to texts. Names are compared as words, which finds too many users
-    rather than too few.
+    Both arguments map paths to texts. A file uses a name if it has both that word and the name of a
+    module that has it. This finds too many users rather than too few.
     """
     texts = {path: text for path, text in after.items() if path.endswith(".py")}
+    # Each element of these sets is a file's path and a name in it.
     values, functions = set(), set()
     for path in before.keys() & texts.keys():
         if before[path] != texts[path]:
-            values |= _changed(_values(before[path]), _values(texts[path]))
-            functions |= _changed(_functions(before[path]), _functions(texts[path]))
+            values |= _changed(path, _values(before[path]), _values(texts[path]))
+            functions |= _changed(path, _functions(before[path]), _functions(texts[path]))
     words = {path: _words(text) for path, text in texts.items()} if values | functions else {}
-    waiting = values | functions
+    computed = {value for use in _spread(functions, words) for value in _computed_from(use, texts)}
+    waiting = values | computed
+    users = set()
     while waiting:
-        computed = {
-            name
-            for path in words
-            if words[path] & waiting
-            for name, code in _values(texts[path]).items()
-            if _words(code) & waiting
-        }
-        waiting = computed - values
-        values |= computed
-    # Other files have private names of their own. testmon sees the change in the file itself.
-    public = {name for name in values if not name.startswith("_")}
-    return {path for path in words if words[path] & public}
+        uses = _spread(waiting, words) - users
+        users |= uses
+        waiting = {value for use in uses for value in _computed_from(use, texts)} - users
+    # testmon sees the change in the file itself.
+    return {path for path, name in users if (path, name) not in values}
+
+
+def _spread(definitions, words):
+    """Add the files that may import these names, also through each other."""
+    found = set(definitions)
+    waiting = list(definitions)
+    while waiting:
+        origin, name = waiting.pop()
+        module = Path(origin.removesuffix("/__init__.py")).stem
+        for path in words:
+            if name in words[path] and module in words[path] and (path, name) not in found:
+                found.add((path, name))
+                waiting.append((path, name))
+    return found
+
+
+def _computed_from(use, texts):
+    path, used = use
+    return {(path, name) for name, code in _values(texts[path]).items() if used in _words(code)}
 
 
 def _words(text):
     return set(re.findall(r"\w+", text))
 
 
-def _changed(before, after):
+def _changed(path, before, after):
     """A new name is left out, because only changed code can use it."""
-    return {name for name in before if before[name] != after.get(name)}
+    return {(path, name) for name in before if before[name] != after.get(name)}
 
 
 @functools.cache
