@@ -239,6 +239,7 @@ class JdbcSink(
     """
 
     keeps_runs = True
+    stages_in_one_pass = True
     takes_arrow = True
     _has_exact_names = False
     _committer: Committer | None = None

@@ -140,6 +140,7 @@ class KafkaSink(Sink, TakesWideWindows):
     """
 
     takes_arrow = True
+    stages_in_one_pass = True
 
     def __init__(
         self,

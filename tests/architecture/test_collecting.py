@@ -27,6 +27,7 @@ ALLOWED = {
     "lake_sink/cluster/scattered.py": 1,
     "lake_sink/tasks.py": 1,
     "windowlog/spark/tasks.py": 1,
+    "windowed/jobs/fingerprints.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.
     "lake_sink/delta/paths.py": 1,
     "connectors/lake/delta/catalog.py": 1,

@@ -34,6 +34,11 @@ def unpack_rows(packed: str) -> Iterator[tuple[str, ...]]:
     return zip(*map(_restore_texts, columns), strict=True)
 
 
+def unpack_pairs(packed: str) -> dict[str, str]:
+    """Return packed rows of two values as a dict."""
+    return {row[0]: row[1] for row in unpack_rows(packed)}
+
+
 def _restore_texts(shortened: Iterable[str]) -> Iterator[str]:
     text = ""
     for difference in shortened:

@@ -51,6 +51,8 @@ class Sink(ReleasedSink, Interface):
             Otherwise `write_once` lists all runs in the positions of the sink's one entry.
         takes_arrow: True if `stage` writes an Arrow table just as it would write the DataFrame that
             the table came from. Rows that are in the driver then do not pass through Spark again.
+        stages_in_one_pass: True if `stage` computes all rows of each DataFrame once, in its first
+            action on that frame. A batch job otherwise caches the rows to take their fingerprint.
         lacks: The special values that it cannot store, and that a table's input keeps from it.
         has_dead_letters: True if it sets the rows with such values aside itself.
     """
@@ -59,6 +61,7 @@ class Sink(ReleasedSink, Interface):
     routes: bool = False
     keeps_runs: bool = False
     takes_arrow: bool = False
+    stages_in_one_pass: bool = False
     lacks: Special = NOT_IN_PYTHON
     has_dead_letters: bool = False
 
@@ -237,6 +240,13 @@ def takes_input_rows(sink: Sink) -> bool:
     An inherited `takes_arrow` is not enough, since the subclass's `stage` may need a DataFrame.
     """
     return sink.takes_arrow and not bypasses(own_class(sink), "takes_arrow", ("stage",))
+
+
+@known_arguments
+def computes_in_stage(sink: Sink) -> bool:
+    """Tell whether `stages_in_one_pass` holds, which a subclass's `stage` may change."""
+    is_overridden = bypasses(own_class(sink), "stages_in_one_pass", ("stage",))
+    return sink.stages_in_one_pass and not is_overridden
 
 
 @known_arguments

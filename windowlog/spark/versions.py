@@ -34,6 +34,7 @@ from windowlog.spark.sessions import (
     without_jvm_logs,
 )
 from windowlog.spark.shipping import shipped
+from windowlog.waiting import pause
 
 # The pattern of what precedes the text of `raise_error` in an error's message.
 RAISED = r"(?:\[USER_RAISED_EXCEPTION\]|java\.lang\.RuntimeException:) "
@@ -278,6 +279,22 @@ def _free_unused_rows(spark: Any) -> None:
         gc.collect()  # Py4J's handles are in reference cycles.
         with suppress(Exception):
             spark._jvm.java.lang.System.gc()
+
+
+def read_observation(observation: Any, wait_s: float) -> dict[str, Any]:
+    """Return the metrics of a classic session's finished action, or {} if they do not arrive.
+
+    `Observation.get` would wait for ever if the optimizer has dropped the observed part of a plan.
+    """
+    deadline_s = time.monotonic() + wait_s
+    in_jvm = observation._jo
+    with suppress(Exception):  # A dropped part may also report a row without values.
+        while in_jvm.getOrEmpty().isEmpty() if is_spark_3() else not in_jvm.future().isCompleted():
+            if time.monotonic() > deadline_s:
+                return {}
+            pause(0.005)
+        return dict(observation.get)
+    return {}
 
 
 def empty_like(frame: Any) -> Any:

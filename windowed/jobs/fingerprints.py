@@ -1,0 +1,249 @@
+"""Sums up a frame's rows in a few bytes, which depend on neither their order nor their partitions.
+
+Ledgers store fingerprints, so a change to a hash needs another name for its `method`.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from functools import cache
+from typing import TYPE_CHECKING, Any, TypeAlias
+
+import pyarrow
+
+from windowed.spark.frames import cached
+from windowlog.contracts.sink import computes_in_stage
+from windowlog.spark.casts import quoted
+from windowlog.spark.versions import is_classic, read_observation
+
+if TYPE_CHECKING:
+    from pyspark.sql import Column, DataFrame
+
+    from windowlog.contracts import Frame, Output, Sink
+    from windowlog.window import Window
+
+logger = logging.getLogger(__name__)
+
+# A ledger entry that lists many runs keeps the fingerprints of so many.
+FINGERPRINTS_KEPT = 100
+# Only so many bits of each hash are added. In ANSI mode, an overflow would fail the write. A
+# constant column reaches that after 2**40 rows, and the hashes of whole rows cancel each other out.
+_ROW_BITS = 32
+_COLUMN_BITS = 24
+# Spark's listeners get the sums within milliseconds of a write, unless the driver is overloaded.
+_REPORT_WAIT_S = 30
+_SPARK = "spark"
+# The method of a fingerprint that has only the number of rows.
+COUNT_ONLY = "count"
+
+
+@dataclass(frozen=True)
+class Fingerprint:
+    """The number of a frame's rows, and sums of their hashes.
+
+    Attributes:
+        method: Names the hash function. The sums of two methods cannot be compared.
+        row_sum: The sum of the hashes of whole rows.
+        column_sums: The sum of the hashes of each column.
+        varying: The columns with more than one value. A write neither computes nor stores them.
+    """
+
+    row_count: int = 0
+    method: str = COUNT_ONLY
+    row_sum: str = ""
+    column_sums: Mapping[str, str] = field(default_factory=dict)
+    varying: frozenset[str] = field(default=frozenset(), compare=False)
+
+
+# The fingerprint of each of a sink's tables. A sink's only target has the key "".
+Fingerprints: TypeAlias = Mapping[str, Fingerprint]
+
+
+def count_rows(fingerprints: Fingerprints) -> int:
+    """Return the number of rows for all tables."""
+    return sum(fingerprint.row_count for fingerprint in fingerprints.values())
+
+
+def encode_fingerprints(fingerprints: Fingerprints) -> str:
+    """Return the stored form. The names stand apart from the sums, so that they compress well."""
+    stored = {
+        table: [one.method, [*one.column_sums], one.row_count, one.row_sum, _join_sums(one)]
+        for table, one in fingerprints.items()
+    }
+    return json.dumps(stored, separators=(",", ":"))
+
+
+def _join_sums(fingerprint: Fingerprint) -> str:
+    return " ".join(fingerprint.column_sums.values())
+
+
+def decode_fingerprints(text: str) -> Fingerprints:
+    """Read the stored form."""
+    return {
+        table: Fingerprint(row_count, method, row_sum, dict(zip(names, sums.split(), strict=True)))
+        for table, (method, names, row_count, row_sum, sums) in json.loads(text).items()
+    }
+
+
+def compute_fingerprints(output: Output) -> Fingerprints:
+    """Compute each frame of a sink's output, without writing it."""
+    return {
+        table: _sum_in_duckdb(frame) if isinstance(frame, pyarrow.Table) else _sum_in_spark(frame)
+        for table, frame in _by_table(output).items()
+    }
+
+
+def stage_with_fingerprints(
+    sink: Sink, window: Window, output: Output, caches: ExitStack
+) -> Fingerprints | None:
+    """Stage the output, and return the fingerprints of those very rows, or None if Spark has none.
+
+    Spark adds up the hashes during the sink's own pass over the rows. If the sink does not promise
+    such a pass, the rows are cached until `caches` is closed.
+    """
+    frames = _by_table(output)
+    if not (computes_in_stage(sink) and all(map(is_classic, frames.values()))):
+        caches.enter_context(cached(frames.values()))
+        sink.stage(window, output)
+        return compute_fingerprints(output)
+
+    from pyspark.sql import Observation
+
+    observations = {table: Observation() for table in frames}
+    observed = {
+        table: frame.observe(observations[table], _build_spark_sums(frame))
+        for table, frame in frames.items()
+    }
+    sink.stage(window, observed if isinstance(output, Mapping) else observed[""])
+    fingerprints = {}
+    for table, observation in observations.items():
+        report = read_observation(observation, _REPORT_WAIT_S)
+        if not report:
+            logger.warning("Spark has not reported the written rows, so no retry can check them.")
+            return None
+        fingerprints[table] = _read_sums(_SPARK, sorted(frames[table].columns), report["sums"])
+    return fingerprints
+
+
+def _by_table(output: Output) -> Mapping[str, Frame]:
+    return output if isinstance(output, Mapping) else {"": output}
+
+
+def _list_sums(hashes: Sequence[str], hash_function: str, shift: str) -> list[str]:
+    """Return the SQL of the count, of the sum for whole rows, and of the sum for each column.
+
+    `shift` is a template that shifts a value to the right by a number of bits.
+    """
+    row_hash = f"{hash_function}({', '.join(hashes) or 0})"
+    return [
+        "count(1)",
+        f"sum({shift.format(row_hash, 64 - _ROW_BITS)})",
+        *(f"sum({shift.format(one, 64 - _COLUMN_BITS)})" for one in hashes),
+    ]
+
+
+def _list_variations(hashes: Sequence[str]) -> list[str]:
+    return [f"min({one}) < max({one})" for one in hashes]
+
+
+def _read_sums(
+    method: str,
+    names: Sequence[str],
+    sums: Sequence[int | None],
+    variations: Sequence[bool | None] = (),
+) -> Fingerprint:
+    row_count, row_sum, *column_sums = (number or 0 for number in sums)
+    return Fingerprint(
+        row_count=row_count,
+        method=method,
+        row_sum=f"{row_sum % 2**_ROW_BITS:x}",
+        column_sums={
+            name: f"{total % 2**_COLUMN_BITS:x}"
+            for name, total in zip(names, column_sums, strict=True)
+        },
+        varying=frozenset(name for name, varies in zip(names, variations, strict=False) if varies),
+    )
+
+
+# ----------------------------------------------------------------------------
+# DataFrames
+
+
+def _sum_in_spark(frame: DataFrame) -> Fingerprint:
+    from pyspark.sql import functions
+
+    variations = functions.expr(f"array({', '.join(_list_variations(_list_spark_hashes(frame)))})")
+    # Unlike `first`, this reads every partition, so the user's own observations are complete.
+    [(sums, varies)] = frame.agg(_build_spark_sums(frame), variations).collect()
+    return _read_sums(_SPARK, sorted(frame.columns), sums, varies)
+
+
+def _build_spark_sums(frame: DataFrame) -> Column:
+    from pyspark.sql import functions
+
+    sums = _list_sums(_list_spark_hashes(frame), "xxhash64", "shiftright({}, {})")
+    return functions.expr(f"array({', '.join(sums)}) AS sums")
+
+
+def _list_spark_hashes(frame: DataFrame) -> list[str]:
+    columns = sorted(frame.schema, key=lambda column: column.name)
+    return [f"xxhash64({_make_hashable(quoted(one.name), one.dataType)})" for one in columns]
+
+
+def _make_hashable(value: str, kind: Any) -> str:
+    """Return SQL for the value in which each part that Spark refuses to hash is replaced."""
+    # An inner function's parameter may hide the outer one, which its body never needs.
+    match kind.typeName():
+        case "variant":
+            return f"to_json({value})"
+        case "geometry" | "geography":
+            return f"st_asbinary({value})"
+        case "map":
+            key = _make_hashable("entry.key", kind.keyType)
+            item = _make_hashable("entry.value", kind.valueType)
+            hashes = f"transform(map_entries({value}), entry -> xxhash64({key}, {item}))"
+            return f"sort_array({hashes})"
+        case "array":
+            element = _make_hashable("element", kind.elementType)
+            return value if element == "element" else f"transform({value}, element -> {element})"
+        case "struct":
+            parts = [f"{value}.{quoted(part.name)}" for part in kind]
+            hashable = list(map(_make_hashable, parts, (part.dataType for part in kind)))
+            return value if hashable == parts else f"struct({', '.join(hashable)})"
+    return value
+
+
+# ----------------------------------------------------------------------------
+# Arrow tables
+
+
+def _sum_in_duckdb(table: pyarrow.Table) -> Fingerprint:
+    import duckdb
+
+    names = sorted(table.column_names)
+    aliases = [f"c{number}" for number in range(len(names))]
+    hashes = [f"hash({alias})" for alias in aliases]
+    sums = _list_sums(hashes, "hash", "{} >> {}")
+    try:
+        rows = table.select(names).rename_columns(aliases)
+        with _connect_scratch(os.getpid()).cursor() as cursor:
+            relation = cursor.from_arrow(rows.__arrow_c_stream__())
+            [found] = relation.aggregate(", ".join(sums + _list_variations(hashes))).fetchall()
+    except (duckdb.Error, KeyError):  # DuckDB lacks one of the types, or two columns share a name.
+        return Fingerprint(len(table))
+    # DuckDB may change its hash function in any release.
+    method = f"duckdb {duckdb.__version__}"
+    return _read_sums(method, names, found[: len(sums)], found[len(sums) :])
+
+
+@cache
+def _connect_scratch(process_id: int) -> Any:
+    """Return this process's empty database. Opening one takes longer than a small write."""
+    import duckdb
+
+    return duckdb.connect(config={"threads": 1})
