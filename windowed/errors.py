@@ -41,6 +41,7 @@ KitError
 ├── RunNeeded               WD72  an append of `once` lacks its name or run
 ├── WindowLacksSource       WD74  an overwrite would lack the rows of a whole source
 ├── DimensionNotReady       WD75  a dimension is empty, or is still being written
+├── RetryDiffers            WD76  the retry of a batch run has other rows than its first attempt
 ├── DecisionRefused         WD36  a sink refuses rows that were recorded and decided
 ├── SparkTooOld             WD45  the job runs on Spark 3.4 or older, or on Spark Connect 3.5
 ├── TooLargeToShare         WD49  sinks share more rows than fit without persist()
@@ -107,6 +108,8 @@ from windowed.run_errors import (
     RedoRefused,
     RedoUnfinished,
     RepeatsRows,
+    RetryDiffers,
+    RetryInDoubt,
     RowsDeleted,
     RowsWereDeleted,
     RunsOnImport,
@@ -176,6 +179,8 @@ __all__ = [
     "RedoUnsupported",
     "Refused",
     "RepeatsRows",
+    "RetryDiffers",
+    "RetryInDoubt",
     "RowsDeleted",
     "RowsWereDeleted",
     "RunNeeded",

@@ -152,6 +152,13 @@ class TooLargeToShare(KitError):
     code = "WD49"
 
 
+class RetryDiffers(KitError):
+    """The retry of {run} has other rows than were written to {target}: {finding}. Skipping it could
+    lose rows, and writing it could repeat them. Nothing was written, so keep the retry's input."""
+
+    code = "WD76"
+
+
 class RedoRefused(KitError):
     """Pipeline {pipeline!r} cannot redo {span}: {reason}. Nothing was changed. {remedy}"""
 
@@ -183,6 +190,10 @@ class RedoUnfinished(KitWarning):
 
 class NotDeterministic(KitWarning):
     """Several sinks, or a sink and a state, get rows that a replay would compute differently."""
+
+
+class RetryInDoubt(KitWarning):
+    """A retry was skipped, although its rows may differ from those of the first attempt."""
 
 
 class DimensionNotChosen(KitWarning):

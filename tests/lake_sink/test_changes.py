@@ -87,7 +87,7 @@ def test_a_redo_applies_a_run_again_under_its_first_id(lake, mode):
     write("tue", 2)
     again = write("mon", 3, redo=True)
     assert (again.replaced, again.window_ids) == (("out",), first.window_ids)
-    assert write("mon", 4).window_ids == first.window_ids
+    assert write("mon", 3).window_ids == first.window_ids
     assert lake.rows() == [("mon", 1, 3), ("tue", 1, 2)]
 
 

@@ -17,7 +17,8 @@ from windowlog.errors import Fenced, NewerFormat
 
 
 def again(delta, run=0):
-    return write_once(frame(("again", 0)), "job", run=run, sinks={"out": delta.sink()})
+    sinks = {"out": delta.sink()}
+    return write_once(frame(("again", 0)), "job", run=run, sinks=sinks, on_retry="skip")
 
 
 def test_the_ledger_survives_compaction_vacuum_and_the_logs_clean_up(delta):

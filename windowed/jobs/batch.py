@@ -11,12 +11,15 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from datetime import UTC, date, datetime
-from typing import TYPE_CHECKING, Any, cast
+from functools import partial
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 from windowed.accounts import given, known
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.timing import Timing
 from windowed.jobs import recording
+from windowed.jobs.comparing import ADD_FURTHER_ROWS, KEEP_FIRST_ROWS, NOT_COMPARED, Outcome, Retry
+from windowed.jobs.fingerprints import Fingerprints, compute_fingerprints, stage_with_fingerprints
 from windowed.jobs.job import Job
 from windowed.jobs.retries import Retries
 from windowed.jobs.runs import (
@@ -44,9 +47,10 @@ from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
 from windowed.validation import NAME_LENGTH_MAX
-from windowlog.arguments import check_flag, known_arguments, signature_of
+from windowlog.arguments import check_choice, check_flag, known_arguments, signature_of
 from windowlog.contracts import RedoesRuns
 from windowlog.contracts.asking import find_obstacle_to_redo
+from windowlog.contracts.sink import modes_of
 from windowlog.errors import (
     BadArgument,
     CommitUnknown,
@@ -75,6 +79,14 @@ _JITTER_S = 0.1
 # What Jinja, an f-string without its f, or a shell's single quotes leave in place of a value.
 _PLACEHOLDER = re.compile(r"\{\{|\{[A-Za-z_][\w.]*\}|\$[({]|^\$[A-Za-z_]\w*$")
 _CONNECT_WORKER = "/connect/streaming/worker/foreach_batch_worker.py"
+_OTHER_ROWS_CHOICES = (
+    ADD_FURTHER_ROWS,
+    (
+        'A job that should replace its day needs sinks with mode=overwrite(by=["day"]) from its'
+        " first run on, and redo=True"
+    ),
+    KEEP_FIRST_ROWS.format(function="write_once"),
+)
 
 
 @known_arguments
@@ -133,6 +145,7 @@ def write_once(
     sinks: Mapping[str, Sink],
     transform: Callable[..., Any] | None = None,
     redo: bool = False,
+    on_retry: Literal["stop", "skip"] | None = None,
     adopt: str | None = None,
     listeners: Sequence[Listener] = (),
     retry: RetryPolicy | None = None,
@@ -142,8 +155,8 @@ def write_once(
     """Write one run of a batch job to each sink that does not have it yet.
 
     Each sink gets all of the run's rows or none. After any failure, call it again: it completes
-    what is missing, and computes nothing if nothing is. Runs may come in any order and at the same
-    time. See docs/tasks/batch_jobs.md.
+    what is missing, and checks that its rows are those that the other sinks have got. Runs may
+    come in any order and at the same time. See docs/tasks/batch_jobs.md.
 
     Args:
         frame: The run's rows, as a DataFrame or a pyarrow.Table.
@@ -157,6 +170,9 @@ def write_once(
             again, without `order_by` also over those of later runs. Groups and keys that only the
             first attempt had stay. `sql` runs its statements again, so they must replace what they
             wrote. Other sinks and modes refuse. Default: False.
+        on_retry: What a retry does if a sink has the run with other rows. "stop" raises an error.
+            "skip" skips the sink without computing or comparing any rows. Default: "stop", but
+            only a warning in a sink that the job has written with version 0.5.0 or earlier.
         adopt: Accept a missing target, or a changed target or mode. With "keep_runs", earlier runs
             still count as written. With "forget_runs", they can be written again. Default: refuse.
         listeners: They hear `held`, `measured`, `failed`, `retrying` and `ended`. Default: none.
@@ -173,6 +189,7 @@ def write_once(
         JobNameTaken: A Pipeline or a stream uses the name, or a sink's key has changed.
         JobSinkChanged: A target is missing or has changed, and `adopt` is not set.
         RedoUnsupported: A sink cannot replace a run's rows.
+        RetryDiffers: A sink has the run with other rows.
 
     Example:
         >>> import pyarrow
@@ -196,18 +213,22 @@ def write_once(
     _check_frame(frame)
     refuse_micro_batch(run, "write_once")
     _check_options(transform, redo, adopt)
+    if on_retry is not None:
+        check_choice("on_retry", on_retry, ("stop", "skip"))
     if Job.stand_in is not None:
         job = Job.stand_in(job)
     with ExitStack() as at_end, job.work_on(run) as listener:
         at_end.callback(listener.ended)
         if redo:
             _check_redo(job, run)
-        result = _RunWrite(job, listener, frame, run=run, adopt=adopt, redo=redo).complete_run()
+        write = _RunWrite(job, listener, frame, run=run, adopt=adopt, redo=redo, on_retry=on_retry)
+        result = write.complete_run()
         job.close()
     logger.info("%s", result)
     if result.skipped:
         # Someone who has corrected the input and run the job again must notice this.
-        tell(f"Skipped {', '.join(result.skipped)}: run {run} of {name} was written before.")
+        text = f"Skipped {', '.join(result.skipped)}: run {run} of {name} was written before."
+        tell(f"{text} {NOT_COMPARED}" if write.has_skipped_unchecked else text)
     return result
 
 
@@ -329,7 +350,15 @@ class _RunWrite:
     """
 
     def __init__(
-        self, job: Job, listener: Listener, frame: Frame, *, run: str, adopt: str | None, redo: bool
+        self,
+        job: Job,
+        listener: Listener,
+        frame: Frame,
+        *,
+        run: str,
+        adopt: str | None,
+        redo: bool,
+        on_retry: Literal["stop", "skip"] | None,
     ) -> None:
         self._job = job
         self._listener = listener
@@ -337,6 +366,7 @@ class _RunWrite:
         self._run = run
         self._adopt = adopt
         self._redo = redo
+        self._on_retry = on_retry
         self._timing = Timing(spark=session_of(frame), subject=f"{job.name}, run {run}")
         self._caches = ExitStack()
         self._has_staged = False
@@ -352,6 +382,13 @@ class _RunWrite:
         self._written_counts: dict[str, RowCounts | None] = {}
         # These windows were sent for a commit whose outcome is not known yet.
         self._unconfirmed_windows: dict[str, Window] = {}
+        # The keys are a sink's name and the window in which another call has written the run.
+        self._outcomes: dict[tuple[str, int], Outcome] = {}
+
+    @property
+    def has_skipped_unchecked(self) -> bool:
+        """Whether a sink was skipped without a comparison that the user has not turned off."""
+        return Outcome.SKIP_UNCHECKED in self._outcomes.values()
 
     def complete_run(self) -> RunResult:
         """Write the run where it is missing, report the measurements, and return the result."""
@@ -505,11 +542,50 @@ class _RunWrite:
         self._held_window_ids = held_window_ids
         self._job.words.window_ids = dict(held_window_ids)
         self._confirm_unknown_commits()
+        if not self._redo:
+            self._compare_with_first_attempt()
         return [
             name
             for name in self._sink_runs
             if name not in held_window_ids or (self._redo and name not in self._written_counts)
         ]
+
+    def _compare_with_first_attempt(self) -> None:
+        """Compare the rows with those that other calls have written, and forget an empty run."""
+        for name, window_id in list(self._held_window_ids.items()):
+            if name in self._written_counts:
+                continue
+            if (name, window_id) not in self._outcomes:
+                self._outcomes[name, window_id] = self._compare_in_sink(name)
+            if self._outcomes[name, window_id] is Outcome.WRITE:
+                self._sink_runs[name].forget_empty_run()
+                del self._held_window_ids[name]
+
+    def _compare_in_sink(self, name: str) -> Outcome:
+        if not self._takes_fingerprints(name):
+            return Outcome.SKIP if self._on_retry == "skip" else Outcome.SKIP_UNCHECKED
+        sink_run = self._sink_runs[name]
+        retry = Retry(
+            run=f"run {self._run} of {self._job.name}",
+            target=f"sink {name}",
+            on_retry=self._on_retry,
+            only_warns=sink_run.only_warns,
+            choices=_OTHER_ROWS_CHOICES,
+        )
+        return retry.compare(sink_run.find_fingerprints(), partial(self._sum_up_output, name))
+
+    def _takes_fingerprints(self, name: str) -> bool:
+        """Recorded rows may differ each time, and later runs replace the rows of an overwrite."""
+        only_overwrites = all(mode.name == "overwrite" for mode in modes_of(self._job.sinks[name]))
+        is_recorded = self._job.recording_place is not None
+        return not (only_overwrites or is_recorded or self._on_retry == "skip")
+
+    def _sum_up_output(self, name: str) -> Fingerprints:
+        outputs = self._transform_once()
+        if len(outputs) > 1:
+            self._caches.enter_context(cached(self._shared_source_frames(outputs)))
+            self._caches.enter_context(computed_once(outputs))
+        return compute_fingerprints(outputs[name])
 
     def _confirm_unknown_commits(self) -> None:
         """Count the commits of this call that took effect, although their answer was lost."""
@@ -545,7 +621,7 @@ class _RunWrite:
         self._job.words.window_ids.update(new_window_ids | self._held_window_ids)
         try:
             with self._timing.step("stage"):
-                self._stage_outputs(windows, outputs)
+                windows = self._stage_outputs(windows, outputs)
                 before_commit()
             with self._timing.step("hold"):
                 for name, sink_run in self._visit_sinks(windows):
@@ -569,12 +645,22 @@ class _RunWrite:
                     is_overtaken = True
         return is_overtaken
 
-    def _stage_outputs(self, windows: Mapping[str, Window], outputs: Mapping[str, Output]) -> None:
-        """Stage each sink's output. Recorded rows are computed already, and need no cache."""
-        if self._job.recording_place is None:
+    def _stage_outputs(
+        self, windows: Mapping[str, Window], outputs: Mapping[str, Output]
+    ) -> dict[str, Window]:
+        """Stage each sink's output, and return the windows with the fingerprints of their rows."""
+        if self._job.recording_place is None:  # Recorded rows are computed already.
             self._cache_reused_frames(outputs)
+        staged_windows = {}
         for name, sink_run in self._visit_sinks(windows):
-            sink_run.sink.stage(windows[name], outputs[name])
+            sink, window = sink_run.sink, windows[name]
+            fingerprints = None
+            if self._takes_fingerprints(name):
+                fingerprints = stage_with_fingerprints(sink, window, outputs[name], self._caches)
+            else:
+                sink.stage(window, outputs[name])
+            staged_windows[name] = sink_run.add_fingerprints(window, fingerprints)
+        return staged_windows
 
     def _cache_reused_frames(self, outputs: Mapping[str, Output]) -> None:
         """Cache the frames that Spark would compute more than once, until this call ends."""

@@ -12,10 +12,13 @@ An entry's notes are what its positions store under the key "write_once":
 
     first        in the job's entry, the first window id since its runs were last forgotten
     salt         in the job's entry, a random value that changes when its runs are forgotten
+    compares     in the job's entry, true unless version 0.5.0 or earlier has created the entry
     runs         in a job's entry that lists its runs, the first window id of each
     later_runs   in the same entry, how many runs first came after the one that was just written
+    fingerprints in the same entry, those of the newest runs
     run          in a run's own entry, the run as text
     written      in a run's own entry, whether its rows are committed
+    fingerprint  in a run's own entry, that of its rows
 """
 
 from __future__ import annotations
@@ -31,6 +34,13 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from windowed.engine.decisions import NO_MARK
+from windowed.jobs.fingerprints import (
+    FINGERPRINTS_KEPT,
+    Fingerprints,
+    decode_fingerprints,
+    encode_fingerprints,
+)
+from windowed.jobs.packing import pack_rows, unpack_pairs
 from windowlog.contracts import SinkContext
 from windowlog.errors import Fenced, KitError, tell
 from windowlog.stored_modes import stored_mode
@@ -106,6 +116,7 @@ class ListedRun:
         self.sink = sink
         self._context = context
         self._run = run
+        self._was_empty = False
         # It is set if the target is gone, but a new run would have replaced all its rows anyway.
         self._missing_target_text: str | None = None
         self._error_values: dict[str, Any] = {"job": context.pipeline, "sink": context.sink}
@@ -186,9 +197,16 @@ class ListedRun:
     def _job_entry_without_runs(self, window_id: int) -> Held:
         """Build an entry for the job at this window, for which no earlier run counts as written."""
         notes: dict[str, Json] = {"first": window_id + 1, "salt": uuid.uuid4().hex}
+        if self._stored_job_entry is None or not self.only_warns:
+            notes["compares"] = True
         if not self.sink.keeps_runs:
             notes["runs"] = {}
         return self._new_entry(window_id, notes)
+
+    @property
+    def only_warns(self) -> bool:
+        """Whether the job has used the sink in a version that skipped every retry unchecked."""
+        return "compares" not in _notes_of(self._job_entry)
 
     def ledger_mark(self, *, reread: bool = False) -> list[str]:
         """Return random values that tell this ledger from that of another database."""
@@ -237,12 +255,25 @@ class ListedRun:
         window_id: int | None = _notes_of(self._job_entry)["runs"].get(self._run)
         return window_id
 
+    def find_fingerprints(self) -> Fingerprints | None:
+        """Return those of the written run, if the ledger has them."""
+        text = self._read_listed_fingerprints().get(self._run)
+        return None if text is None else decode_fingerprints(text)
+
+    def _read_listed_fingerprints(self) -> dict[str, str]:
+        packed = _notes_of(self._job_entry).get("fingerprints")
+        return unpack_pairs(packed) if packed else {}
+
+    def forget_empty_run(self) -> None:
+        """Have `begin_window` treat the written run, which had no rows, as a new one."""
+        self._was_empty = True
+
     def begin_window(self, schema: Schema) -> Window:
         """Prepare the target, and return the window to stage and commit."""
         self.sink.prepare(schema)
         notes = _notes_of(self._job_entry)
         window_id = self._job_entry.window_id + 1
-        first_id = self._look_up_run() or window_id
+        first_id = window_id if self._was_empty else self._look_up_run() or window_id
         later_ids = [other_id for other_id in notes["runs"].values() if other_id > first_id]
         new_notes = {
             **notes,
@@ -250,6 +281,18 @@ class ListedRun:
             "later_runs": len(later_ids),
         }
         return self._new_window(window_id, self._job_entry, new_notes)
+
+    def add_fingerprints(self, window: Window, fingerprints: Fingerprints | None) -> Window:
+        """Return the window whose commit also stores what is known of its staged rows."""
+        notes: Any = window.plans[BATCH_JOB].end
+        text = None if fingerprints is None else encode_fingerprints(fingerprints)
+        return replace(window, plans={BATCH_JOB: Plan((), self._note_fingerprints(notes, text))})
+
+    def _note_fingerprints(self, notes: dict[str, Any], text: str | None) -> Json:
+        listed = self._read_listed_fingerprints() | {self._run: text or ""}
+        newest_runs = sorted(listed, key=notes["runs"].__getitem__)[-FINGERPRINTS_KEPT:]
+        rows = [(run, listed[run]) for run in newest_runs if listed[run]]
+        return {**notes, "fingerprints": pack_rows(rows)}
 
     def is_overtaken(self, window: Window) -> bool:
         """Return whether another call has committed in place of this window."""
@@ -302,6 +345,15 @@ class SeparateRun(ListedRun):
             return None
         return self._run_entry.window_id
 
+    def find_fingerprints(self) -> Fingerprints | None:
+        """Return those in the run's own entry, if it has them."""
+        assert self._run_entry is not None, "only a written run has fingerprints"
+        text = _notes_of(self._run_entry).get("fingerprint")
+        return None if text is None else decode_fingerprints(text)
+
+    def _note_fingerprints(self, notes: dict[str, Any], text: str | None) -> Json:
+        return notes if text is None else {**notes, "fingerprint": text}
+
     def ledger_mark(self, *, reread: bool = False) -> list[str]:
         """Return the job's salt and, until the run is written, the id of the call that began it.
 
@@ -323,7 +375,7 @@ class SeparateRun(ListedRun):
         from one overwrite of all rows to another.
         """
         entry = self._run_entry
-        if entry is None:
+        if entry is None or self._was_empty:
             entry = self._register_run(schema)
         identity = self.sink.identity()
         is_redo = _notes_of(entry)["written"]
@@ -341,7 +393,7 @@ class SeparateRun(ListedRun):
         return self._new_window(window_id, entry, {"run": self._run, "written": True})
 
     def _register_run(self, schema: Schema) -> Held:
-        """Take the next window id from the job's entry, then create and return the run's entry.
+        """Take the next window id from the job's entry, then store and return the run's entry.
 
         Raises Fenced if another call has changed more than the counter, or takes the id first.
         """
@@ -361,7 +413,7 @@ class SeparateRun(ListedRun):
 
         self._reopen_sink(self._run_key)
         run_entry = self._new_entry(window_id - 1, {"run": self._run, "written": False})
-        self.sink.adopt(None, run_entry)
+        self.sink.adopt(self._run_entry, run_entry)
         return run_entry
 
 

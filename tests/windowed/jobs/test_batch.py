@@ -27,7 +27,7 @@ from tests.windowed.jobs.targets import (
     write,
 )
 from windowed import Listener, Pipeline, Refused, RetryPolicy, write_once
-from windowed.errors import JobNameTaken, JobSinkChanged, RedoUnsupported
+from windowed.errors import JobNameTaken, JobSinkChanged, RedoUnsupported, RetryDiffers
 from windowed.testing import Crash, ListSink, RowsInput
 from windowed.testing.faults import SINK_METHODS, Fuse, Seam
 from windowlog import WindowLog
@@ -55,7 +55,7 @@ def crash():
 def test_runs_come_in_any_order_and_are_skipped_or_replaced(place, capsys):
     assert str(write(place, "b", [1, 2])) == "job, run b: wrote 2 rows to out"
     assert write(place, "B", [3], redo=True).replaced == ()
-    again = write(place, "b", [4], transform=lambda rows: pytest.fail("computed"))
+    again = write(place, "b", [4], transform=lambda rows: pytest.fail("computed"), on_retry="skip")
     assert (again.written, again.skipped, again.window_ids) == ({}, ("out",), {"out": 1})
     assert capsys.readouterr().err == "Skipped out: run b of job was written before.\n"
     assert numbers(place) == [1, 2, 3]
@@ -68,7 +68,7 @@ def test_runs_come_in_any_order_and_are_skipped_or_replaced(place, capsys):
 def test_any_text_names_a_run(place):
     runs = ["../'%ü", "../'%ö", "x" * 200, "x" * 199]
     for number, run in enumerate(runs * 2):
-        write({"s" * 200: sink_at(place)}, run, [number])
+        write({"s" * 200: sink_at(place)}, run, [number % len(runs)])
     assert numbers(place) == [0, 1, 2, 3]
 
 
@@ -126,10 +126,12 @@ def test_a_run_that_is_overtaken_keeps_its_staged_rows(place):
 
 @on("files", "sqlite")
 @pytest.mark.parametrize("step", ["adopt", "prepare", "stage", "hold"])
-def test_the_slower_of_two_calls_for_one_run_skips(place, step):
+def test_the_slower_of_two_calls_for_one_run_is_a_retry(place, step):
     slow = sink_at(place)
     before_first(slow, step, lambda: write(place, "day", [2]))
-    assert write(slow, "day", [1], retry=AT_ONCE).skipped
+    with pytest.raises(RetryDiffers):
+        write(slow, "day", [1], retry=AT_ONCE)
+    assert write(slow, "day", [2]).skipped
     assert numbers(place) == [2]
 
 
@@ -139,7 +141,7 @@ def test_a_sink_for_the_released_contract_outlasts_a_lost_race(place):
     slow = kind(path, table="t")
     before_first(slow, "hold", lambda: write(kind(path, table="t"), "quick", [2]))
     assert str(write(slow, "slow", [1])) == "job, run slow: wrote its rows to out"
-    assert write(slow, "quick", [3]).skipped
+    assert write(slow, "quick", [2]).skipped
     assert numbers(place) == [1, 2]
 
 
@@ -214,7 +216,7 @@ def test_a_paused_redo_does_not_undo_what_another_call_published(place, values):
 def test_a_call_that_skips_leaves_the_files_of_a_redo_alone(place):
     write(place, "day", [1])
     slow = sink_at(place)
-    redos = before_first(slow, "redo", lambda: write(place, "day", [3]))
+    redos = before_first(slow, "redo", lambda: write(place, "day", [1]))
     write(slow, "day", [2], redo=True, retry=AT_ONCE)
     assert (len(redos), numbers(place)) == (1, [2])
 
@@ -231,7 +233,7 @@ def test_a_killed_redo_of_an_unpublished_run_is_completed(place):
     for sink, value in ((first, 1), (second, 2)):
         with pytest.raises(Crash):
             write(sink, "day", [value], redo=True)
-    assert write(place, "day", [3]).skipped
+    assert write(place, "day", [2]).skipped
     assert numbers(place) == [2]
 
 
@@ -265,7 +267,7 @@ def test_a_redo_needs_an_atomic_exchange(place, monkeypatch):
     write(place, "day", [1])
     with pytest.raises(FolderUnsuitable, match="redo=True"):
         write(place, "day", [2], redo=True)
-    assert write(place, "day", [3]).skipped
+    assert write(place, "day", [1]).skipped
     assert numbers(place) == [1]
 
 
@@ -298,7 +300,7 @@ def test_others_cannot_take_over_the_runs_of_a_job(place):
     with pytest.raises(JobNameTaken, match="keeps_runs"):
         write(listing, "day", [2])
     with pytest.raises((FolderTaken, TargetUnsuitable)):
-        write({"out": sink_at(place), "twin": sink_at(place)}, "day", [2])
+        write({"out": sink_at(place), "twin": sink_at(place)}, "day", [1])
     assert numbers(place) == [1]
 
 
@@ -412,7 +414,7 @@ def test_a_rivals_commit_is_not_taken_for_one_whose_answer_was_lost(place, redo)
 
     sink = sink_at(place)
     before_first(sink, "hold", lose_the_commit)
-    result = write(sink, "day", [1], redo=redo, retry=AT_ONCE, listeners=[Rival()])
+    result = write(sink, "day", [1], redo=redo, on_retry="skip", retry=AT_ONCE, listeners=[Rival()])
     assert (numbers(place), result.skipped) == (([1], ()) if redo else ([7], ("out",)))
 
 
