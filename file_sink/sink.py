@@ -24,7 +24,7 @@ from file_sink.filesystems.tree import ExchangingTree
 from file_sink.layout import Places
 from file_sink.publishing.existing_files import newest_window
 from file_sink.publishing.owners import spares_other_files
-from file_sink.publishing.staging_folder import find_ledger
+from file_sink.publishing.staging_folder import find_ledger, has_hidden_staging
 from file_sink.rollups.joiners import check_rollup
 from file_sink.runs.batches import BatchRun, OverwritingRun
 from file_sink.runs.own_reads import OwnReads
@@ -198,8 +198,11 @@ class FileSink(
     """
 
     keeps_runs = True
+    stages_in_one_pass = True
     _run: SinkRun | None = None
-    _may_hide = True
+    _prefers_hidden_staging = False
+    # Which kind of staging folder `open` has found, if any.
+    _has_hidden_staging: bool | None = None
 
     def __init__(
         self,
@@ -330,13 +333,9 @@ class FileSink(
         if context.batch_run is not None and self._settings.rollup is not None:
             allowed = "write_once keeps the files of each run apart. Remove rollup="
             raise BadArgument(argument="rollup", value=self._settings.rollup, allowed=allowed)
-        places = self._places(context.batch_run)
-        is_single = self._settings.single_file
-        visible_root = Places(places.path).staging_root
-        if places.is_hidden and not is_single and self._tree.kind(visible_root):
-            self._may_hide = False  # An earlier version has created it.
-            places = self._places(context.batch_run)
-        places = find_ledger(self._tree, places, context.sink)
+        if not self._settings.single_file:
+            self._has_hidden_staging = has_hidden_staging(self._tree, self._places().path)
+        places = find_ledger(self._tree, self._places(context.batch_run), context.sink)
         run = self._choose_run(context)
         settings = replace(self._settings, spares_other_files=spares_other_files(places, context))
         self._run = run(self._tree, places, settings, self.identity(), context, self._reads)
@@ -509,8 +508,11 @@ class FileSink(
     def _places(self, batch_run: str | None = None) -> Places:
         """Readers of the folder around a partition or a file must not see the staging folder."""
         path = self._tree.place(self._path)
-        is_partition = self._may_hide and "=" in path.rpartition("/")[2]
-        return Places(path, batch_run, is_hidden=is_partition or self._settings.single_file)
+        is_hidden = self._has_hidden_staging
+        if is_hidden is None:
+            is_partition = "=" in path.rpartition("/")[2]
+            is_hidden = is_partition or self._settings.single_file or self._prefers_hidden_staging
+        return Places(path, batch_run, is_hidden=is_hidden)
 
     def _unshared(self) -> SinkRun:
         run = self._opened()

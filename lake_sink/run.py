@@ -44,7 +44,7 @@ from lake_sink.rows.columns import (
 from lake_sink.rows.evolving import changed_fields, known_type
 from lake_sink.rows.fitting import Fitting
 from lake_sink.rows.modes import Mode
-from lake_sink.table import Change, Table
+from lake_sink.table import Change, Commit, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from lake_sink.upkeep import Upkeep, UpkeepOptions
 from lake_sink.writer_settings import WriterSettings
@@ -232,17 +232,27 @@ class Run:
         return self._read_last_seen(self.table.has_rows)
 
     def trace_rows(self, commit_number: int) -> Presence:
-        """Tell whether another writer may have removed rows after this commit."""
+        """Tell whether the rows of this sink's first commit after this one are still there."""
 
         def search_history() -> Presence:
+            later_commits: list[Commit] = []
             for commit in self.table.history():
                 if commit.number == commit_number:
-                    return Presence.PRESENT
-                if commit.removes_rows:
-                    break
+                    return self._judge_commits(later_commits)
+                later_commits.append(commit)
             return Presence.UNKNOWN
 
         return self._read_last_seen(search_history)
+
+    def _judge_commits(self, newest_first: Sequence[Commit]) -> Presence:
+        """The rows are gone if their files are, and no file that may have a copy was added."""
+        if not any(commit.removes_rows for commit in newest_first):
+            return Presence.PRESENT
+        adding = [commit for commit in newest_first if commit.may_add_files]
+        has_no_copy = adding and all(commit.is_own_append for commit in adding)
+        if has_no_copy and not self.table.may_have_files_of(adding[-1].number):
+            return Presence.GONE
+        return Presence.UNKNOWN
 
     def rows(self, wanted: Sequence[str]) -> Iterator[pyarrow.Table]:
         """Yield the newest rows, with those of these columns that the table has."""

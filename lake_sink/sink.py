@@ -220,6 +220,11 @@ class LakeSink(
         names, windows = tuple(name for name, _ in others), tuple(held for _, held in others)
         return TargetState(table.columns is not None, names, windows, rows)
 
+    @property
+    def stages_in_one_pass(self) -> bool:  # type: ignore[override]
+        """False if Spark's jars write the table, because they may compute rows in the commit."""
+        return self._run is not None and not self._run.table.writes_frames
+
     def has_rows(self) -> bool:
         """Read the table's first row."""
         run = self._opened()
@@ -229,7 +234,9 @@ class LakeSink(
         """Return the number of the newest commit before the window's own."""
         return str(self._opened().loaded().commit_number())
 
-    def check_receipt(self, window_id: int, receipt: str) -> Presence:
+    def check_receipt(
+        self, window_id: int, receipt: str, others: Mapping[int, str] | None = None
+    ) -> Presence:
         """Search the history for an overwrite or a delete by another writer."""
         run = self._opened()
         return run.either_way(lambda: run.trace_rows(int(receipt)))

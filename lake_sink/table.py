@@ -40,13 +40,19 @@ def identity_partitions(columns: Iterable[str]) -> list[Partition]:
 
 
 class Commit(NamedTuple):
-    """A commit, and whether a writer other than this sink has overwritten or deleted rows in it.
+    """A commit, as one sink sees it.
 
-    If Spark's own streaming sink has made the commit, it also has a query's id and a batch's id.
+    Attributes:
+        removes_rows: Another writer has overwritten or deleted rows in it.
+        may_add_files: False if it is known to have added no data file.
+        is_own_append: This sink has made it, and has only added rows.
+        query_id: With `batch_id`, it is set if Spark's own streaming sink has made the commit.
     """
 
     number: int
     removes_rows: bool
+    may_add_files: bool
+    is_own_append: bool
     query_id: str | None = None
     batch_id: str | None = None
 
@@ -178,6 +184,10 @@ class Table(ABC):
     @abstractmethod
     def history(self) -> Iterator[Commit]:
         """Yield the commits that lead to this version, from the newest to the oldest kept one."""
+
+    def may_have_files_of(self, commit_number: int) -> bool:
+        """Return False if the table has none of the data files that this commit has added."""
+        return True
 
     def refresh_caches(self, spark: Any) -> None:  # noqa: B027 (Spark's own writes do that)
         """Renew the session's cached frames of the table. It may lack the format's jars."""

@@ -49,7 +49,9 @@ class ObjectTree:
         entries = [Entry(_name(prefix), "folder", 0) for prefix in found["common_prefixes"]]
         # Consoles and Hadoop mark a folder with an object, which is listed under the folder's key.
         files = [each for each in found["objects"] if each["path"] != key]
-        entries += [Entry(_name(each["path"]), "file", each["size"]) for each in files]
+        for file in files:
+            modified_ms = int(file["last_modified"].timestamp() * 1000)
+            entries.append(Entry(_name(file["path"]), "file", file["size"], modified_ms))
         return sorted(entries, key=lambda entry: entry.name)
 
     def make(self, folder: str, *, durable: bool = True) -> None:

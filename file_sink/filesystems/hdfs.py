@@ -173,7 +173,10 @@ class HdfsTree:
                 raise
             if any(not each["pathSuffix"] for each in found):
                 raise Refusal("ParentNotDirectoryException", "it is a file")
-        entries = [Entry(each["pathSuffix"], _kind(each), each["length"]) for each in found]
+        entries = [
+            Entry(each["pathSuffix"], _kind(each), each["length"], each.get("modificationTime"))
+            for each in found
+        ]
         shown = [entry for entry in entries if not _TEMPORARY.fullmatch(entry.name)]
         return sorted(shown, key=lambda entry: entry.name)
 

@@ -428,7 +428,8 @@ def _entry(found: os.DirEntry[str]) -> Entry | None:
     if found.is_dir(follow_symlinks=False):
         return Entry(found.name, "folder", 0)
     with suppress(FileNotFoundError):
-        return Entry(found.name, "file", found.stat(follow_symlinks=False).st_size)
+        status = found.stat(follow_symlinks=False)
+        return Entry(found.name, "file", status.st_size, status.st_mtime_ns // 10**6)
     return None
 
 

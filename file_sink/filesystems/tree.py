@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import BinaryIO, Literal, Protocol, TypeAlias, runtime_checkable
 
 from file_sink.layout import join_path
@@ -14,11 +14,15 @@ Kind: TypeAlias = Literal["file", "folder"]
 
 @dataclass(frozen=True, slots=True)
 class Entry:
-    """One entry of a folder listing. `bytes` is 0 for a folder."""
+    """One entry of a folder listing. `bytes` is 0 for a folder.
+
+    `modified_ms` is when a file was last written, by the file system's clock, if that is known.
+    """
 
     name: str
     kind: Kind
     bytes: int
+    modified_ms: int | None = field(default=None, compare=False)
 
 
 @runtime_checkable

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
@@ -13,8 +13,9 @@ from file_sink.errors import FolderUnsuitable, ReadersMayDiffer, RowsLost
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.tree import walk
-from file_sink.layout import FILES, append_window, join_path, overwrite_window, published_file
+from file_sink.layout import FILES, append_window, join_path
 from file_sink.once.fitting import find_columns_to_fit
+from file_sink.once.receipts import Receipt, describe_files, find_files
 from file_sink.once.stream_log import StreamLog
 from file_sink.publishing.columns import FolderColumns
 from file_sink.publishing.existing_files import newest_window, visible_files
@@ -41,6 +42,9 @@ logger = logging.getLogger(__name__)
 
 class OnceSink(FileSink, TracesRows):
     """Leaves what Spark's writer would in the folder `url`. Other arguments are FileSink's."""
+
+    # Spark's writer leaves nothing beside its folder, where a reader may look for the newest day.
+    _prefers_hidden_staging = True
 
     def __init__(
         self, url: str, *, is_stream: bool = False, marks_success: bool = True, **arguments: Any
@@ -83,20 +87,21 @@ class OnceSink(FileSink, TracesRows):
         return any(visible_files(self._tree, self._places().path))
 
     def make_receipt(self, run: str) -> str:
-        """Return the number of staged files with rows."""
+        """Describe the staged files."""
         assert isinstance(self._run, _BatchWrite), "only batch writes have receipts"
-        return str(self._run.file_count)
+        return self._run.make_receipt().encode()
 
-    def check_receipt(self, window_id: int, receipt: str) -> Presence:
-        """Count the window's files. Another program's file may be a compaction of missing ones."""
-        names = list(visible_files(self._tree, self._places().path))
-        count = sum(window_id in (append_window(name), overwrite_window(name)) for name in names)
-        if count >= int(receipt):
-            return Presence.PRESENT
-        if count:
-            return Presence.PARTLY
-        are_all_own = all(published_file(FILES, name) for name in names)
-        return Presence.GONE if are_all_own else Presence.UNKNOWN
+    def check_receipt(
+        self, window_id: int, receipt: str, others: Mapping[int, str] | None = None
+    ) -> Presence:
+        """Look for the window's files, and for newer ones that may have a copy of their rows."""
+        receipts = {**(others or {}), window_id: receipt}
+        decoded = {number: Receipt.decode(text) for number, text in receipts.items()}
+        return find_files(self._tree, self._places().path, window_id, decoded)
+
+    def has_published_earlier_rows(self) -> bool:
+        """Implement `TracesRows.has_published_earlier_rows`."""
+        return self._reads.missed_write
 
 
 class _OnceRun(SinkRun):
@@ -120,7 +125,11 @@ class _BatchWrite(_OnceRun):
     files are random, as Spark's are, and files of any window may be in the folder already.
     """
 
-    file_count = 0
+    def make_receipt(self) -> Receipt:
+        """Describe the staged files."""
+        assert self._staged is not None, "stage() comes first"
+        _, staged, _ = self._staged
+        return describe_files(self._tree, self._places, staged)
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
         """Accept any change of mode. `prepare` checks whether the folder suits the new one."""
@@ -139,7 +148,6 @@ class _BatchWrite(_OnceRun):
         if self._reads.outdated and not self._reads.may_be_read_by(frame):
             self._reads.outdated.clear()
         staged, columns = super()._write(window, frame)
-        self.file_count = len(staged.files) if staged.rows else 0
         if not (staged.files or self._settings.overwrites):
             self._renew_success()  # There is nothing to publish.
         return staged, columns

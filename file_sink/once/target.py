@@ -129,7 +129,9 @@ def _require_path(request: WriteRequest) -> str:
         raise NotHonoured(
             setting=f"{'insertInto' if request.is_insert else method}({request.table!r})",
             reason=f"a catalog cannot commit together with {request.format} files",
-            remedy="Write to a path, or choose format('delta') or format('iceberg').",
+            remedy="Choose format('delta') or format('iceberg'), or write to the table's path. If"
+            " the table has partitions, also pass their columns to partitionBy, and register new"
+            f" ones after each write with spark.catalog.recoverPartitions({request.table!r}).",
         )
     path = request.get_option("path")
     if not path:

@@ -27,7 +27,7 @@ from windowlog.caller import words
 from windowlog.errors import KitError, pipeline_command, warn
 
 if TYPE_CHECKING:
-    from file_sink.filesystems.tree import Tree
+    from file_sink.filesystems.tree import Entry, Tree
     from file_sink.layout import Places
     from file_sink.settings import Settings
     from windowlog.errors import Choice
@@ -173,12 +173,19 @@ def data_files(
 
 def visible_files(tree: Tree, folder: str, *, reverse: bool = False) -> Iterator[str]:
     """Like `data_files`, for files in any format."""
+    return (path for path, _ in visible_entries(tree, folder, reverse=reverse))
+
+
+def visible_entries(
+    tree: Tree, folder: str, *, reverse: bool = False
+) -> Iterator[tuple[str, Entry]]:
+    """Like `visible_files`, with each file's entry."""
     for entry in tree.list(folder)[:: -1 if reverse else 1]:
         if entry.kind == "file" and is_read(entry.name):
-            yield entry.name
+            yield entry.name, entry
         elif entry.kind == "folder" and is_read(entry.name):
-            inner = visible_files(tree, join_path(folder, entry.name), reverse=reverse)
-            yield from (join_path(entry.name, name) for name in inner)
+            inner = visible_entries(tree, join_path(folder, entry.name), reverse=reverse)
+            yield from ((join_path(entry.name, path), file) for path, file in inner)
 
 
 def is_data(name: str, settings: Settings) -> bool:

@@ -16,6 +16,14 @@ from file_sink.layout import CONTENTS, Places
 _LEDGER_FOLDERS = frozenset({"manifests", "marks", "runs"})
 
 
+def has_hidden_staging(tree: Tree, path: str) -> bool | None:
+    """Tell whether a dot begins the name of the path's staging folder. None means it has none."""
+    for is_hidden in (False, True):
+        if tree.kind(Places(path, is_hidden=is_hidden).staging_root):
+            return is_hidden
+    return None
+
+
 def find_ledger(tree: Tree, places: Places, sink: str) -> Places:
     """Return the places that have the ledger. Raises FolderUnsuitable if there are two ledgers."""
     root = places.staging_root

@@ -2,6 +2,7 @@
 
 A missing row proves little, because it may have been updated, and the run's other rows may be
 there. The rows count as gone only if all had the day that names the run, and no row has it now.
+The day's column may have dates, numbers, texts or timestamps.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
+from jdbc_sink.once.spans import Span, build_wider_condition, find_span, select_within
 from jdbc_sink.writing.stored_rows import cast_fetched
 from windowlog.access.sql.databases.names import execute, fold, quote
 from windowlog.contracts import Presence
@@ -34,15 +36,19 @@ class Sample(NamedTuple):
     Attributes:
         columns: The lower-case names of the columns that the digests cover.
         days: The columns in which all rows have a part of the run's name, with that part.
+        spans: Without such a column, those whose timestamps all lie in the run's day.
     """
 
     columns: Sequence[str] = ()
     days: Mapping[str, str] = {}
     row_count: int = 0
     digests: Sequence[str] = ()
+    spans: Mapping[str, Span] = {}
 
 
-def sample_driver_rows(table: TargetTable, rows: pyarrow.Table, run: str) -> Sample:
+def sample_driver_rows(
+    table: TargetTable, rows: pyarrow.Table, run: str, zone: str | None
+) -> Sample:
     """Describe converted rows by the first and the last one, without asking the database."""
     names = _list_comparable(table, rows.schema)
     ends = pyarrow.concat_tables([rows.slice(0, 1), rows.slice(len(rows) - 1)]).select(names)
@@ -51,11 +57,12 @@ def sample_driver_rows(table: TargetTable, rows: pyarrow.Table, run: str) -> Sam
         for name, day in _find_days(ends, run).items()
         if compute.all(compute.equal(rows[name], ends[name][0]), skip_nulls=False).as_py()
     }
-    return _build_sample(ends, days, len(rows))
+    spans = {} if days else _find_spans(rows.select(names), run, zone)
+    return _build_sample(ends, days, len(rows))._replace(spans=spans)
 
 
 def sample_server_rows(
-    connection: Connection, table: TargetTable, rows: ServerRows, run: str
+    connection: Connection, table: TargetTable, rows: ServerRows, run: str, zone: str | None
 ) -> Sample:
     """Describe the rows of a staging table by any two of them."""
     names = _list_comparable(table, rows.schema)
@@ -70,33 +77,50 @@ def sample_server_rows(
         differs = f"({quote(connection, name)} = '{day}') IS NOT TRUE"
         if not execute(connection, f"SELECT 1 FROM {source} WHERE {differs} LIMIT 1").first():
             days[fold(name)] = day
-    return _build_sample(some, days, rows.num_rows)
+    spans: dict[str, Span] = {}
+    candidates = [name for name in names if not days and find_span(some[name], run, zone)]
+    for name in candidates:
+        column = quote(connection, name)
+        has_null = f"CASE WHEN count({column}) < count(*) THEN NULL ELSE max({column}) END"
+        ends = f"SELECT min({column}) AS {column} FROM {source} UNION ALL SELECT {has_null}"
+        times = _read_rows(connection, table, {name: kinds[name]}, f"({ends} FROM {source}) ends")
+        spans |= _find_spans(pyarrow.concat_tables(times), run, zone)
+    return _build_sample(some, days, rows.num_rows)._replace(spans=spans)
+
+
+def _find_spans(rows: pyarrow.Table, run: str, zone: str | None) -> dict[str, Span]:
+    spans = {fold(name): find_span(rows[name], run, zone) for name in rows.column_names}
+    return {name: span for name, span in spans.items() if span is not None}
 
 
 def find_sample(connection: Connection, table: TargetTable, sample: Sample) -> Presence:
     """Search the rows of the run's day, or else the whole table."""
     stored = table.database.catalog.columns(connection, table.name)
-    if not sample.columns or not all(
-        name in stored and _find_read_type(table, stored[name].type) for name in sample.columns
+    names = [*dict.fromkeys([*sample.columns, *sample.spans])]
+    if not names or not all(
+        name in stored and _find_read_type(table, stored[name].type) for name in names
     ):
         return Presence.UNCHECKED
+    quoted = {name: quote(connection, stored[name].name) for name in names}
+    conditions = [f"{quoted[name]} = '{day}'" for name, day in sample.days.items()]
+    conditions += [build_wider_condition(quoted[name], span) for name, span in sample.spans.items()]
     source = table.name.quoted(connection)
-    if sample.days:
-        source += " WHERE " + " OR ".join(
-            f"{quote(connection, stored[name].name)} = '{day}'" for name, day in sample.days.items()
-        )
-        count = execute(connection, f"SELECT count(*) FROM {source}").scalar_one()
-        if count < sample.row_count:
-            return Presence.PARTLY if count else Presence.GONE
-    kinds = {stored[name].name: stored[name].type for name in sample.columns}
+    if conditions:
+        source += f" WHERE {' OR '.join(conditions)}"
+    kinds = {stored[name].name: stored[name].type for name in names}
+    count = 0
     missing = set(sample.digests)
     with closing(_read_rows(connection, table, kinds, source)) as pieces:
-        for rows in pieces:
-            missing -= _digest_rows(rows)
-            if not missing:
-                # Without a day, these may be the equal rows of another run.
-                return Presence.PRESENT if sample.days else Presence.UNCHECKED
-    return Presence.PARTLY
+        for piece in pieces:
+            rows = select_within(piece.rename_columns(names), sample.spans)
+            count += len(rows)
+            if missing:
+                missing -= _digest_rows(rows.select(sample.columns))
+            if not (missing or conditions):
+                return Presence.UNCHECKED  # These may be the equal rows of another day.
+            if not missing and count >= sample.row_count:
+                return Presence.PRESENT
+    return Presence.GONE if conditions and not count else Presence.PARTLY
 
 
 def _list_comparable(table: TargetTable, schema: pyarrow.Schema) -> list[str]:

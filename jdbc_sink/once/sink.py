@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -143,19 +144,28 @@ class OnceSink(JdbcSink, TracesRows):
         stores_each_row = is_plain_append and self._letters is None
         if not (rows.num_rows and stores_each_row) or isinstance(self._database, Generic):
             return Sample(row_count=rows.num_rows)
+        zone = self._opened().context.time_zone
         if isinstance(rows, ServerRows):
-            read = partial(sample_server_rows, table=table, rows=rows, run=run)
+            read = partial(sample_server_rows, table=table, rows=rows, run=run, zone=zone)
             return self._connections.run(read, reads=True)
-        return sample_driver_rows(table, as_table(rows), run)
+        return sample_driver_rows(table, as_table(rows), run, zone)
 
-    def check_receipt(self, window_id: int, receipt: str) -> Presence:
-        """Compare the table's mark, and look for the sample."""
+    def check_receipt(
+        self, window_id: int, receipt: str, others: Mapping[int, str] | None = None
+    ) -> Presence:
+        """Look for the run's day and its sample, and compare the table's mark."""
         if not receipt:
             return Presence.UNCHECKED
         mark, *fields = json.loads(receipt)
         sample = Sample(*fields)
-        if self._connections.run(self._read_mark, reads=True) != mark:
+        is_replaced = self._connections.run(self._read_mark, reads=True) != mark
+        if is_replaced and not (sample.days or sample.spans):
             return Presence.UNKNOWN
+        presence = self._find_sample(sample)
+        # A day without rows is gone, whatever else has happened to the table.
+        return Presence.UNKNOWN if is_replaced and presence is not Presence.GONE else presence
+
+    def _find_sample(self, sample: Sample) -> Presence:
         if not sample.row_count:
             return Presence.PRESENT
 

@@ -18,7 +18,7 @@ from windowlog.access.sql.server_options import option_names
 from windowlog.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowlog.errors import BadArgument
 from windowlog.rows.modes import WriteMode
-from windowlog.spark.reads import find_reads
+from windowlog.spark.reads import trace_reads
 from windowlog.templates import is_template
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ class TableTarget(WriteTarget):
         mention = re.compile(rf"(?i)(?:^\s*|\b(?:from|join)\s+){default_schema}{table}(?![\w.$])")
         return any(
             _find_address(url) == address and mention.search(re.sub(r'["`\[\]]', "", text))
-            for url, text in find_reads(frame).jdbc
+            for url, text in trace_reads(frame).jdbc
         )
 
 

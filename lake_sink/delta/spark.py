@@ -147,6 +147,14 @@ class DeltaInSpark(SparkTable):
         """Read DESCRIBE HISTORY in growing pages."""
         return self._ledger.describe_commits()
 
+    def may_have_files_of(self, commit_number: int) -> bool:
+        """Compare the files of that version and of the one before with the present ones."""
+        before, after, present = (
+            set(self._spark.sql(f"SELECT * FROM {self._name} VERSION AS OF {version}").inputFiles())
+            for version in (commit_number - 1, commit_number, self.commit_number())
+        )
+        return after == before or not (after - before).isdisjoint(present)
+
     def partitions(self) -> list[Partition]:
         """Return the partition columns."""
         detail = self._spark.sql(f"DESCRIBE DETAIL {self._name}").first()

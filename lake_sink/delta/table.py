@@ -284,6 +284,15 @@ class Delta(Table):
         for info in self._table.history() if self._table else ():
             yield describe_commit(info, entry_in(info), self.key)
 
+    def may_have_files_of(self, commit_number: int) -> bool:
+        """Compare the files of that version and of the one before with the present ones."""
+        assert self._table is not None
+        before, after = (
+            set(self._open(version, self._options()).file_uris())
+            for version in (commit_number - 1, commit_number)
+        )
+        return after == before or not (after - before).isdisjoint(self._table.file_uris())
+
     def refresh_caches(self, spark: Any) -> None:
         """Renew the frames that read the table's folder, also under a name."""
         for url in spell_for_spark(self._place.url):

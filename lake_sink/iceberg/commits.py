@@ -26,9 +26,14 @@ def describe_commits(newest_first: Iterable[SnapshotFacts], key: str) -> Iterato
         if key in snapshot.summary:
             is_own = True
             own_rows_in = snapshot.summary.get(ROWS_IN)
+        # A writer need not fill in the summary. By the format's rules, a delete adds no data file.
+        is_unexplained = "total-data-files" not in snapshot.summary and not is_own
+        is_unexplained &= snapshot.operation != "delete"
         yield Commit(
             number=snapshot.number,
             removes_rows=not is_own and snapshot.operation in ("overwrite", "delete"),
+            may_add_files=snapshot.summary.get("added-data-files", "0") != "0" or is_unexplained,
+            is_own_append=is_own and snapshot.operation == "append",
             query_id=snapshot.summary.get("spark.sql.streaming.queryId"),
             batch_id=snapshot.summary.get("spark.sql.streaming.epochId"),
         )

@@ -27,7 +27,7 @@ from lake_sink.table import Change, Commit, Partition
 from windowlog.contracts import SinkContext
 from windowlog.errors import warn
 from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import is_connect, session_setting
+from windowlog.spark.sessions import is_connect, session_setting, uncached_reader
 from windowlog.spark_catalogs import load_java_table
 from windowlog.wiring import Held
 
@@ -136,6 +136,12 @@ class IcebergInSpark(SparkTable):
     def history(self) -> Iterator[Commit]:
         """Follow the parents of the current snapshot."""
         return describe_commits(self._list_snapshots(), self.key)
+
+    def may_have_files_of(self, commit_number: int) -> bool:
+        """Look for that snapshot's id among the current entries. Status 2 is a deleted file."""
+        ids = [one.snapshot_id for one in self._list_snapshots() if one.number == commit_number]
+        entries = uncached_reader(self._spark).table(f"{self._name}.entries")
+        return not entries.where(entries.snapshot_id.isin(ids) & (entries.status != 2)).isEmpty()
 
     def _list_snapshots(self) -> Iterator[SnapshotFacts]:
         snapshot = self._metadata.currentSnapshot()

@@ -167,6 +167,18 @@ class Iceberg(Table):
         """Follow the parents of the current snapshot."""
         return describe_commits(history.list_snapshots(self._loaded.metadata), self.key)
 
+    def may_have_files_of(self, commit_number: int) -> bool:
+        """Look for that snapshot's id in the entries of the current manifests."""
+        table = self._loaded
+        snapshots = history.list_snapshots(table.metadata)
+        ids = {snapshot.snapshot_id for snapshot in snapshots if snapshot.number == commit_number}
+        current = table.current_snapshot()
+        return any(
+            entry.snapshot_id in ids
+            for manifest in (current.manifests(table.io) if current else ())
+            for entry in manifest.fetch_manifest_entry(table.io, discard_deleted=True)
+        )
+
     def refresh_caches(self, spark: Any) -> None:
         """Renew the table in each of the session's Iceberg catalogs that has its name."""
         from lake_sink.iceberg.spark import list_names

@@ -188,7 +188,7 @@ class Presence(Enum):
         PRESENT: Nothing shows that another program has removed any of them.
         UNCHECKED: The same, but the sink may have missed a delete.
         PARTLY: Rows of the window were deleted or changed, and others may be there.
-        GONE: None of the rows is there, not even in a copy that another program has made.
+        GONE: None of the rows is there, not even in a copy such as a compaction makes.
         UNKNOWN: Another program has replaced or rewritten data, and may have kept the rows.
     """
 
@@ -214,11 +214,18 @@ class TracesRows(Ability):
         """
 
     @required
-    def check_receipt(self, window_id: int, receipt: str) -> Presence:
+    def check_receipt(
+        self, window_id: int, receipt: str, others: Mapping[int, str] | None = None
+    ) -> Presence:
         """Tell whether the rows of a published window are still there. Changes nothing.
 
         The caller allows for the partitions that later windows of this ledger have replaced.
+        `others` has the receipts of windows that are known to have no copy of these rows.
         """
+
+    def has_published_earlier_rows(self) -> bool:
+        """Tell whether `committed` has made rows visible that another call had committed."""
+        return False
 
 
 class ReplacesWindows(Ability):
