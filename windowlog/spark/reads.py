@@ -1,6 +1,7 @@
 """Finds the folders and tables that a frame reads, without computing it.
 
-Nothing is found behind a checkpoint or `toPandas()`. Spark Connect shows only files.
+Nothing is found behind a checkpoint or `toPandas()`. Spark Connect shows only files. A folder that
+this process has filled can be traced further, to what its rows were read from.
 """
 
 from __future__ import annotations
@@ -18,6 +19,15 @@ from windowlog.spark.versions import is_classic
 
 # A formatted plan has such a line for each scan of files.
 _FIRST_PATH = re.compile(r"^Location: \w+ \[(.+?)(?:, \.\.\. \d+ entries)?\]$", re.MULTILINE)
+# And it has these lines for Spark's own write to a folder.
+_WRITTEN_PATH = re.compile(
+    r"^\(\d+\) Execute InsertIntoHadoopFsRelationCommand\b.*\n(?:.+\n)*?"
+    r"Arguments: (.+?), (?:false|true),",
+    re.MULTILINE,
+)
+_TABLE_SCAN = re.compile(r"^\(\d+\) (Scan JDBCRelation|BatchScan)", re.MULTILINE)
+# Spark's writes are looked for among so many of its newest queries. Each may take 40 ms to fetch.
+_QUERIES_SEARCHED = 50
 
 
 @dataclass
@@ -29,12 +39,29 @@ class Reads:
         tables: The full names of tables in Spark's catalogs.
         jdbc: The URL of each JDBC read, with its table or query.
         shows_all_files: No rows can have come from other files, as those of an RDD may.
+        has_checkpoint: Rows come from a checkpoint, which hides their source.
+        has_unknown_table: Rows come from a table that is in neither `tables` nor `jdbc`.
     """
 
     urls: list[str] = field(default_factory=list)
     tables: set[str] = field(default_factory=set)
     jdbc: list[tuple[str, str]] = field(default_factory=list, repr=False)
     shows_all_files: bool = False
+    has_checkpoint: bool = False
+    has_unknown_table: bool = False
+
+    def add(self, other: Reads) -> None:
+        """Add another frame's sources."""
+        self.urls = [*dict.fromkeys(self.urls + other.urls)]
+        self.tables |= other.tables
+        self.jdbc = [*dict.fromkeys(self.jdbc + other.jdbc)]
+        self.shows_all_files &= other.shows_all_files
+        self.has_checkpoint |= other.has_checkpoint
+        self.has_unknown_table |= other.has_unknown_table
+
+
+# What the rows of each folder that `once` has written in this process were read from.
+_filled_folders: dict[str, Reads] = {}
 
 
 def find_reads(frame: Any) -> Reads:
@@ -44,7 +71,9 @@ def find_reads(frame: Any) -> Reads:
         if is_connect(frame):
             reads.urls += map(unquote, frame.inputFiles())
             # Only the plan's text shows what a cached frame has read.
-            reads.urls += _FIRST_PATH.findall(frame._explain_string(mode="formatted"))
+            text = frame._explain_string(mode="formatted")
+            reads.urls += _FIRST_PATH.findall(text)
+            reads.has_checkpoint = "Scan ExistingRDD" in text
         elif is_classic(frame):
             # Unlike `inputFiles`, the plan also shows the folder of a cached frame.
             plan = frame._jdf.queryExecution().analyzed()
@@ -58,6 +87,46 @@ def find_reads(frame: Any) -> Reads:
     return reads
 
 
+def note_filled_folder(url: str, frame: Any, *, replaces: bool) -> None:
+    """Remember what the frame reads, whose rows were added to the folder or have replaced its."""
+    folder = _normalize_path(url)
+    reads = find_reads(frame)
+    if not replaces and folder in _filled_folders:
+        reads.add(_filled_folders[folder])
+    _filled_folders[folder] = reads
+
+
+def forget_filled_folders() -> None:
+    """Make this process look new."""
+    _filled_folders.clear()
+
+
+def trace_reads(frame: Any) -> Reads:
+    """Return what the frame reads, also through any folders that this process has filled."""
+    reads = find_reads(frame)
+    untraced = [*_filled_folders.items(), *_list_spark_writes(frame)] if reads.urls else []
+    while found := [write for write in untraced if _reads_path(reads, write[0])]:
+        for write in found:
+            reads.add(write[1])
+            untraced.remove(write)
+    return reads
+
+
+def _list_spark_writes(frame: Any) -> list[tuple[str, Reads]]:
+    """Return the folders that Spark's own writer has just filled, with their sources."""
+    writes = []
+    with suppress(Exception):  # Spark Connect and some platforms do not show past queries.
+        store = frame.sparkSession._jsparkSession.sharedState().statusStore()
+        first = max(0, store.executionsCount() - _QUERIES_SEARCHED)
+        for query in _iterate(store.executionsList(first, _QUERIES_SEARCHED)):
+            text = query.physicalPlanDescription() or ""
+            if written := _WRITTEN_PATH.search(text):
+                reads = Reads(_FIRST_PATH.findall(text))
+                reads.has_unknown_table = bool(_TABLE_SCAN.search(text))
+                writes.append((_normalize_path(written[1]), reads))
+    return writes
+
+
 def list_read_paths(frame: Any) -> list[str] | None:
     """Return the paths that a frame reads, without scheme and host, or None if it hides any."""
     reads = find_reads(frame)
@@ -67,15 +136,18 @@ def list_read_paths(frame: Any) -> list[str] | None:
 
 
 def reads_folder(frame: Any, url: str) -> bool:
-    """Tell whether the frame is known to read this folder, a part of it, or a folder above it."""
-    folder = _normalize_path(url)
-    paths = map(_normalize_path, find_reads(frame).urls)
+    """Tell whether rows are known to come from this folder, a part of it, or a folder above it."""
+    return _reads_path(trace_reads(frame), _normalize_path(url))
+
+
+def _reads_path(reads: Reads, folder: str) -> bool:
+    paths = map(_normalize_path, reads.urls)
     return any(path.startswith(folder) or folder.startswith(path) for path in paths)
 
 
 def reads_table(frame: Any, name: str) -> bool:
-    """Tell whether the frame is known to read this table of Spark's catalogs."""
-    reads = find_reads(frame)
+    """Tell whether rows are known to come from this table of Spark's catalogs."""
+    reads = trace_reads(frame)
     with suppress(Exception):  # The table may not exist yet.
         table = find_reads(frame.sparkSession.table(name))
         # Delta's tables have a folder, and Iceberg's have a full name.
@@ -101,6 +173,8 @@ def _note_leaf(reads: Reads, leaf: Any) -> bool:
         reads.jdbc.append((options.url(), options.tableOrQuery()))
     elif kind == "DataSourceV2Relation":
         reads.tables.add(leaf.name())
+    elif kind == "LogicalRDD":
+        reads.has_checkpoint |= leaf.rdd().checkpointData().isDefined()
     return kind in ("CTERelationRef", "HadoopFsRelation", "JDBCRelation", "OneRowRelation", "Range")
 
 
