@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING
 from windowed.accounts import given, known
 from windowed.engine.timing import Timing
 from windowed.jobs.batch import write_with_retries
+from windowed.jobs.fingerprints import Fingerprints, stage_with_fingerprints
 from windowed.jobs.words import RunWords
 from windowed.progress import WindowMetrics
 from windowed.spark.frames import cached, session_of
@@ -48,12 +49,14 @@ class Write:
     Attributes:
         history: What the ledger must have before the target is created or changed.
         completes: The run of which the target has all other rows.
+        needs_fingerprints: A retry will compare its rows with these.
     """
 
     rows: Frame
     schema: pyarrow.Schema
     history: History
     completes: WrittenRun | None = None
+    needs_fingerprints: bool = False
 
 
 class Rules(ABC):
@@ -68,7 +71,9 @@ class Rules(ABC):
         """Return what to write, or tell the user why the write is skipped. Changes nothing."""
 
     @abstractmethod
-    def record_write(self, ledger: TargetLedger, write: Write, window_id: int) -> History:
+    def record_write(
+        self, ledger: TargetLedger, write: Write, window_id: int, fingerprints: Fingerprints | None
+    ) -> History:
         """Return the history to commit with the staged rows."""
 
     @abstractmethod
@@ -174,8 +179,12 @@ class BatchCommit:
                 # The history must get the partitions of the very rows that were staged.
                 if is_second_attempt or (sink.mode_of_table(None).by and write.history.runs):
                     self._caches.enter_context(cached([write.rows]))
-                sink.stage(window, write.rows)
-                history = self._rules.record_write(ledger, write, window.id)
+                fingerprints = None
+                if write.needs_fingerprints:
+                    fingerprints = stage_with_fingerprints(sink, window, write.rows, self._caches)
+                else:
+                    sink.stage(window, write.rows)
+                history = self._rules.record_write(ledger, write, window.id, fingerprints)
             with self._timing.step("hold"):
                 ledger.commit(window, replace(history, turn=None))
         except Exception as error:

@@ -12,6 +12,7 @@ from windowed.writers.batch import OnceBatchWriter
 from windowed.writers.settings import OnceSettings
 from windowed.writers.stream import OnceStreamWriter
 from windowlog.arguments import check_choice, known_arguments
+from windowlog.declarations.writes import NotHonoured
 from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
@@ -42,6 +43,23 @@ class OnceWriter(OnceBatchWriter, OnceStreamWriter):
 
     writeStream = write  # noqa: N815 (the name is Spark's)
 
+    def writeTo(self, table: str) -> NoReturn:  # noqa: N802 (the name is Spark's)
+        """Raise NotHonoured, because `once` has only the methods of `frame.write`."""
+        raise NotHonoured(
+            setting="writeTo",
+            reason="it has the methods of frame.write, and not those of DataFrameWriterV2",
+            remedy=f'Use mode("append").saveAsTable({table!r}), or another mode.',
+        )
+
+    def mergeInto(self, table: str, condition: object) -> NoReturn:  # noqa: N802
+        """Raise NotHonoured, because no sink runs the clauses of a MERGE."""
+        raise NotHonoured(
+            setting="mergeInto",
+            reason="no sink runs the clauses of a MERGE",
+            remedy=f'To update rows by their key, use mode(upsert("id")).saveAsTable({table!r}),'
+            " with upsert from lake_sink.",
+        )
+
 
 @known_arguments
 def once(
@@ -50,6 +68,7 @@ def once(
     *,
     run: str | int | date | None = None,
     if_repeated: Literal["stop", "skip"] = "stop",
+    on_retry: Literal["stop", "skip", "write"] | None = None,
     adopt: str | int | None = None,
     listeners: Sequence[Listener] = (),
     retry: RetryPolicy | None = None,
@@ -65,7 +84,11 @@ def once(
         run: What a retry has in common with the first attempt, such as the day. A batch append
             needs it.
         if_repeated: What happens if this process has already appended the run to the target:
-            "stop" (the default), or "skip".
+            "stop" (the default) raises an error, and "skip" treats the call as a retry.
+        on_retry: What the retry of an append does if the target has the run. "stop" compares the
+            rows, and raises an error if the retry has others. "skip" compares nothing. "write"
+            always writes, for a job that first deletes or filters its own rows. Default: "stop",
+            but only a warning for a target that version 0.5.0 has written.
         adopt: The answer to a refusal, which gives the value. Default: none.
         listeners: They hear of commits, retries and failures. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
@@ -88,10 +111,13 @@ def once(
     if name is not None:
         validation.check_name(name)
     check_choice("if_repeated", if_repeated, ("stop", "skip"))
+    if on_retry is not None:
+        check_choice("on_retry", on_retry, ("stop", "skip", "write"))
     settings = OnceSettings(
         name=name,
         run=run,
         if_repeated=if_repeated,
+        on_retry=on_retry,
         adopt=adopt,
         listeners=listeners,
         retry=retry,

@@ -10,13 +10,21 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
-from windowed.jobs.packing import pack_rows, unpack_rows
+from windowed.jobs.fingerprints import (
+    FINGERPRINTS_KEPT,
+    Fingerprints,
+    decode_fingerprints,
+    encode_fingerprints,
+)
+from windowed.jobs.packing import pack_rows, unpack_pairs, unpack_rows
 from windowlog.errors import NewerFormat
 
 if TYPE_CHECKING:
     from windowlog.values import Json
 
-_FORMAT = 1
+_FORMAT = 2
+# The history keeps so many of the newest calls' ids, and so many receipts besides those of runs.
+_RECENT_WRITES_KEPT = 100
 
 
 class WrittenRun(NamedTuple):
@@ -47,6 +55,10 @@ class History:
     Attributes:
         ledger_id: A random value that tells this entry from that of any other target.
         runs: The appends, by their name and run.
+        fingerprints: The encoded fingerprints of the newest runs.
+        receipts: The receipts of recent windows that have overwritten or refilled partitions.
+        calls: The ids of the newest calls that have written with `on_retry="write"`.
+        only_warns: Version 0.5.0, which skipped every retry unchecked, has written the target.
         replaced: The last window that replaced each partition, noted only while there are runs.
         partition_columns: The names and kinds of the columns of those partitions.
         unknown_at: The last window that replaced rows which `replaced` does not describe.
@@ -61,6 +73,10 @@ class History:
 
     ledger_id: str = field(default_factory=lambda: uuid.uuid4().hex)
     runs: Mapping[str, WrittenRun] = field(default_factory=dict)
+    fingerprints: Mapping[str, str] = field(default_factory=dict)
+    receipts: Mapping[int, str] = field(default_factory=dict)
+    calls: tuple[str, ...] = ()
+    only_warns: bool = False
     replaced: Mapping[str, int] = field(default_factory=dict)
     partition_columns: Mapping[str, str] = field(default_factory=dict)
     unknown_at: int = 0
@@ -77,6 +93,8 @@ class History:
         return replace(
             self,
             runs={},
+            fingerprints={},
+            receipts={},
             replaced={},
             partition_columns={},
             unknown_at=0,
@@ -87,6 +105,31 @@ class History:
     def add_run(self, key: str, run: WrittenRun) -> History:
         """Return the history with this append."""
         return replace(self, runs={**self.runs, key: run})
+
+    def set_fingerprints(self, key: str, fingerprints: Fingerprints | None) -> History:
+        """Return the history with these fingerprints of a listed run, and without the oldest."""
+        texts = {other: text for other, text in self.fingerprints.items() if other != key}
+        if fingerprints is not None:
+            texts[key] = encode_fingerprints(fingerprints)
+        newest = sorted(texts, key=lambda key: self.runs[key].window_id)[-FINGERPRINTS_KEPT:]
+        return replace(self, fingerprints={key: texts[key] for key in newest})
+
+    def find_fingerprints(self, key: str) -> Fingerprints | None:
+        """Return those of a run, if they are kept."""
+        return decode_fingerprints(self.fingerprints[key]) if key in self.fingerprints else None
+
+    def add_receipt(self, window_id: int, receipt: str) -> History:
+        """Return the history with the receipt of a window that has no copy of earlier rows."""
+        receipts = sorted({**self.receipts, window_id: receipt}.items())
+        return replace(self, receipts=dict(receipts[-_RECENT_WRITES_KEPT:]))
+
+    def list_receipts(self) -> dict[int, str]:
+        """Return the receipt of each window that is known to have no copy of earlier rows."""
+        return {**self.receipts, **{run.window_id: run.receipt for run in self.runs.values()}}
+
+    def add_call(self, call_id: str) -> History:
+        """Return the history with this call's id."""
+        return replace(self, calls=(*self.calls, call_id)[-_RECENT_WRITES_KEPT:])
 
     def replace_partitions(
         self, window_id: int, columns: Mapping[str, str], partitions: Iterable[str]
@@ -110,6 +153,9 @@ class History:
             **vars(self),
             "format": _FORMAT,
             "runs": pack_rows((key, *run) for key, run in self.runs.items()),
+            "fingerprints": pack_rows(self.fingerprints.items()),
+            "receipts": pack_rows(self.receipts.items()),
+            "calls": list(self.calls),
             "replaced": pack_rows(self.replaced.items()),
             "overwrites": pack_rows(self.overwrites.items()),
             "turn": list(self.turn) if self.turn else None,
@@ -121,12 +167,20 @@ class History:
         if stored["format"] > _FORMAT:
             name = f"The ledger of {target}"
             raise NewerFormat(name=name, version=stored["format"], known=_FORMAT)
+        if stored["format"] == 1:
+            nothing = pack_rows([])
+            added = {"fingerprints": nothing, "receipts": nothing, "calls": [], "only_warns": True}
+            stored = {**stored, **added}
         return cls(
             ledger_id=stored["ledger_id"],
             runs={
                 key: WrittenRun(int(window_id), receipt, int(complete_at))
                 for key, window_id, receipt, complete_at in unpack_rows(stored["runs"])
             },
+            fingerprints=unpack_pairs(stored["fingerprints"]),
+            receipts={int(number): receipt for number, receipt in unpack_rows(stored["receipts"])},
+            calls=tuple(stored["calls"]),
+            only_warns=stored["only_warns"],
             replaced={key: int(last_id) for key, last_id in unpack_rows(stored["replaced"])},
             partition_columns=stored["partition_columns"],
             unknown_at=stored["unknown_at"],

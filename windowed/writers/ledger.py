@@ -63,6 +63,10 @@ class TargetLedger:
         if self.entry is not None:
             self.sink.committed(self.entry.window_id)
 
+    def has_published_earlier_rows(self) -> bool:
+        """Tell whether `publish` has made the rows of another call visible."""
+        return has_ability(self.sink, TracesRows) and self.sink.has_published_earlier_rows()
+
     def has_rows(self) -> bool | None:
         """Tell whether the target has anyone's rows, or return None if the sink cannot tell."""
         if not self.sink.target().may_have_rows:
@@ -80,8 +84,8 @@ class TargetLedger:
                     return writer, is_deleted or bool(writer.claim.replaces)
         return None
 
-    def has_former_run(self, writer: Writer, run: str, new_sink: Sink) -> bool:
-        """Tell whether that job has written the run. `new_sink` is opened under its name."""
+    def find_former_run(self, writer: Writer, run: str, new_sink: Sink) -> ListedRun | None:
+        """Return the run if that job has written it. `new_sink` is opened under its name."""
         context = replace(
             self._context,
             pipeline=writer.pipeline,
@@ -92,7 +96,8 @@ class TargetLedger:
         run_class = SeparateRun if new_sink.keeps_runs else ListedRun
         self.sink.idle()
         with closing(new_sink):
-            return run_class(new_sink, context, run).is_recorded_in(writer.held)
+            former_run = run_class(new_sink, context, run)
+            return former_run if former_run.is_recorded_in(writer.held) else None
 
     def make_receipt(self, run: str) -> str:
         """Return what the sink needs to look for the staged rows later."""
@@ -101,7 +106,7 @@ class TargetLedger:
     def find_rows(self, run: WrittenRun) -> Presence:
         """Ask the sink whether a run's rows are still there."""
         if has_ability(self.sink, TracesRows):
-            return self.sink.check_receipt(run.window_id, run.receipt)
+            return self.sink.check_receipt(run.window_id, run.receipt, self.history.list_receipts())
         return Presence.PRESENT
 
     def store_history(self, history: History) -> None:

@@ -50,11 +50,12 @@ def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarro
     history = ledger.history
     doubt = _UNKNOWN_OVERWRITE if history.unknown_at > run.complete_at else None
     ever_replaced = history.list_replaced_after(run.window_id)
+    presence = ledger.find_rows(run)
+    if presence is Presence.GONE and run.complete_at == run.window_id:
+        return Loss(is_total=True)
     if not ever_replaced:
-        presence = ledger.find_rows(run)
-        is_total = presence is Presence.GONE and run.complete_at == run.window_id and not doubt
         doubt = doubt or _FINDINGS.get(presence)
-        return Loss(is_total=is_total, doubt=doubt, is_unchecked=presence is Presence.UNCHECKED)
+        return Loss(doubt=doubt, is_unchecked=presence is Presence.UNCHECKED)
     partitions = Partitions.find(rows, schema, history.partition_columns)
     if partitions is None:
         return Loss(doubt=_UNKNOWN_OVERWRITE)
@@ -66,7 +67,6 @@ def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarro
     if partitions.columns != history.partition_columns or _have_similar_keys(keys - lost, replaced):
         doubt = _UNKNOWN_OVERWRITE
     # The receipt covers only the run's first window, whose rows our own overwrites have reduced.
-    presence = ledger.find_rows(run)
     is_explained = bool(keys & ever_replaced) and presence is Presence.PARTLY
     is_explained |= keys <= ever_replaced and presence is Presence.GONE
     if not is_explained:

@@ -5,6 +5,7 @@
     an append, or another mode with a run      writes the rows that the target lacks of that run
     errorifexists and ignore                   write a missing target, or finish their own attempt
 
+A run that the target still has is compared with its retry by windowed/jobs/comparing.py.
 committing.py carries the decision out, and asks again if another call commits first.
 """
 
@@ -13,6 +14,7 @@ from __future__ import annotations
 import hashlib
 import logging
 import re
+import secrets
 import threading
 from contextlib import ExitStack, suppress
 from dataclasses import replace
@@ -21,17 +23,22 @@ from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
 from windowed.jobs.batch import parse_run, refuse_micro_batch
+from windowed.jobs.comparing import ADD_FURTHER_ROWS, KEEP_FIRST_ROWS, NOT_COMPARED, Outcome, Retry
+from windowed.jobs.fingerprints import Fingerprints, compute_fingerprints, count_rows
 from windowed.jobs.job import Job
+from windowed.run_errors import RetryInDoubt
 from windowed.spark.frames import arrow_schema, cached
 from windowed.writers.committing import BatchCommit, Rules, Write
 from windowed.writers.history import History, WrittenRun
 from windowed.writers.job import OnceJob
 from windowed.writers.ledger import TargetLedger
-from windowed.writers.losses import Partitions, find_loss
+from windowed.writers.losses import Loss, Partitions, find_loss
 from windowed.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, build_target_exists
 from windowlog.contracts import Presence
-from windowlog.errors import BadArgument, KitError, tell
+from windowlog.contracts.asking import written_folders
+from windowlog.errors import BadArgument, KitError, tell, warn
 from windowlog.rows.modes import WriteMode
+from windowlog.spark.reads import forget_filled_folders, note_filled_folder, trace_reads
 
 if TYPE_CHECKING:
     from windowed.writers.settings import OnceSettings
@@ -48,11 +55,29 @@ _REPEATED_CHOICES = (
     ('If these are the same rows, as when a cell runs again, pass if_repeated="skip" to once', ""),
     ("If they are further rows, give this call a new name. That adds all of its rows", ""),
 )
+_OTHER_ROWS_CHOICES = (
+    ADD_FURTHER_ROWS,
+    (
+        "If the job first deletes or filters out the rows of its earlier attempts, pass"
+        ' on_retry="write" to once'
+    ),
+    (
+        "If each attempt has the whole day and should replace it, use"
+        ' mode(overwrite(by=["day"])), with overwrite from jdbc_sink, file_sink or lake_sink'
+    ),
+    KEEP_FIRST_ROWS.format(function="once"),
+)
+_RUN_AGAIN = (
+    "The rows of an interrupted attempt have only now become visible, so the job could not delete"
+    " or filter them. Run the job again"
+)
 
 # The ledger's id and the run's key, for each call with a run that has returned in this process.
 _finished_runs: set[tuple[str, str]] = set()
 # The same for the overwrites that were given a name and a run.
 _finished_overwrites: set[tuple[str, str]] = set()
+# The ledger's id and the window, for each interrupted write that this process has published.
+_published_late: set[tuple[str, int]] = set()
 # The targets for which this process has said that a retry would repeat an overwrite.
 _warned_targets: set[str] = set()
 # Threads take turns at a target, so that each one sees what the others have finished.
@@ -64,7 +89,9 @@ def forget_appends() -> None:
     """Make this process look new, so that a test's repeated append counts as a retry."""
     _finished_runs.clear()
     _finished_overwrites.clear()
+    _published_late.clear()
     _warned_targets.clear()
+    forget_filled_folders()
 
 
 def write_batch(
@@ -86,6 +113,8 @@ def write_batch(
         rules = _Rules(job, frame, target, settings, mode=mode, run=run, caches=caches)
         BatchCommit(job, rules, frame, label=target.label, run=run).complete()
         rules.remember_run()
+    for folder in (target.label, *written_folders(*sinks.values())[:1]):
+        note_filled_folder(folder, frame, replaces=rules.replaces_all)
 
 
 def _choose_run(mode: str, settings: OnceSettings, label: str) -> str | None:
@@ -129,7 +158,11 @@ class _Rules(Rules):
         self._target_exists = partial(target.exists, frame)
         self._reads_target = cache(partial(target.is_read_by, frame))
         self._build_sink = target.build_sink
+        self._frame = frame
+        self._call_id = secrets.token_hex(6)
+        self._outcomes: dict[int, Outcome] = {}
         self._is_rewrite = False
+        self._may_be_rewrite = False
         self._rows = target.adapt_frame(frame)
         self._schema = arrow_schema(self._rows, job.name)
         # Neither a name nor a run can contain a tab.
@@ -158,6 +191,10 @@ class _Rules(Rules):
     def plan_write(self, ledger: TargetLedger) -> Write | None:
         """Implement `Rules.plan_write`."""
         history = ledger.history
+        if self._call_id in history.calls:
+            return None  # The answer to our commit was lost, and other commits have followed.
+        if ledger.entry is not None and ledger.has_published_earlier_rows():
+            _published_late.add((self._ledger_id, ledger.entry.window_id))
         former_job = ledger.find_former_job() if self._key else None
         # Every write asks, because its own rows would hide the loss from the next one.
         needs_answer = bool(history.runs or history.overwrites or self._overwrite_key or former_job)
@@ -167,34 +204,45 @@ class _Rules(Rules):
             if self._key in history.runs and self._mode not in _CREATING_MODES:
                 self._tell_of_lost_rows()
             history = replace(history.forget_runs(), reset_at=max(history.reset_at, 1))
-        if self._mode in _CREATING_MODES:
-            write = self._plan_creation(ledger, history)
-        elif self._mode == "overwrite":
-            write = self._plan_overwrite(ledger, history)
-        elif self._key is not None and self._key in history.runs:
-            write = self._plan_repeated_append(ledger, history, history.runs[self._key])
-        elif self._repeats_first_overwrite(history):
-            tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
-            write = None
-        elif former_job and not is_empty:
-            write = self._plan_after_write_once(ledger, history, *former_job)
-        else:
-            write = Write(self._rows, self._schema, history)
-        if write is not None:
-            _finished_runs.discard((self._ledger_id, self._key))
-        return write
+        write = self._plan_in_mode(ledger, history, None if is_empty else former_job)
+        if write is None:
+            return None
+        _finished_runs.discard((self._ledger_id, self._key))
+        is_whole_run = self._key is not None and write.completes is None
+        return replace(write, needs_fingerprints=is_whole_run and self._settings.on_retry != "skip")
 
-    def record_write(self, ledger: TargetLedger, write: Write, window_id: int) -> History:
+    def _plan_in_mode(
+        self, ledger: TargetLedger, history: History, former_job: tuple[Writer, bool] | None
+    ) -> Write | None:
+        if self._mode in _CREATING_MODES:
+            return self._plan_creation(ledger, history)
+        if self._mode == "overwrite":
+            return self._plan_overwrite(ledger, history)
+        if self._writes_in_any_case(history):
+            return Write(self._rows, self._schema, history)
+        if self._key is not None and self._key in history.runs:
+            return self._plan_repeated_append(ledger, history, self._key)
+        if self._repeats_first_overwrite(history):
+            tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
+            return None
+        if former_job:
+            return self._plan_after_write_once(ledger, history, *former_job)
+        return Write(self._rows, self._schema, history)
+
+    def record_write(
+        self, ledger: TargetLedger, write: Write, window_id: int, fingerprints: Fingerprints | None
+    ) -> History:
         """Implement `Rules.record_write`."""
         history = replace(write.history, creation=None)
         mode = ledger.sink.mode_of_table(None)
-        if self._is_rewrite:
+        if self._is_rewrite or self._may_be_rewrite:
             # A compaction keeps the rows of earlier appends, and a filter may remove them.
             history = replace(history, unknown_at=window_id)
         elif mode.replaces_all:
             history = history.forget_runs()
         elif mode.by and history.runs:
             history = self._record_partitions(history, mode, window_id)
+            history = history.add_receipt(window_id, ledger.make_receipt(""))
         if self._mode == "overwrite":
             history = self._record_overwrite(ledger, history, window_id)
         if self._mode in _CREATING_MODES:
@@ -202,8 +250,14 @@ class _Rules(Rules):
         if self._key is None:
             is_unfinished = self._mode == "errorifexists"
             return replace(history, creation="committed") if is_unfinished else history
-        run = write.completes or WrittenRun(window_id, ledger.make_receipt(self._run), window_id)
-        return history.add_run(self._key, run._replace(complete_at=window_id))
+        receipt = ledger.make_receipt(self._run)
+        if write.completes is not None:
+            history = history.add_receipt(window_id, receipt)
+            return history.add_run(self._key, write.completes._replace(complete_at=window_id))
+        if self._settings.on_retry == "write":
+            history = history.add_call(self._call_id)
+        history = history.add_run(self._key, WrittenRun(window_id, receipt, window_id))
+        return history.set_fingerprints(self._key, fingerprints)
 
     def finish_write(self, ledger: TargetLedger) -> None:
         """Note that the target is complete, so that the next `errorifexists` is refused."""
@@ -223,6 +277,12 @@ class _Rules(Rules):
         if self._overwrite_key is not None:
             _finished_overwrites.add((self._ledger_id, self._overwrite_key))
 
+    @property
+    def replaces_all(self) -> bool:
+        """Whether the call is an overwrite of the whole target."""
+        [sink] = self._job.sinks.values()
+        return sink.mode_of_table(None).replaces_all
+
     def _may_skip(self) -> bool:
         is_repeated = (self._ledger_id, self._key) in _finished_runs
         is_repeated |= (self._ledger_id, self._overwrite_key) in _finished_overwrites
@@ -233,8 +293,13 @@ class _Rules(Rules):
 
     def _plan_overwrite(self, ledger: TargetLedger, history: History) -> Write | None:
         """A frame that reads the target already has the effect of an earlier attempt."""
-        self._is_rewrite = ledger.sink.target().may_have_rows and self._reads_target()
         key = self._overwrite_key
+        may_have_rows = ledger.sink.target().may_have_rows
+        self._is_rewrite = may_have_rows and self._reads_target()
+        is_known = bool(history.runs) or key in history.overwrites
+        self._may_be_rewrite = may_have_rows and is_known and self._hides_source(ledger)
+        if self._may_be_rewrite and not self._is_rewrite and key in history.overwrites:
+            self._warn_of_hidden_source()
         if self._is_rewrite and key is None:
             self._warn_of_rewrite()
         if not self._is_rewrite or key is None or key not in history.overwrites:
@@ -245,7 +310,25 @@ class _Rules(Rules):
         presence = ledger.find_rows(WrittenRun(last_id, history.overwrite_receipt, last_id))
         is_intact = presence in (Presence.PRESENT, Presence.UNCHECKED)
         is_in_doubt = history.reset_at > window_id or not is_intact
-        return self._skip_unless_answered(history, window_id, is_in_doubt=is_in_doubt)
+        write = self._write_if_answered(history, window_id, is_in_doubt=is_in_doubt)
+        if write is None:
+            self._tell_of_skip(Outcome.SKIP_UNCHECKED, self._offer_to_write(window_id))
+        return write
+
+    def _hides_source(self, ledger: TargetLedger) -> bool:
+        reads = trace_reads(self._frame)
+        return reads.has_checkpoint or (
+            reads.has_unknown_table and not written_folders(ledger.sink)
+        )
+
+    def _warn_of_hidden_source(self) -> None:
+        text = (
+            f"The retry of {self._run_text} overwrites {self._label} again, because once cannot see"
+            " where the frame's rows come from. If they come from that target, as in a union, its"
+            " change is applied twice. once cannot see behind checkpoint(), or behind a folder"
+            " that Spark's own writer has filled from a table."
+        )
+        warn(RetryInDoubt(text))
 
     def _warn_of_rewrite(self) -> None:
         if self._label not in _warned_targets:
@@ -284,11 +367,22 @@ class _Rules(Rules):
         # If this call has begun to create the target, the unfinished commit is that of a rival.
         is_interrupted = history.creation == "committed" and not self._has_begun_creation
         if is_creator:
-            tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
-        elif is_interrupted and self._key is None and self._mode == "errorifexists":
+            return self._plan_repeated_creation(history)
+        if is_interrupted and self._key is None and self._mode == "errorifexists":
             tell(f"Skipped {self._label}: an interrupted call had committed its rows.", logger)
         else:
             self._leave_existing_target()
+        return None
+
+    def _plan_repeated_creation(self, history: History) -> Write | None:
+        """The mode `ignore` skips whatever the frame has, as it does in Spark."""
+        outcome = Outcome.SKIP
+        if self._mode == "errorifexists" and self._key is not None and self._key in history.runs:
+            outcome = self._compare_run(history, self._key)
+        if outcome is Outcome.WRITE:
+            return Write(self._rows, self._schema, history)
+        text = f"Skipped {self._label}: {self._run_text} has created it before."
+        tell(f"{text} {NOT_COMPARED}" if outcome is Outcome.SKIP_UNCHECKED else text, logger)
         return None
 
     def _leave_existing_target(self) -> None:
@@ -299,67 +393,105 @@ class _Rules(Rules):
     # ------------------------------------------------------------------------
     # A repeated append
 
+    def _writes_in_any_case(self, history: History) -> bool:
+        """The job cannot have deleted rows that were not visible until this process began."""
+        run = history.runs.get(self._key or "")
+        was_hidden = run is not None and (self._ledger_id, run.complete_at) in _published_late
+        return self._settings.on_retry == "write" and not was_hidden
+
     def _plan_repeated_append(
-        self, ledger: TargetLedger, history: History, run: WrittenRun
+        self, ledger: TargetLedger, history: History, key: str
     ) -> Write | None:
+        run = history.runs[key]
         if history.list_replaced_after(run.window_id):
             self._caches.enter_context(cached([self._rows]))
-        loss = find_loss(ledger, run, self._rows, self._schema)
+        first = history.find_fingerprints(key)
+        was_empty = first is not None and not count_rows(first)  # Then it has nothing to lose.
+        loss = Loss() if was_empty else find_loss(ledger, run, self._rows, self._schema)
         answer = f"write-{self._make_token(run.window_id)}"
-        is_gone = loss.is_total or self._settings.adopt == answer
-        if loss.doubt and not is_gone:
-            self._require_skip_answer(run.window_id, loss.doubt)
-        if is_gone:
+        if loss.is_total or self._settings.adopt == answer:
             self._tell_of_lost_rows()
             return Write(self._rows, self._schema, history)
+        if loss.doubt:
+            self._require_skip_answer(run.window_id, loss.doubt)
         if not self._may_skip():
             raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
+        ledger.sink.idle()  # The frame may read the target's database file.
+        outcome = self._compare_run(history, key)
+        if outcome is Outcome.WRITE:
+            return Write(self._rows, self._schema, history)
         if loss.replaced_rows is None:
-            text = f"Skipped {self._label}: {self._run_text} was written before."
-            if loss.is_unchecked:
-                text += (
-                    " Rows that were deleted since do not come back."
-                    f' To write all of its rows again, pass adopt="{answer}" to once.'
-                )
-            tell(text, logger)
+            remark = (
+                " Rows that were deleted since do not come back."
+                f' To write all of its rows again, pass adopt="{answer}" to once.'
+            )
+            self._tell_of_skip(outcome, remark if loss.is_unchecked else "")
             return None
         text = (
             f"Skipped a part of {self._run_text}, which was written to {self._label} before."
             " Only its rows in the partitions that were overwritten since are written again."
         )
-        tell(text, logger)
+        tell(f"{text} {NOT_COMPARED}" if outcome is Outcome.SKIP_UNCHECKED else text, logger)
         return Write(loss.replaced_rows, self._schema, history, completes=run)
+
+    def _compare_run(self, history: History, key: str) -> Outcome:
+        window_id = history.runs[key].window_id
+        return self._compare(history.find_fingerprints(key), window_id, history.only_warns)
+
+    def _compare(self, first: Fingerprints | None, window_id: int, only_warns: bool) -> Outcome:
+        """Compare the frame with the run in this window. Further attempts reuse the outcome."""
+        if window_id not in self._outcomes:
+            retry = Retry(
+                run=self._run_text,
+                target=self._label,
+                on_retry=self._settings.on_retry,
+                only_warns=only_warns,
+                choices=[_RUN_AGAIN] if self._settings.on_retry == "write" else _OTHER_ROWS_CHOICES,
+            )
+            compute = partial(compute_fingerprints, self._rows)
+            self._outcomes[window_id] = retry.compare(first, compute)
+        return self._outcomes[window_id]
 
     def _plan_after_write_once(
         self, ledger: TargetLedger, history: History, writer: Writer, has_lost_rows: bool
     ) -> Write | None:
-        if not ledger.has_former_run(writer, self._run, self._build_sink()):
+        former_run = ledger.find_former_run(writer, self._run, self._build_sink())
+        if former_run is None:
             return Write(self._rows, self._schema, history)
         if ledger.entry is None:
             # An answer names the ledger, so its id must be the same in the next call.
             self._ledger_id = writer.held.digest
             history = replace(history, ledger_id=self._ledger_id)
-        return self._skip_unless_answered(
-            history, 0, is_in_doubt=has_lost_rows or history.reset_at > 0
-        )
+        is_in_doubt = has_lost_rows or history.reset_at > 0
+        if write := self._write_if_answered(history, 0, is_in_doubt=is_in_doubt):
+            return write
+        outcome = self._compare(former_run.find_fingerprints(), 0, former_run.only_warns)
+        if outcome is Outcome.WRITE:
+            return Write(self._rows, self._schema, history)
+        self._tell_of_skip(outcome, self._offer_to_write(0))
+        return None
 
-    def _skip_unless_answered(
+    def _write_if_answered(
         self, history: History, window_id: int, *, is_in_doubt: bool
     ) -> Write | None:
-        """Decide on a recorded run whose own rows cannot be looked for."""
-        answer = f"write-{self._make_token(window_id)}"
-        if self._settings.adopt == answer:
+        """Decide on a recorded run whose own rows cannot be looked for. None allows a skip."""
+        if self._settings.adopt == f"write-{self._make_token(window_id)}":
             return Write(self._rows, self._schema, history)
         if is_in_doubt:
             self._require_skip_answer(window_id, "rows have been replaced or deleted since")
         if not self._may_skip():
             raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
-        text = (
-            f"Skipped {self._label}: {self._run_text} was written before."
-            f' If that was undone since, pass adopt="{answer}" to once.'
-        )
-        tell(text, logger)
         return None
+
+    def _offer_to_write(self, window_id: int) -> str:
+        answer = f"write-{self._make_token(window_id)}"
+        return f' If that was undone since, pass adopt="{answer}" to once.'
+
+    def _tell_of_skip(self, outcome: Outcome, remark: str) -> None:
+        text = f"Skipped {self._label}: {self._run_text} was written before."
+        if outcome is Outcome.SKIP_UNCHECKED:
+            text += f" {NOT_COMPARED}"
+        tell(text + remark, logger)
 
     def _repeats_first_overwrite(self, history: History) -> bool:
         """Many jobs overwrite a missing target and append to an existing one, also in a retry."""

@@ -19,6 +19,7 @@ from windowlog.rows.modes import WriteMode, column_names
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
+    from windowed.jobs.comparing import OnRetry
     from windowed.progress import Listener
     from windowlog.retry import RetryPolicy
 
@@ -43,6 +44,7 @@ class OnceSettings:
     name: str | None = None
     run: str | int | date | None = None
     if_repeated: Literal["stop", "skip"] = "stop"
+    on_retry: OnRetry | None = None
     adopt: str | int | None = None
     listeners: Sequence[Listener] = ()
     retry: RetryPolicy | None = None

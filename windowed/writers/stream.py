@@ -141,6 +141,9 @@ class OnceStreamWriter(WriterBase):
         if self._settings.run is not None:
             allowed = "Remove it. A stream's checkpoint tells a retry from new rows"
             raise BadArgument(argument="run", value=self._settings.run, allowed=allowed)
+        if self._settings.on_retry is not None:
+            allowed = "Remove it. A stream's retry always has the rows of its first attempt"
+            raise BadArgument(argument="on_retry", value=self._settings.on_retry, allowed=allowed)
         if request.get_flag(_ASYNC_PROGRESS):
             raise NotHonoured(
                 setting=f"the option {_ASYNC_PROGRESS}",

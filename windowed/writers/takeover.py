@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from windowed.jobs.checkpoint import NEW_QUERY
 from windowed.jobs.refusals import Standing, TakeoverInDoubt, confirmation_code, refusal_error
+from windowlog.contracts import TracesRows, has_ability
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
@@ -42,15 +43,21 @@ class Takeover:
         held = standing.held
         if held is None or held.log_id == NEW_QUERY:
             return self._choose_without_entry(frame)
-        # If both the checkpoint and the target were deleted, no row can be repeated.
-        starts_over = standing.batch.id == 0 and not standing.target_exists
-        if held.log_id != standing.batch.query_id and (standing.is_unused or starts_over):
+        if held.log_id != standing.batch.query_id and (standing.is_unused or self._starts_over()):
             return self._choose_without_entry(frame)
         if standing.refusal() is None:
             return None
         if self.adopt != confirmation_code([standing]):
             raise refusal_error(self.name, [standing])
         return standing.batch.id
+
+    def _starts_over(self) -> bool:
+        """If both the checkpoint and the target's rows were deleted, no row can be repeated."""
+        if self.standing.batch.id > 0:
+            return False
+        if not self.standing.target_exists:
+            return True
+        return has_ability(self.sink, TracesRows) and self.sink.has_rows() is False
 
     def _choose_without_entry(self, frame: DataFrame) -> int:
         batch = self.standing.batch

@@ -81,8 +81,8 @@ class Folder(Place):
 
 
 class Delta(Place):
-    def build_sink(self, mode):
-        return DeltaSink(self.path, mode=mode)
+    def build_sink(self, mode, **options):
+        return DeltaSink(self.path, mode=mode, **options)
 
     def read_table(self):
         import deltalake
@@ -99,8 +99,8 @@ class Iceberg(Place):
         self._catalog = load_catalog("default", **self._settings)
         self._catalog.create_namespace_if_not_exists("shop")
 
-    def build_sink(self, mode):
-        return IcebergSink(self._catalog, table=self.name, mode=mode)
+    def build_sink(self, mode, **options):
+        return IcebergSink(self._catalog, table=self.name, mode=mode, **options)
 
     def read_table(self):
         return self._catalog.load_table(self.name).scan().to_arrow()
@@ -113,8 +113,8 @@ class Iceberg(Place):
 
 
 class Table(Place):
-    def build_sink(self, mode):
-        return TableSink(self.home, table=self.name, mode=mode)
+    def build_sink(self, mode, **options):
+        return TableSink(self.home, table=self.name, mode=mode, **options)
 
     def read(self):
         return sorted(n for (n,) in query(self.home, f"SELECT n FROM {self.name}"))

@@ -2,9 +2,8 @@
 
 import random
 import re
-import shutil
 import uuid
-from datetime import UTC, date, datetime
+from datetime import UTC, date, datetime, timedelta
 
 import pyarrow
 import pytest
@@ -12,7 +11,8 @@ import sqlalchemy
 
 from jdbc_sink.once.sink import OnceSink
 from tests.windowed.jobs.targets import query
-from tests.windowed.writers.places import Delta, Folder, Iceberg, make_place
+from tests.windowed.writers import worlds
+from tests.windowed.writers.places import make_place
 from windowed.errors import AppendInDoubt
 from windowed.writers.rules import forget_appends
 
@@ -38,23 +38,15 @@ def make_rows(day, numbers):
 
 
 def append(place, day, rows, **settings):
+    """The rows get new tags and times in each attempt, so they are not compared."""
     forget_appends()
+    settings["on_retry"] = "skip"
     rows = make_rows(day, rows) if isinstance(rows, list) else rows
     place.append(rows, run=f"2026-12-0{day}", **settings)
 
 
 def delete_day(place, day):
-    condition = f"day = '2026-12-0{day}'"
-    if isinstance(place, Folder):
-        shutil.rmtree(place.path / f"day=2026-12-0{day}")
-    elif isinstance(place, Delta):
-        import deltalake
-
-        deltalake.DeltaTable(place.path).delete(condition)
-    elif isinstance(place, Iceberg):
-        place._catalog.load_table(place.name).delete(condition)
-    else:
-        query(place.home, f"DELETE FROM t WHERE {condition}")
+    worlds.delete_day(place, f"2026-12-0{day}")
 
 
 def find_answer(text):
@@ -73,12 +65,8 @@ def test_each_day_is_there_once_after_any_retries(place, kind, seed):
         if day in loaded:
             delete_day(place, day)
         loaded[day] = choose.choices(range(3), k=choose.randint(1, 4))
-        try:
+        for _ in range(2):
             append(place, day, loaded[day])
-        except AppendInDoubt as doubt:
-            assert kind in ("delta", "iceberg")
-            append(place, day, loaded[day], adopt=find_answer(doubt))
-        append(place, day, loaded[day])
         assert place.read() == sorted(n for numbers in loaded.values() for n in numbers)
 
 
@@ -130,6 +118,61 @@ def test_a_run_with_a_late_row_is_in_doubt(place):
     delete_day(place, 2)
     with pytest.raises(AppendInDoubt):
         append(place, 2, rows)
+
+
+@pytest.mark.parametrize("zone", [UTC, None], ids=["instant", "local"])
+@pytest.mark.parametrize("kind", DATABASES)
+def test_a_timestamp_names_the_day_and_another_days_equal_row_is_no_sign(place, zone):
+    def make_day(day):
+        midnight = datetime(2026, 12, day, tzinfo=zone)
+        times = [midnight, midnight + timedelta(hours=23, minutes=59, seconds=59)]
+        return pyarrow.table({"seen": times, "n": [1, 2]})
+
+    for day in (1, 2, 3, 2):
+        append(place, day, make_day(day))
+    query(place.home, "DELETE FROM t WHERE seen >= '2026-12-02' AND seen < '2026-12-03'")
+    for _ in range(2):
+        append(place, 2, make_day(2))
+    assert place.read() == [1, 1, 1, 2, 2, 2]
+    query(place.home, "DELETE FROM t WHERE seen >= '2026-12-03' AND n = 1")
+    with pytest.raises(AppendInDoubt):
+        append(place, 3, make_day(3))
+
+
+@pytest.mark.parametrize("load", ["driver", "executors"])
+@pytest.mark.parametrize("kind", SERVERS[:1])
+def test_the_day_of_a_timestamp_is_that_of_the_session(place, spark, load, request):
+    def make_day(day):
+        times = f"timestamp'2026-12-0{day} 00:00:00' + make_dt_interval(0, int(id * 23))"
+        return spark.range(2, numPartitions=1).selectExpr("id AS n", f"{times} AS seen")
+
+    request.addfinalizer(lambda: spark.conf.set("spark.sql.session.timeZone", "UTC"))
+    spark.conf.set("spark.sql.session.timeZone", "Asia/Tokyo")
+    place.build_sink = lambda mode: OnceSink(place.home, table="t", load=load)
+    for day in (1, 2):
+        append(place, day, make_day(day))
+    query(place.home, "DELETE FROM t WHERE seen >= '2026-12-02 00:00+09'")
+    for day in (1, 2):
+        append(place, day, make_day(day))
+    assert place.read() == [0, 0, 1, 1]
+
+
+@pytest.mark.parametrize("kind", LAKES)
+def test_a_lake_table_that_may_have_a_copy_or_a_rest_of_the_run_is_in_doubt(place):
+    import deltalake
+
+    append(place, 1, [1])
+    append(place, 2, [2])
+    delete_day(place, 1)
+    with pytest.raises(AppendInDoubt):
+        append(place, 2, [2])
+    copy = make_rows(3, [1])
+    if hasattr(place, "_catalog"):
+        place._catalog.load_table(place.name).append(copy)
+    else:
+        deltalake.write_deltalake(place.path, copy, mode="append")
+    with pytest.raises(AppendInDoubt):
+        append(place, 1, [1])
 
 
 @pytest.mark.parametrize("kind", SERVERS)

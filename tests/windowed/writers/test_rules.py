@@ -1,12 +1,14 @@
 """The rules of runs, overwrites and retries of `once`, on real sinks."""
 
 import itertools
+import os
 import pickle
 import random
 import re
 import shutil
+import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from datetime import UTC, datetime, timedelta
 from threading import Barrier
 
@@ -17,6 +19,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from file_sink import FileSink
+from file_sink.errors import FolderTaken
 from tests.windowed.jobs.targets import before_first, query
 from tests.windowed.writers.places import DAYS, WHOLE, make_place
 from windowed import write_once
@@ -212,7 +215,7 @@ def test_a_second_append_in_one_process_stops_also_in_a_retry(place, capsys):
         place.append([10])
         with pytest.raises(AppendRepeated, match=r'(?s)if_repeated="skip".*new name'):
             place.append([11])
-    place.append([11], if_repeated="skip")
+    place.append([10], if_repeated="skip")
     place.append([12], "us")
     assert place.read() == [10, 12]
     assert capsys.readouterr().err.count("Skipped t: run mon of eu was written before.") == 2
@@ -255,8 +258,8 @@ def find_answer(place, rows, verb):
 
 def overwrite_by_hand(place):
     place.drop()
-    (place.path / "day=3").mkdir(parents=True)
-    pyarrow.parquet.write_table(pyarrow.table({"n": [30]}), place.path / "day=3/part-00000.parquet")
+    (place.path / "day=1").mkdir(parents=True)
+    pyarrow.parquet.write_table(pyarrow.table({"n": [30]}), place.path / "day=1/part-00000.parquet")
 
 
 @on_table
@@ -296,6 +299,49 @@ def test_a_run_is_written_again_only_if_all_of_its_files_are_gone(place):
     assert place.read() == [10, 20, 30]
 
 
+@pytest.mark.parametrize(
+    ("partition", "age_s", "is_written"),
+    [("day=1", 60, True), ("day=2", -60, True), ("day=1", -60, False), ("day=01", -60, False)],
+)
+def test_only_a_newer_file_in_its_partition_may_have_a_copy_of_a_run(
+    place, partition, age_s, is_written
+):
+    place.append([10])
+    shutil.rmtree(place.path / "day=1")
+    # The name is that of a file which `once` has written to another folder, in the same window.
+    file = place.path / partition / "part-00000001-00000-000.r0000000g.parquet"
+    file.parent.mkdir()
+    pyarrow.parquet.write_table(pyarrow.table({"n": [11]}), file)
+    os.utime(file, (time.time() - age_s,) * 2)
+    forget_appends()
+    with nullcontext() if is_written else pytest.raises(AppendInDoubt):
+        place.append([10])
+    assert place.read() == ([10, 11] if is_written else [11])
+
+
+def test_the_later_files_of_once_have_no_copy_of_a_run(place):
+    place.append([10, 20])
+    place.write(DAYS, [30])
+    place.append([11], "us")
+    for file in place.path.rglob("part-00000001-*"):
+        file.unlink()
+    place.append([10, 20])
+    assert place.read() == [10, 11, 20, 30]
+
+
+@pytest.mark.parametrize("is_hidden", [True, False])
+def test_a_new_staging_folder_is_hidden_and_any_sink_finds_either_kind(place, is_hidden):
+    place.append([10])
+    assert sorted(path.name for path in place.home.iterdir()) == [".t.staging", "t"]
+    if not is_hidden:
+        (place.home / ".t.staging").rename(place.home / "t.staging")
+    place.append([10], if_repeated="skip")
+    sinks = {"out": FileSink(place.path, layout="files", partition_by=["day"])}
+    with pytest.raises(FolderTaken, match=r"windowed\.once"):
+        write_once(pyarrow.table({"day": [2], "n": [20]}), "other", run=1, sinks=sinks)
+    assert (len(list(place.home.iterdir())), place.read()) == (2, [10])
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS[1:])
 def test_an_append_is_not_skipped_after_an_overwrite_by_write_once(place):
@@ -325,7 +371,7 @@ def test_partitions_that_may_be_the_same_leave_an_append_in_doubt(place):
 
 def test_an_append_goes_on_in_a_folder_without_its_ledger(place, capsys):
     place.append([10])
-    shutil.rmtree(f"{place.path}.staging")
+    shutil.rmtree(place.path.with_name(".t.staging"))
     place.append([11], run="tue")
     assert place.read() == [10, 11]
     assert "that its ledger lacks" in capsys.readouterr().err

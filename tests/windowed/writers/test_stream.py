@@ -9,6 +9,7 @@ import pytest
 from pyspark.sql.streaming import DataStreamWriter
 
 from jdbc_sink import append, overwrite, upsert
+from tests.windowed.jobs import targets
 from tests.windowed.jobs.queries import SparkQuery, offered
 from windowed import once
 from windowed.errors import OtherQuery, TakeoverInDoubt
@@ -104,6 +105,18 @@ def test_a_folder_exists_at_once_and_can_be_deleted_with_its_checkpoint(query):
     shutil.rmtree(query.folder / "out")
     run(query, to_folder(query), 2)
     assert in_folder(query) == [1, 2]
+
+
+@pytest.mark.slow
+def test_a_new_checkpoint_starts_over_only_in_an_emptied_table(query):
+    run(query, to_table(query), 1, 2)
+    shutil.rmtree(query.checkpoint)
+    targets.query(f"sqlite:///{query.database}", "DELETE FROM out WHERE n = 1")
+    with pytest.raises(OtherQuery):
+        run(query, to_table(query))
+    targets.query(f"sqlite:///{query.database}", "DELETE FROM out")
+    run(query, to_table(query), 3)
+    assert query.stored() == [1, 2, 3]
 
 
 @pytest.mark.slow

@@ -1,0 +1,269 @@
+"""A retry of `once` or `write_once` is compared with its first attempt by the same table."""
+
+import re
+import warnings
+from collections import Counter
+
+import pyarrow
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from jdbc_sink import JdbcSink, append, overwrite
+from tests.windowed.jobs import targets
+from tests.windowed.writers.places import DAYS, make_place
+from windowed import write_once
+from windowed.errors import RetryDiffers, RetryInDoubt
+from windowed.jobs import runs
+from windowed.testing import ListSink
+from windowed.writers import history
+from windowed.writers.rules import forget_appends
+from windowlog.errors import BadArgument, CommitUnknown
+from windowlog.retry import RetryPolicy
+
+SCHEMA = pyarrow.schema({"n": "int64", "note": "string", "day": "int64"})
+rows_of_a_day = st.lists(
+    st.tuples(st.integers(0, 2), st.sampled_from([None, "", "a"]), st.just(1)), max_size=3
+)
+
+
+def make_table(rows):
+    return pyarrow.Table.from_pylist(
+        [dict(zip(SCHEMA.names, row, strict=True)) for row in rows], SCHEMA
+    )
+
+
+def predict(first, retry):
+    """Return the outcome, and the columns that a message must name."""
+    if not retry or Counter(first) == Counter(retry):
+        return "skips", None
+    if not first:
+        return "writes", None
+    if len(first) != len(retry):
+        return "stops", None
+    pairs = zip(SCHEMA.names, zip(*first, strict=True), zip(*retry, strict=True), strict=True)
+    equal = {name: new for name, old, new in pairs if Counter(old) == Counter(new)}
+    varies = any(len(set(values)) > 1 for values in equal.values())
+    return "warns" if varies else "stops", sorted({*SCHEMA.names} - equal.keys())
+
+
+@st.composite
+def attempts(draw):
+    first = draw(rows_of_a_day)
+    shuffled_notes = draw(st.permutations([note for _, note, _ in first]))
+    with_other_notes = [
+        (n, note, day) for (n, _, day), note in zip(first, shuffled_notes, strict=True)
+    ]
+    with_other_day = [(n, note, 2) for n, note, _ in first]
+    similar = st.sampled_from([first[::-1], with_other_notes, with_other_day])
+    return first, draw(rows_of_a_day | similar)
+
+
+@given(attempts())
+def test_a_retry_follows_the_table(attempts):
+    first, retry = attempts
+    sinks = {"out": ListSink()}
+    write_once(make_table(first), "job", run=1, sinks=sinks)
+    try:
+        with warnings.catch_warnings(action="error", category=RetryInDoubt):
+            result = write_once(make_table(retry), "job", run=1, sinks=sinks)
+        outcome, message = "writes" if result.written else "skips", ""
+    except RetryInDoubt as warning:
+        outcome, message = "warns", str(warning)
+    except RetryDiffers as error:
+        outcome, message = "stops", str(error)
+    expected, columns = predict(first, retry)
+    assert outcome == expected
+    if columns:
+        assert f"other values in {', '.join(columns)}." in message
+    stored = [tuple(row.values()) for row in sinks["out"].rows]
+    assert stored == (retry if outcome == "writes" else first)
+
+
+class WriteOnce:
+    """Gives `write_once` the methods of a place of `once`."""
+
+    def __init__(self, kind, request):
+        self.sink = ListSink() if kind == "list" else None
+        self.place = None if self.sink else targets.place_of(kind, request)
+
+    def append(self, rows, run="mon", **settings):
+        targets.write(self.sink or self.place, run, rows, **settings)
+
+    def read(self):
+        return (
+            sorted(row["n"] for row in self.sink.rows) if self.sink else targets.numbers(self.place)
+        )
+
+
+class Once:
+    def __init__(self, kind, request):
+        self.place = make_place(kind, request)
+        self.read = self.place.read
+
+    def append(self, rows, **settings):
+        forget_appends()
+        self.place.append(rows, **settings)
+
+
+WRITERS = {
+    "once-files": (Once, "files"),
+    "once-sqlite": (Once, "sqlite"),
+    "write_once-files": (WriteOnce, "files"),
+    "write_once-sqlite": (WriteOnce, "sqlite"),
+    "write_once-list": (WriteOnce, "list"),
+}
+
+
+@pytest.fixture(params=WRITERS)
+def writer(request):
+    writer_class, kind = WRITERS[request.param]
+    return writer_class(kind, request)
+
+
+def test_late_rows_of_an_empty_run_are_written_once(writer):
+    writer.append([20], run="sun")
+    for rows in ([], [], [10], [10], []):
+        writer.append(rows)
+    with pytest.raises(RetryDiffers):
+        writer.append([10, 11])
+    assert writer.read() == [10, 20]
+
+
+def test_the_remedies_of_a_stop_add_or_leave_the_new_rows(writer):
+    writer.append([10])
+    with pytest.raises(RetryDiffers, match="it has 2 rows, and the first attempt had 1") as stop:
+        writer.append([10, 11])
+    assert re.search(r'(?s)another run.*overwrite\(by=\["day"\]\)', str(stop.value))
+    assert 'on_retry="skip"' in str(stop.value)
+    writer.append([10, 11], on_retry="skip")
+    assert writer.read() == [10]
+    writer.append([11], run="mon-late")
+    assert writer.read() == [10, 11]
+
+
+@pytest.mark.parametrize("kind", ["files", "sqlite"])
+def test_the_remedies_of_once_also_filter_or_replace(kind, request):
+    writer = Once(kind, request)
+    writer.append([10])
+    with pytest.raises(RetryDiffers, match=r'filters out .* pass on_retry="write"'):
+        writer.append([11])
+    writer.append([11], on_retry="write")
+    assert writer.read() == [10, 11]
+    writer.place.write(DAYS, [10, 11, 12], "eu", "mon")
+    assert writer.read() == [10, 11, 12]
+
+
+def test_a_day_that_write_once_overwrites_is_replaced_by_a_redo(tmp_path, capsys):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    sinks = {"out": JdbcSink(url, table="t", mode=overwrite(by=["day"]))}
+    for notes, redo in [("a", True), ("ab", True), ("abc", False)]:
+        rows = make_table([(1, note, 1) for note in notes])
+        write_once(rows, "job", run=1, sinks=sinks, redo=redo)
+    assert targets.query(url, "SELECT note FROM t") == [("a",), ("b",)]
+    assert "not compared" in capsys.readouterr().err
+
+
+def test_a_run_without_a_fingerprint_is_skipped_with_a_remark(writer, capsys):
+    writer.append([10], on_retry="skip")
+    writer.append([11], on_retry="skip")
+    assert "not compared" not in capsys.readouterr().err
+    writer.append([11])
+    assert "not compared" in capsys.readouterr().err
+    assert writer.read() == [10]
+
+
+@pytest.mark.parametrize("writer", ["once-sqlite", "write_once-list"], indirect=True)
+def test_one_entry_keeps_only_the_newest_fingerprints(writer, monkeypatch, capsys):
+    for module in (history, runs):
+        monkeypatch.setattr(module, "FINGERPRINTS_KEPT", 2)
+    for run in "cba":
+        writer.append([10], run=run)
+    for run in "ba":
+        with pytest.raises(RetryDiffers):
+            writer.append([11], run=run)
+    writer.append([11], run="c")
+    assert "not compared" in capsys.readouterr().err
+    assert writer.read() == [10, 10, 10]
+
+
+def test_a_redo_stores_the_fingerprint_of_its_rows(request):
+    writer = WriteOnce("sqlite", request)
+    writer.append([10])
+    writer.append([11, 12], redo=True)
+    writer.append([11, 12])
+    with pytest.raises(RetryDiffers):
+        writer.append([10])
+
+
+def test_no_sink_is_written_if_another_has_other_rows():
+    first, second = ListSink(), ListSink()
+    targets.write({"b": first}, "mon", [10])
+    with pytest.raises(RetryDiffers, match="sink b"):
+        targets.write({"a": second, "b": first}, "mon", [10, 11])
+    assert second.rows == []
+
+
+def test_each_table_of_a_sink_is_compared(tmp_path):
+    url = f"sqlite:///{tmp_path}/shop.db"
+    sinks = {"out": JdbcSink(url, tables={"a": append(), "b": append()})}
+
+    def write(rows_of_b):
+        tables = {"a": make_table([(1, "", 1)]), "b": make_table(rows_of_b)}
+        write_once(tables["a"], "job", run=1, sinks=sinks, transform=lambda _: {"out": tables})
+
+    write([])
+    write([])
+    with pytest.raises(RetryDiffers, match="1 row for b, and the first attempt had 0"):
+        write([(2, "", 1)])
+    assert targets.query(url, "SELECT n FROM a UNION ALL SELECT n FROM b") == [(1,)]
+
+
+def test_only_a_missing_source_lets_a_retry_pass_uncompared(tmp_path):
+    def retry(transform):
+        targets.write(sink, "mon", [10], transform=transform)
+
+    sink = ListSink()
+    targets.write(sink, "mon", [10])
+    with pytest.warns(RetryInDoubt, match=r"source is missing.*archived\.csv"):
+        retry(lambda _: (tmp_path / "archived.csv").read_text())
+    with pytest.raises(IsADirectoryError):
+        retry(lambda _: tmp_path.read_text())
+    assert len(sink.rows) == 1
+
+
+def test_rows_of_a_type_without_a_hash_are_only_counted(capsys):
+    def write(count):
+        rows = pyarrow.table({"n": pyarrow.array([1] * count, pyarrow.decimal256(50, 0))})
+        write_once(rows, "job", run=1, sinks=sinks)
+
+    sinks = {"out": ListSink()}
+    write(1)
+    write(1)
+    assert "not compared" in capsys.readouterr().err
+    with pytest.raises(RetryDiffers):
+        write(2)
+
+
+@pytest.mark.parametrize("kind", ["files", "sqlite"])
+def test_a_call_that_always_writes_does_so_once_if_its_answer_is_lost(kind, request):
+    def lose_answer(sink):
+        def hold(window):
+            type(sink).hold(sink, window)
+            del sink.hold
+            sink.committed(window.id)
+            place.append([11], on_retry="write", label="another process")
+            raise CommitUnknown(sink="t", window_id=window.id, reason="no answer")
+
+        sink.hold = hold
+
+    place = make_place(kind, request)
+    place.append([9])
+    forget_appends()
+    place.append([10], on_retry="write", spy=lose_answer, retry=RetryPolicy(max_pause_s=0))
+    assert place.read() == [9, 10, 11]
+
+
+def test_write_once_cannot_write_a_run_again():
+    with pytest.raises(BadArgument, match="on_retry='write'"):
+        targets.write(ListSink(), "mon", [10], on_retry="write")
