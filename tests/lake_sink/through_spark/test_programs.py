@@ -5,7 +5,9 @@ from uuid import uuid4
 
 import pytest
 
+from tests.windowed.writers.daily_jobs import Job, check, draw_jobs
 from tests.windowed.writers.programs import search
+from tests.windowed.writers.worlds import CatalogWorld, FolderWorld
 from windowed import once
 from windowed.errors import AppendInDoubt
 from windowed.writers.rules import forget_appends
@@ -41,6 +43,19 @@ class LakeTables:
 def test_programs_that_write_lake_tables(session, tmp_path, table_format, prefix):
     place = LakeTables(session, table_format, prefix or f"{tmp_path}/")
     search(session, place, examples=10, random_seed=str(prefix))
+
+
+@pytest.mark.timeout(3000)
+@pytest.mark.parametrize("kind", ["delta", "iceberg", "folder"])
+def test_daily_jobs(session, tmp_path, kind):
+    for job in [Job(deletes_day=True), Job(change="late rows"), *draw_jobs(12, seed=kind)]:
+        if kind == "folder":
+            world = FolderWorld(session, tmp_path)
+        else:
+            world = CatalogWorld(
+                session, tmp_path, kind, "default." if kind == "delta" else "lake.shop."
+            )
+        check(job, world)
 
 
 def test_an_append_is_not_written_again_after_a_compaction(lake):
