@@ -67,6 +67,8 @@ speed.tune_spark()
 _GROUPS = (
     "spark", "kafka", "hdfs", "start_lake_spark", "cluster", "rabbitmq", "secured", "architecture",
 )  # fmt: skip
+# Only those groups use these fixtures. Idle, their servers still take a tenth of a core.
+_SERVERS_OF_GROUPS = ("spark_connect", "spark_cluster", "kafka", "listeners", "hdfs", "rabbitmq")
 # The fixture of each database server, and the words that stand for it in the ids of tests.
 _SERVERS = {"postgresql": ("postgres",), "mariadb": ("mariadb", "mysql")}
 
@@ -143,6 +145,16 @@ def _group(item: pytest.Item) -> str:
     costly = ("start_lake_spark", "hdfs", "kafka", "rabbitmq", "spark")
     shared = (name for name in costly if name in fixtures)
     return next(shared, item.nodeid.partition("::")[0])
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_setup(item: pytest.Item) -> None:
+    """Stop a worker's servers after the groups that use them. A later use starts them again."""
+    if hasattr(item.config, "workerinput") and _group(item) not in _GROUPS:
+        for name in _SERVERS_OF_GROUPS:
+            for fixture in item.session._fixturemanager.getfixturedefs(name, item) or ():
+                if fixture.scope == "session" and fixture.cached_result is not None:
+                    fixture.finish(item._request)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -31,10 +31,12 @@ QUICK_PYTHON_WORKERS = {
 
 
 def tune_python() -> None:
-    """Cache bytecode, here and in child processes."""
+    """Cache bytecode, here and in child processes, and start those sooner."""
     # Many container images turn bytecode off. Each child process would compile the project again.
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     sys.dont_write_bytecode = False
+    # Otherwise, each import of NumPy starts threads that spin while they wait for work.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
 
 def reuse_unverified_tls(patch: pytest.MonkeyPatch) -> None:

@@ -6,7 +6,6 @@ import re
 import sys
 from importlib import metadata
 
-import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
@@ -84,7 +83,6 @@ def test_packages_with_private_calls_are_bounded_by_their_next_minor_version():
     assert sorted(names) == sorted(bounded)
 
 
-@pytest.mark.slow
 def test_dev_installs_every_package_that_is_imported():
     declared = installed_with("dev")
     # test_firebird.py installs that driver for a process of its own. Python 3.14 has annotationlib.
@@ -92,7 +90,7 @@ def test_dev_installs_every_package_that_is_imported():
     known.add("django")  # test_wagtail.py installs it in an environment of its own.
     # `packages_distributions` takes most of a minute for this.
     for name in declared:
-        files = metadata.distribution(name).read_text("RECORD")
+        files = metadata.distribution(name).read_text("RECORD") or name
         known.update(re.findall(r"^\w+", files, re.MULTILINE))
     none_of([f"{s.path}: {module}" for s in sources() for module in set(imported(s)) - known])
 
