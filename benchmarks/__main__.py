@@ -29,7 +29,7 @@ _SERVERS = (
     "mariadb_append",
     "server_small_windows",
 )
-_JOBS = ("stream_batches", "stream_overhead", "batch_job", "overwrite")
+_JOBS = ("stream_batches", "stream_overhead", "batch_job", "overwrite", "fingerprints")
 _CLUSTER = ("wide_cluster", "driver_cpu", "one_machine")
 NAMES = (
     "loading",

@@ -17,7 +17,7 @@ from benchmarks.harness.against_stream import Sizes
 from benchmarks.harness.machine import look
 from benchmarks.harness.result import Result, save
 from benchmarks.harness.table import show
-from benchmarks.jobs import batch_job, overwrite, stream_batches, stream_overhead
+from benchmarks.jobs import batch_job, fingerprints, overwrite, stream_batches, stream_overhead
 from benchmarks.lakes import lake_input
 from benchmarks.logs import log_hdfs, postgresql_log
 from benchmarks.pipelines import recording, session_start, state_windows
@@ -96,6 +96,11 @@ def test_file_sink(spark: SparkSession, tmp_path: Path, monkeypatch: pytest.Monk
     _check(found, tmp_path, monkeypatch)
     assert [row[0] for row in found.grids[0].rows] == ["file sink", "df.write.parquet"]
     assert {"stage", "hold"} <= {row[0] for row in found.grids[1].rows}
+
+
+@pytest.mark.soak
+def test_fingerprints(spark, tmp_path, monkeypatch):
+    _check(fingerprints.measure(fingerprints.QUICK, tmp_path), tmp_path, monkeypatch)
 
 
 @pytest.mark.soak
