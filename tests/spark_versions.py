@@ -86,6 +86,9 @@ _CORE = {
         "test_jobs_warn_too",
     ],
     "windowed/writers/test_programs.py": ["test_programs_that_write_tables[4]"],
+    "windowed/jobs/test_fingerprints.py": [
+        "test_write_once_compares_the_rows_of_each_kind_of_sink"
+    ],
     "windowed/writers/test_stream.py": [
         "test_sparks_file_stream_is_taken_over_without_a_stop[committed]"
     ],

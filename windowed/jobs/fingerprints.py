@@ -19,7 +19,7 @@ import pyarrow
 from windowed.spark.frames import cached
 from windowlog.contracts.sink import computes_in_stage
 from windowlog.spark.casts import quoted
-from windowlog.spark.versions import is_classic, read_observation
+from windowlog.spark.versions import can_read_observation, read_observation
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame
@@ -107,7 +107,7 @@ def stage_with_fingerprints(
     such a pass, the rows are cached until `caches` is closed.
     """
     frames = _by_table(output)
-    if not (computes_in_stage(sink) and all(map(is_classic, frames.values()))):
+    if not (computes_in_stage(sink) and all(map(can_read_observation, frames.values()))):
         caches.enter_context(cached(frames.values()))
         sink.stage(window, output)
         return compute_fingerprints(output)
@@ -123,10 +123,13 @@ def stage_with_fingerprints(
     fingerprints = {}
     for table, observation in observations.items():
         report = read_observation(observation, _REPORT_WAIT_S)
-        if not report:
+        sums = _split_sums(report["sums"]) if report else None
+        # If an action fails and the sink computes the rows again, Spark reports only the first.
+        # A retry would write a run again that is wrongly known as empty.
+        if sums is None or not (sums[0] or frames[table].isEmpty()):
             logger.warning("Spark has not reported the written rows, so no retry can check them.")
             return None
-        fingerprints[table] = _read_sums(_SPARK, sorted(frames[table].columns), report["sums"])
+        fingerprints[table] = _read_sums(_SPARK, sorted(frames[table].columns), sums)
     return fingerprints
 
 
@@ -180,14 +183,19 @@ def _sum_in_spark(frame: DataFrame) -> Fingerprint:
     variations = functions.expr(f"array({', '.join(_list_variations(_list_spark_hashes(frame)))})")
     # Unlike `first`, this reads every partition, so the user's own observations are complete.
     [(sums, varies)] = frame.agg(_build_spark_sums(frame), variations).collect()
-    return _read_sums(_SPARK, sorted(frame.columns), sums, varies)
+    return _read_sums(_SPARK, sorted(frame.columns), _split_sums(sums), varies)
 
 
 def _build_spark_sums(frame: DataFrame) -> Column:
+    """Return the sums as one text. An observation of Spark 3.5 cannot hand over an array."""
     from pyspark.sql import functions
 
     sums = _list_sums(_list_spark_hashes(frame), "xxhash64", "shiftright({}, {})")
-    return functions.expr(f"array({', '.join(sums)}) AS sums")
+    return functions.expr(f"array_join(array({', '.join(sums)}), ' ', '0') AS sums")
+
+
+def _split_sums(text: str) -> list[int]:
+    return [int(number) for number in text.split()]
 
 
 def _list_spark_hashes(frame: DataFrame) -> list[str]:
@@ -196,7 +204,10 @@ def _list_spark_hashes(frame: DataFrame) -> list[str]:
 
 
 def _make_hashable(value: str, kind: Any) -> str:
-    """Return SQL for the value in which each part that Spark refuses to hash is replaced."""
+    """Return SQL for the value in a form that Spark can hash, and that keeps its structure.
+
+    Spark refuses some types. It also passes over NULL, and over the bounds of inner arrays.
+    """
     # An inner function's parameter may hide the outer one, which its body never needs.
     match kind.typeName():
         case "variant":
@@ -207,14 +218,16 @@ def _make_hashable(value: str, kind: Any) -> str:
             key = _make_hashable("entry.key", kind.keyType)
             item = _make_hashable("entry.value", kind.valueType)
             hashes = f"transform(map_entries({value}), entry -> xxhash64({key}, {item}))"
-            return f"sort_array({hashes})"
+            return f"struct(array_size(map_keys({value})), sort_array({hashes}))"
         case "array":
             element = _make_hashable("element", kind.elementType)
-            return value if element == "element" else f"transform({value}, element -> {element})"
+            # A function for each element would be slow for long arrays of numbers.
+            hashes = f"transform({value}, element -> xxhash64({element}))"
+            return f"struct(array_size({value}), {value if element == 'element' else hashes})"
         case "struct":
-            parts = [f"{value}.{quoted(part.name)}" for part in kind]
-            hashable = list(map(_make_hashable, parts, (part.dataType for part in kind)))
-            return value if hashable == parts else f"struct({', '.join(hashable)})"
+            parts = (_make_hashable(f"{value}.{quoted(one.name)}", one.dataType) for one in kind)
+            hashes = "".join(f", xxhash64({part})" for part in parts)
+            return f"struct({value} IS NULL{hashes})"
     return value
 
 

@@ -14,7 +14,7 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from importlib import import_module
 from types import SimpleNamespace
 from typing import Any, TypeVar
@@ -281,15 +281,26 @@ def _free_unused_rows(spark: Any) -> None:
             spark._jvm.java.lang.System.gc()
 
 
+def can_read_observation(frame: Any) -> bool:
+    """Tell whether `read_observation` works for this frame. Early releases of 3.5 can only wait."""
+    return is_classic(frame) and _has_observation_future(frame.sparkSession._jvm)
+
+
+@lru_cache(maxsize=1)
+def _has_observation_future(jvm: Any) -> bool:
+    with suppress(Exception):  # A managed service may forbid these calls.
+        return not getattr(jvm, "org.apache.spark.sql.Observation")().future().isCompleted()
+    return False
+
+
 def read_observation(observation: Any, wait_s: float) -> dict[str, Any]:
     """Return the metrics of a classic session's finished action, or {} if they do not arrive.
 
     `Observation.get` would wait for ever if the optimizer has dropped the observed part of a plan.
     """
     deadline_s = time.monotonic() + wait_s
-    in_jvm = observation._jo
     with suppress(Exception):  # A dropped part may also report a row without values.
-        while in_jvm.getOrEmpty().isEmpty() if is_spark_3() else not in_jvm.future().isCompleted():
+        while not observation._jo.future().isCompleted():
             if time.monotonic() > deadline_s:
                 return {}
             pause(0.005)

@@ -1,6 +1,7 @@
 """Spark's fingerprints tell frames apart, and come from the pass that writes the rows."""
 
 import shutil
+from contextlib import suppress
 
 import pytest
 from pyspark.sql import Observation, functions
@@ -23,6 +24,9 @@ VALUES = {
         "array(named_struct('a b', map(1, array(map(3, 4, 1, 2))), 'n', 1))",
         "array(named_struct('a b', map(1, array(map(1, 2, 3, 5))), 'n', 1))",
     ),
+    "struct": ("struct(5, int(NULL))", "struct(2 + 3, int(NULL))", "struct(int(NULL), 5)"),
+    "array": ("array(1, NULL)", "array(1, int(NULL))", "array(1)"),
+    "arrays": (*["array(array(1), array(2, 3))"] * 2, "array(array(1, 2), array(3))"),
     "decimal": ("1.50BD", "CAST(1.5 AS decimal(3, 2))", "1.51BD"),
     "text": ("''", "trim(' ')", "string(NULL)"),
 }
@@ -104,6 +108,21 @@ def test_write_once_compares_the_rows_of_each_kind_of_sink(spark, tmp_path, caps
         with pytest.raises(RetryDiffers, match="the first attempt had 3"):
             write_once(make_frame(spark, 4), "job", run=1, sinks={name: sink})
     assert len(sinks["list"].rows) == spark.read.parquet(str(tmp_path / "out")).count() == 3
+
+
+def test_a_failed_action_before_the_write_does_not_make_a_run_look_empty(spark):
+    class Recovering(ListSink):
+        stages_in_one_pass = True
+
+        def stage(self, window, frame):
+            with suppress(Exception):
+                frame.selectExpr("raise_error('The executors cannot connect.')").collect()
+            super().stage(window, frame)
+
+    sinks = {"out": Recovering()}
+    for _ in range(2):
+        write_once(make_frame(spark, 3), "job", run=1, sinks=sinks)
+    assert len(sinks["out"].rows) == 3
 
 
 def test_a_retry_warns_if_its_files_are_gone_and_raises_any_other_error(spark, tmp_path):
