@@ -79,13 +79,12 @@ _JITTER_S = 0.1
 # What Jinja, an f-string without its f, or a shell's single quotes leave in place of a value.
 _PLACEHOLDER = re.compile(r"\{\{|\{[A-Za-z_][\w.]*\}|\$[({]|^\$[A-Za-z_]\w*$")
 _CONNECT_WORKER = "/connect/streaming/worker/foreach_batch_worker.py"
-_OTHER_ROWS_CHOICES = (
-    ADD_FURTHER_ROWS,
-    (
-        'A job that should replace its day needs sinks with mode=overwrite(by=["day"]) from its'
-        " first run on, and redo=True"
-    ),
-    KEEP_FIRST_ROWS.format(function="write_once"),
+_REDO = (
+    "If the frame has all rows of the run, and they should replace the first ones, pass redo=True"
+)
+_REPLACE_DAY = (
+    'A job that should replace its day needs sinks with mode=overwrite(by=["day"]) from its first'
+    " run on, and redo=True"
 )
 
 
@@ -432,13 +431,16 @@ class _RunWrite:
             else:
                 self._write_recorded(sinks_to_write, self._open_recording(recordings))
         with self._timing.step("committed"):
-            for name, sink_run in self._visit_sinks(self._sink_runs):
-                sink_run.sink.committed(self._held_window_ids[name])
+            self._publish_run()
             if recordings is None:
                 return
             if sinks_to_write or not self._is_recorded_for_other_database(recordings):
                 run_number = recording.run_number(self._run)
                 recordings.purge(lambda number: number == run_number)
+
+    def _publish_run(self) -> None:
+        for name, sink_run in self._visit_sinks(self._sink_runs):
+            sink_run.sink.committed(self._held_window_ids[name])
 
     def _open_recording(self, recordings: Recordings) -> TwoPhases:
         """Look up the run's recording, and return the two-phase commit that uses or makes it."""
@@ -552,16 +554,19 @@ class _RunWrite:
 
     def _compare_with_first_attempt(self) -> None:
         """Compare the rows with those that other calls have written, and forget an empty run."""
+        lacking = sorted(self._sink_runs.keys() - self._held_window_ids.keys())
+        if not lacking:  # A stop must not leave the first attempt's files unpublished.
+            self._publish_run()
         for name, window_id in list(self._held_window_ids.items()):
             if name in self._written_counts:
                 continue
             if (name, window_id) not in self._outcomes:
-                self._outcomes[name, window_id] = self._compare_in_sink(name)
+                self._outcomes[name, window_id] = self._compare_in_sink(name, lacking)
             if self._outcomes[name, window_id] is Outcome.WRITE:
                 self._sink_runs[name].forget_empty_run()
                 del self._held_window_ids[name]
 
-    def _compare_in_sink(self, name: str) -> Outcome:
+    def _compare_in_sink(self, name: str, lacking: Sequence[str]) -> Outcome:
         if not self._takes_fingerprints(name):
             return Outcome.SKIP if self._on_retry == "skip" else Outcome.SKIP_UNCHECKED
         sink_run = self._sink_runs[name]
@@ -570,9 +575,22 @@ class _RunWrite:
             target=f"sink {name}",
             on_retry=self._on_retry,
             only_warns=sink_run.only_warns,
-            choices=_OTHER_ROWS_CHOICES,
+            choices=self._list_choices(lacking),
+            may_be_empty=not lacking,
         )
         return retry.compare(sink_run.find_fingerprints(), partial(self._sum_up_output, name))
+
+    def _list_choices(self, lacking: Sequence[str]) -> list[str]:
+        choices = [ADD_FURTHER_ROWS, _REPLACE_DAY, KEEP_FIRST_ROWS.format(function="write_once")]
+        if not any(map(find_obstacle_to_redo, self._job.sinks.values())):
+            choices.insert(1, _REDO)
+        if lacking:
+            complete_run = (
+                f"The run is still missing in {', '.join(lacking)}. To complete it with the same"
+                " rows, retry with the input of the first attempt"
+            )
+            choices.insert(0, complete_run)
+        return choices
 
     def _takes_fingerprints(self, name: str) -> bool:
         """Recorded rows may differ each time, and later runs replace the rows of an overwrite."""

@@ -33,10 +33,13 @@ _MISSING_SOURCE = re.compile(
 )
 _COLUMNS_SHOWN = 10
 # Two of the choices that a stop offers.
-ADD_FURTHER_ROWS = "If the frame has further rows, write only those, and give them another run"
+ADD_FURTHER_ROWS = (
+    "If the frame has further rows, write only those, with another run. Then let this retry pass"
+    " as the last choice says"
+)
 KEEP_FIRST_ROWS = (
-    'If the rows of the first attempt are enough, pass on_retry="skip" to {function}. The other'
-    " rows are then never written"
+    "If the first attempt's rows are enough, as after a partial archive or with a new load time,"
+    ' pass on_retry="skip" to {function}. Any other rows of the retry are then never written'
 )
 # It ends the line that reports a skip.
 NOT_COMPARED = "The rows were not compared, because the ledger has no fingerprint for that."
@@ -59,6 +62,7 @@ class Retry:
         on_retry: The user's argument, if given.
         only_warns: Version 0.5.0 or earlier has written the target, and its program may be right.
         choices: The remedies for a retry with other rows.
+        may_be_empty: False if another sink has yet to get the run's rows from this retry.
     """
 
     run: str
@@ -66,6 +70,7 @@ class Retry:
     on_retry: OnRetry | None
     only_warns: bool
     choices: Sequence[str]
+    may_be_empty: bool = True
 
     def compare(self, first: Fingerprints | None, compute: Callable[[], Fingerprints]) -> Outcome:
         """Compute the retry's fingerprints, and apply the module's table.
@@ -76,12 +81,12 @@ class Retry:
         if self.on_retry == "skip":
             return Outcome.SKIP
         retry = self._compute_unless_missing(compute)
-        if retry is None or not count_rows(retry):
+        if retry is None or (self.may_be_empty and not count_rows(retry)):
             return Outcome.SKIP
         if first is None:
             return Outcome.SKIP_UNCHECKED
         if not count_rows(first):
-            return Outcome.WRITE
+            return Outcome.WRITE if count_rows(retry) else Outcome.SKIP
         outcomes = [
             self._compare_table(table, first.get(table, Fingerprint()), fingerprint)
             for table, fingerprint in retry.items()
@@ -96,13 +101,16 @@ class Retry:
             if missing is None:
                 raise
             reason = redacted(missing[0].partition(" SQLSTATE")[0])
-        self._warn(f"Its rows could not be compared, because their source is missing: {reason}")
+        self._warn(
+            "If it has new input, write that with another run. Its rows could not be compared,"
+            f" because their source is missing: {reason}"
+        )
         return None
 
     def _compare_table(self, table: str, first: Fingerprint, retry: Fingerprint) -> Outcome:
         if first == retry and first.method != COUNT_ONLY:
             return Outcome.SKIP
-        if not retry.row_count:
+        if not retry.row_count and (self.may_be_empty or not first.row_count):
             return Outcome.SKIP
         rows = count_text(retry.row_count, "row") + (f" for {table}" if table else "")
         if first.row_count != retry.row_count:
@@ -112,7 +120,8 @@ class Retry:
         elif _find_equal_columns(first, retry) & retry.varying:
             self._warn(
                 f"It has {rows}, as the first attempt had, but {_name_differences(first, retry)}."
-                " The target keeps the values of the first attempt."
+                " The target keeps the first attempt's rows. If the retry has new rows, write them"
+                ' with another run. If the difference is intended, pass on_retry="skip".'
             )
         else:
             self._refuse(f"both have {rows}, but {_name_differences(first, retry)}")
@@ -141,4 +150,4 @@ def _name_differences(first: Fingerprint, retry: Fingerprint) -> str:
     if not names:
         return "the values of its columns are combined into other rows"
     more = f" and {len(names) - _COLUMNS_SHOWN:,} more" if names[_COLUMNS_SHOWN:] else ""
-    return f"other values in {', '.join(names[:_COLUMNS_SHOWN])}{more}"
+    return f"other values or types in {', '.join(names[:_COLUMNS_SHOWN])}{more}"

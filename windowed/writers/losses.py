@@ -51,7 +51,10 @@ def find_loss(ledger: TargetLedger, run: WrittenRun, rows: Frame, schema: pyarro
     doubt = _UNKNOWN_OVERWRITE if history.unknown_at > run.complete_at else None
     ever_replaced = history.list_replaced_after(run.window_id)
     presence = ledger.find_rows(run)
-    if presence is Presence.GONE and run.complete_at == run.window_id:
+    # A sink takes no append for a copy, but one that has refilled an emptied target may be.
+    append_ids = {other.window_id for other in history.runs.values()}
+    is_refilled = doubt and history.unknown_at in append_ids
+    if presence is Presence.GONE and run.complete_at == run.window_id and not is_refilled:
         return Loss(is_total=True)
     if not ever_replaced:
         doubt = doubt or _FINDINGS.get(presence)

@@ -26,6 +26,7 @@ from windowed.jobs.batch import parse_run, refuse_micro_batch
 from windowed.jobs.comparing import ADD_FURTHER_ROWS, KEEP_FIRST_ROWS, NOT_COMPARED, Outcome, Retry
 from windowed.jobs.fingerprints import Fingerprints, compute_fingerprints, count_rows
 from windowed.jobs.job import Job
+from windowed.progress import count_text
 from windowed.run_errors import RetryInDoubt
 from windowed.spark.frames import arrow_schema, cached
 from windowed.writers.committing import BatchCommit, Rules, Write
@@ -38,7 +39,12 @@ from windowlog.contracts import Presence
 from windowlog.contracts.asking import written_folders
 from windowlog.errors import BadArgument, KitError, tell, warn
 from windowlog.rows.modes import WriteMode
-from windowlog.spark.reads import forget_filled_folders, note_filled_folder, trace_reads
+from windowlog.spark.reads import (
+    forget_filled_folders,
+    note_filled_folder,
+    reads_new_files,
+    trace_reads,
+)
 
 if TYPE_CHECKING:
     from windowed.writers.settings import OnceSettings
@@ -55,17 +61,13 @@ _REPEATED_CHOICES = (
     ('If these are the same rows, as when a cell runs again, pass if_repeated="skip" to once', ""),
     ("If they are further rows, give this call a new name. That adds all of its rows", ""),
 )
-_OTHER_ROWS_CHOICES = (
-    ADD_FURTHER_ROWS,
-    (
-        "If the job first deletes or filters out the rows of its earlier attempts, pass"
-        ' on_retry="write" to once'
-    ),
-    (
-        "If each attempt has the whole day and should replace it, use"
-        ' mode(overwrite(by=["day"])), with overwrite from jdbc_sink, file_sink or lake_sink'
-    ),
-    KEEP_FIRST_ROWS.format(function="once"),
+_ALWAYS_WRITE = (
+    "If the mode is upsert, or the job first deletes or filters out the rows of its earlier"
+    ' attempts, pass on_retry="write" to once'
+)
+_REPLACE_DAY = (
+    "If each attempt has the whole day, and no other job writes that day, use"
+    ' mode(overwrite(by=["day"])), with overwrite from jdbc_sink, file_sink or lake_sink'
 )
 _RUN_AGAIN = (
     "The rows of an interrupted attempt have only now become visible, so the job could not delete"
@@ -161,8 +163,10 @@ class _Rules(Rules):
         self._frame = frame
         self._call_id = secrets.token_hex(6)
         self._outcomes: dict[int, Outcome] = {}
+        self._first_rows: Fingerprints | None = None
         self._is_rewrite = False
         self._may_be_rewrite = False
+        self._refills_target = False
         self._rows = target.adapt_frame(frame)
         self._schema = arrow_schema(self._rows, job.name)
         # Neither a name nor a run can contain a tab.
@@ -195,12 +199,14 @@ class _Rules(Rules):
             return None  # The answer to our commit was lost, and other commits have followed.
         if ledger.entry is not None and ledger.has_published_earlier_rows():
             _published_late.add((self._ledger_id, ledger.entry.window_id))
+        self._first_rows = self._first_rows or history.find_fingerprints(self._key or "")
         former_job = ledger.find_former_job() if self._key else None
         # Every write asks, because its own rows would hide the loss from the next one.
         needs_answer = bool(history.runs or history.overwrites or self._overwrite_key or former_job)
         is_empty = needs_answer and ledger.has_rows() is False
         self._is_first_overwrite = is_empty and self._overwrite_key is not None
-        if is_empty:
+        self._refills_target = is_empty and self._may_have_deleted_rows(ledger)
+        if is_empty and not self._refills_target:
             if self._key in history.runs and self._mode not in _CREATING_MODES:
                 self._tell_of_lost_rows()
             history = replace(history.forget_runs(), reset_at=max(history.reset_at, 1))
@@ -210,6 +216,14 @@ class _Rules(Rules):
         _finished_runs.discard((self._ledger_id, self._key))
         is_whole_run = self._key is not None and write.completes is None
         return replace(write, needs_fingerprints=is_whole_run and self._settings.on_retry != "skip")
+
+    def _may_have_deleted_rows(self, ledger: TargetLedger) -> bool:
+        """A job may copy its target, empty it, and write the rows of earlier runs back."""
+        history = ledger.history
+        is_known = bool(history.runs) or self._overwrite_key in history.overwrites
+        if not is_known or self._key in history.runs:
+            return False
+        return self._reads_target() or self._hides_source(ledger)
 
     def _plan_in_mode(
         self, ledger: TargetLedger, history: History, former_job: tuple[Writer, bool] | None
@@ -234,8 +248,10 @@ class _Rules(Rules):
     ) -> History:
         """Implement `Rules.record_write`."""
         history = replace(write.history, creation=None)
+        if self._settings.on_retry == "write":
+            history = history.add_call(self._call_id)
         mode = ledger.sink.mode_of_table(None)
-        if self._is_rewrite or self._may_be_rewrite:
+        if self._is_rewrite or self._may_be_rewrite or self._refills_target:
             # A compaction keeps the rows of earlier appends, and a filter may remove them.
             history = replace(history, unknown_at=window_id)
         elif mode.replaces_all:
@@ -254,8 +270,7 @@ class _Rules(Rules):
         if write.completes is not None:
             history = history.add_receipt(window_id, receipt)
             return history.add_run(self._key, write.completes._replace(complete_at=window_id))
-        if self._settings.on_retry == "write":
-            history = history.add_call(self._call_id)
+        self._tell_of_fewer_rows(fingerprints)
         history = history.add_run(self._key, WrittenRun(window_id, receipt, window_id))
         return history.set_fingerprints(self._key, fingerprints)
 
@@ -295,11 +310,15 @@ class _Rules(Rules):
         """A frame that reads the target already has the effect of an earlier attempt."""
         key = self._overwrite_key
         may_have_rows = ledger.sink.target().may_have_rows
+        may_have_rows &= not self._refills_target
         self._is_rewrite = may_have_rows and self._reads_target()
         is_known = bool(history.runs) or key in history.overwrites
         self._may_be_rewrite = may_have_rows and is_known and self._hides_source(ledger)
-        if self._may_be_rewrite and not self._is_rewrite and key in history.overwrites:
-            self._warn_of_hidden_source()
+        if self._settings.on_retry == "write":
+            return Write(self._rows, self._schema, history)
+        is_unguarded = (self._may_be_rewrite or self._refills_target) and not self._is_rewrite
+        if is_unguarded and key in history.overwrites:
+            self._warn_of_second_rewrite()
         if self._is_rewrite and key is None:
             self._warn_of_rewrite()
         if not self._is_rewrite or key is None or key not in history.overwrites:
@@ -317,16 +336,14 @@ class _Rules(Rules):
 
     def _hides_source(self, ledger: TargetLedger) -> bool:
         reads = trace_reads(self._frame)
-        return reads.has_checkpoint or (
-            reads.has_unknown_table and not written_folders(ledger.sink)
-        )
+        may_be_target = reads.has_unknown_table and not written_folders(ledger.sink)
+        return reads.has_checkpoint or may_be_target or reads_new_files(self._frame)
 
-    def _warn_of_hidden_source(self) -> None:
+    def _warn_of_second_rewrite(self) -> None:
         text = (
-            f"The retry of {self._run_text} overwrites {self._label} again, because once cannot see"
-            " where the frame's rows come from. If they come from that target, as in a union, its"
-            " change is applied twice. once cannot see behind checkpoint(), or behind a folder"
-            " that Spark's own writer has filled from a table."
+            f"The retry of {self._run_text} overwrites {self._label} again. Its rows may come from"
+            " that target, through a checkpoint or a temporary folder. If so, a change such as a"
+            " union is applied twice, so check the rows. To avoid that, append only the new rows."
         )
         warn(RetryInDoubt(text))
 
@@ -446,11 +463,19 @@ class _Rules(Rules):
                 target=self._label,
                 on_retry=self._settings.on_retry,
                 only_warns=only_warns,
-                choices=[_RUN_AGAIN] if self._settings.on_retry == "write" else _OTHER_ROWS_CHOICES,
+                choices=self._list_choices(),
             )
             compute = partial(compute_fingerprints, self._rows)
             self._outcomes[window_id] = retry.compare(first, compute)
         return self._outcomes[window_id]
+
+    def _list_choices(self) -> list[str]:
+        keep_first_rows = KEEP_FIRST_ROWS.format(function="once")
+        if self._mode in _CREATING_MODES:
+            return [f'{ADD_FURTHER_ROWS}. The further rows need mode("append")', keep_first_rows]
+        if self._settings.on_retry == "write":
+            return [_RUN_AGAIN]
+        return [ADD_FURTHER_ROWS, _ALWAYS_WRITE, _REPLACE_DAY, keep_first_rows]
 
     def _plan_after_write_once(
         self, ledger: TargetLedger, history: History, writer: Writer, has_lost_rows: bool
@@ -524,6 +549,18 @@ class _Rules(Rules):
             finding=finding,
             choices=[(choice, "") for choice in choices],
         )
+
+    def _tell_of_fewer_rows(self, fingerprints: Fingerprints | None) -> None:
+        """A job that deletes its day may have archived some of the day's input already."""
+        if fingerprints is None or self._first_rows is None or self._settings.on_retry == "write":
+            return
+        count, first_count = count_rows(fingerprints), count_rows(self._first_rows)
+        if count < first_count:
+            text = (
+                f"{self._label} has lost the {count_text(first_count, 'row')} of {self._run_text},"
+                f" and this retry has only {count:,}. If input was archived, load it again."
+            )
+            tell(text, logger, logging.WARNING)
 
     def _tell_of_lost_rows(self) -> None:
         tell(f"Writing {self._run_text} again, because {self._label} lacks its rows.", logger)

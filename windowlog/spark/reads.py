@@ -8,9 +8,11 @@ from __future__ import annotations
 
 import posixpath
 import re
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from types import SimpleNamespace
 from typing import Any
 from urllib.parse import unquote
 
@@ -26,8 +28,10 @@ _WRITTEN_PATH = re.compile(
     re.MULTILINE,
 )
 _TABLE_SCAN = re.compile(r"^\(\d+\) (Scan JDBCRelation|BatchScan)", re.MULTILINE)
+_CHECKPOINT_SCAN = re.compile(r"RDD\[\d+\] at (localC|c)heckpoint ")
 # Spark's writes are looked for among so many of its newest queries. Each may take 40 ms to fetch.
 _QUERIES_SEARCHED = 50
+_FOLDERS_SEARCHED = 100
 
 
 @dataclass
@@ -62,6 +66,7 @@ class Reads:
 
 # What the rows of each folder that `once` has written in this process were read from.
 _filled_folders: dict[str, Reads] = {}
+_process = SimpleNamespace(began_s=time.time())
 
 
 def find_reads(frame: Any) -> Reads:
@@ -90,7 +95,7 @@ def find_reads(frame: Any) -> Reads:
 def note_filled_folder(url: str, frame: Any, *, replaces: bool) -> None:
     """Remember what the frame reads, whose rows were added to the folder or have replaced its."""
     folder = _normalize_path(url)
-    reads = find_reads(frame)
+    reads = _follow_writes(find_reads(frame), [*_filled_folders.items()])
     if not replaces and folder in _filled_folders:
         reads.add(_filled_folders[folder])
     _filled_folders[folder] = reads
@@ -99,12 +104,18 @@ def note_filled_folder(url: str, frame: Any, *, replaces: bool) -> None:
 def forget_filled_folders() -> None:
     """Make this process look new."""
     _filled_folders.clear()
+    _process.began_s = time.time()
 
 
 def trace_reads(frame: Any) -> Reads:
     """Return what the frame reads, also through any folders that this process has filled."""
     reads = find_reads(frame)
-    untraced = [*_filled_folders.items(), *_list_spark_writes(frame)] if reads.urls else []
+    writes = [*_filled_folders.items(), *_list_spark_writes(frame)] if reads.urls else []
+    return _follow_writes(reads, writes)
+
+
+def _follow_writes(reads: Reads, untraced: list[tuple[str, Reads]]) -> Reads:
+    """Add the sources of each write whose folder is read, and remove that write from the list."""
     while found := [write for write in untraced if _reads_path(reads, write[0])]:
         for write in found:
             reads.add(write[1])
@@ -123,8 +134,30 @@ def _list_spark_writes(frame: Any) -> list[tuple[str, Reads]]:
             if written := _WRITTEN_PATH.search(text):
                 reads = Reads(_FIRST_PATH.findall(text))
                 reads.has_unknown_table = bool(_TABLE_SCAN.search(text))
+                reads.has_checkpoint = bool(_CHECKPOINT_SCAN.search(text))
                 writes.append((_normalize_path(written[1]), reads))
     return writes
+
+
+def reads_new_files(frame: Any) -> bool:
+    """Tell whether a frame of Spark Connect reads a folder that Spark may have just filled.
+
+    Spark Connect shows no past queries. So any folder counts that `once` has not filled, if its
+    first file is newer than this process.
+    """
+    if not is_connect(frame):
+        return False
+    files = [unquote(url) for url in frame.inputFiles()]
+    unknown = [url for url in files if not _normalize_path(url).startswith(tuple(_filled_folders))]
+    first_files = {posixpath.dirname(url): url for url in sorted(unknown, reverse=True)}
+    if not first_files:
+        return False
+    with suppress(Exception):  # A platform may not show the files of its tables.
+        reader = frame.sparkSession.read.format("binaryFile")
+        listed = reader.load([*first_files.values()][:_FOLDERS_SEARCHED])
+        [newest_s] = listed.selectExpr("double(max(modificationTime))").first()
+        return bool(newest_s >= _process.began_s)
+    return False
 
 
 def list_read_paths(frame: Any) -> list[str] | None:

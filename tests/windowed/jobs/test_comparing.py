@@ -11,11 +11,11 @@ from hypothesis import strategies as st
 
 from jdbc_sink import JdbcSink, append, overwrite
 from tests.windowed.jobs import targets
-from tests.windowed.writers.places import DAYS, make_place
+from tests.windowed.writers.places import DAYS, WHOLE, Target, make_place
 from windowed import write_once
 from windowed.errors import RetryDiffers, RetryInDoubt
 from windowed.jobs import runs
-from windowed.testing import ListSink
+from windowed.testing import Crash, ListSink
 from windowed.writers import history
 from windowed.writers.rules import forget_appends
 from windowlog.errors import BadArgument, CommitUnknown
@@ -75,7 +75,7 @@ def test_a_retry_follows_the_table(attempts):
     expected, columns = predict(first, retry)
     assert outcome == expected
     if columns:
-        assert f"other values in {', '.join(columns)}." in message
+        assert f"other values or types in {', '.join(columns)}." in message
     stored = [tuple(row.values()) for row in sinks["out"].rows]
     assert stored == (retry if outcome == "writes" else first)
 
@@ -154,6 +154,38 @@ def test_the_remedies_of_once_also_filter_or_replace(kind, request):
     assert writer.read() == [10, 11, 12]
 
 
+def test_the_remedies_after_a_creation_add_or_leave_the_new_rows(request):
+    def create(rows, **settings):
+        forget_appends()
+        place.write("errorifexists", rows, "eu", "mon", **settings)
+
+    place = make_place("sqlite", request)
+    create([10])
+    for on_retry in (None, "write"):
+        with pytest.raises(RetryDiffers, match=r'(?s)another run.*mode\("append"\).*"skip"'):
+            create([10, 11], on_retry=on_retry)
+    place.append([11], run="mon-late")
+    create([10, 11], on_retry="skip")
+    assert place.read() == [10, 11]
+
+
+def test_a_retry_says_so_if_it_has_fewer_rows_than_were_deleted(request, capsys):
+    writer = Once("sqlite", request)
+    writer.append([10, 11])
+    targets.query(writer.place.home, "DELETE FROM t")
+    writer.append([11])
+    assert "lost the 2 rows of run mon of eu, and this retry has only 1" in capsys.readouterr().err
+
+
+def test_an_overwrite_that_filters_its_own_rows_may_always_write(request, monkeypatch):
+    place = make_place("sqlite", request)
+    place.append([9])
+    monkeypatch.setattr(Target, "is_read_by", lambda *_: True)
+    for rows in ([9, 10], [9, 10, 11]):
+        place.write(WHOLE, rows, "eu", "tue", on_retry="write")
+    assert place.read() == [9, 10, 11]
+
+
 def test_a_day_that_write_once_overwrites_is_replaced_by_a_redo(tmp_path, capsys):
     url = f"sqlite:///{tmp_path}/shop.db"
     sinks = {"out": JdbcSink(url, table="t", mode=overwrite(by=["day"]))}
@@ -190,18 +222,37 @@ def test_one_entry_keeps_only_the_newest_fingerprints(writer, monkeypatch, capsy
 def test_a_redo_stores_the_fingerprint_of_its_rows(request):
     writer = WriteOnce("sqlite", request)
     writer.append([10])
+    with pytest.raises(RetryDiffers, match="replace the first ones, pass redo=True"):
+        writer.append([11, 12])
     writer.append([11, 12], redo=True)
+    assert writer.read() == [11, 12]
     writer.append([11, 12])
     with pytest.raises(RetryDiffers):
         writer.append([10])
 
 
-def test_no_sink_is_written_if_another_has_other_rows():
-    first, second = ListSink(), ListSink()
-    targets.write({"b": first}, "mon", [10])
-    with pytest.raises(RetryDiffers, match="sink b"):
-        targets.write({"a": second, "b": first}, "mon", [10, 11])
-    assert second.rows == []
+@pytest.mark.parametrize("rows", [[10, 11], []])
+def test_a_sink_that_lacks_the_run_gets_only_the_rows_of_the_others(rows):
+    sinks = {"a": ListSink(), "b": ListSink()}
+    targets.write({"b": sinks["b"]}, "mon", [10])
+    with pytest.raises(RetryDiffers, match=r"(?s)sink b.*missing in a.*input of the first attempt"):
+        targets.write(sinks, "mon", rows)
+    targets.write(sinks, "mon", [10])
+    assert sinks["a"].rows == sinks["b"].rows == [{"n": 10}]
+
+
+def test_a_stop_leaves_the_first_attempt_published(request):
+    def die(*_):
+        raise Crash
+
+    place = targets.place_of("files", request)
+    sink = targets.sink_at(place)
+    targets.before_first(sink, "hold", lambda: setattr(sink, "committed", die))
+    with pytest.raises(Crash):
+        targets.write(sink, "mon", [10])
+    with pytest.raises(RetryDiffers):
+        targets.write(place, "mon", [10, 11])
+    assert targets.numbers(place) == [10]
 
 
 def test_each_table_of_a_sink_is_compared(tmp_path):

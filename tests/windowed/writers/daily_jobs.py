@@ -30,7 +30,7 @@ CHANGES = {
     "archived": lambda _: [],
 }
 # The job writes a new folder with `once` or with Spark's writer, or it checkpoints the frame.
-DETOURS = ("once", "spark", "checkpoint")
+DETOURS = ("once", "spark", "checkpoint", "once once", "checkpoint spark")
 
 
 @dataclass(frozen=True)

@@ -80,6 +80,19 @@ def test_an_append_is_not_written_again_after_a_compaction(spark, folder, scope)
     assert folder.read() == [10]
 
 
+@pytest.mark.parametrize("mode", ["append", WHOLE], ids=["append", "overwrite"])
+@pytest.mark.parametrize("kind", ["files", "sqlite"])
+def test_an_append_is_in_doubt_after_a_copy_refills_the_target(kind, mode, request, monkeypatch):
+    place = make_place(kind, request)
+    place.append([10])
+    place.drop()
+    with monkeypatch.context() as patch:
+        patch.setattr(Target, "is_read_by", lambda *_: True)
+        place.write(mode, [10], "compaction", "mon")
+    place.append([10], adopt=find_answer(place, [10], "skip"))
+    assert place.read() == [10]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
 def test_an_overwrite_that_reads_its_target_applies_once(kind, request, monkeypatch, capsys):

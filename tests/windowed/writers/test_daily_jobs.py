@@ -16,11 +16,11 @@ APPENDING_JOBS = list_jobs(rewrites=[None])
 DETOURING_JOBS = {
     "files": [
         Job(rewrite="compact", detour="spark"),
-        Job(rewrite="compact", detour="checkpoint"),
-        Job(rewrite="unite", detour="once"),
+        Job(rewrite="compact", detour="checkpoint spark"),
+        Job(rewrite="unite", detour="once once"),
     ],
     "sqlite": [Job(rewrite="compact", detour="spark")],
-    "delta": [Job(rewrite="compact", detour="once")],
+    "delta": [Job(rewrite="compact", detour="checkpoint")],
 }
 
 

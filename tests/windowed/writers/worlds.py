@@ -7,6 +7,7 @@ Attributes of a world:
 
 import shutil
 from datetime import UTC, date, datetime
+from functools import reduce
 from uuid import uuid4
 
 import pyarrow
@@ -15,6 +16,7 @@ import pyarrow.dataset
 from tests.windowed.jobs.targets import query
 from tests.windowed.writers.places import Delta, Folder, Iceberg
 from windowed import once
+from windowlog.spark.sessions import is_connect
 
 COLUMNS = "n long, price long, loaded_at timestamp, day date"
 SCHEMA = pyarrow.schema(
@@ -118,6 +120,9 @@ class SparkWorld:
         self.save(once(frame, name, run=run).mode("overwrite"))
 
     def take_detour(self, frame, detour):
+        return reduce(self._take_step, detour.split(), frame)
+
+    def _take_step(self, frame, detour):
         if detour == "checkpoint":
             return frame.localCheckpoint()
         writer = once(frame) if detour == "once" else frame.write
@@ -126,7 +131,7 @@ class SparkWorld:
 
     def hides_source(self, detour):
         """Tell whether `once` knows only that the rows may come from the target."""
-        return detour == "checkpoint"
+        return "checkpoint" in detour or (detour == "spark" and is_connect(self.spark))
 
     def read_rows(self):
         return [tuple(row) for row in self.read_frame().select("n", "price").collect()]
@@ -169,7 +174,7 @@ class TableWorld(SparkWorld):
         )
 
     def hides_source(self, detour):
-        return detour != "once"
+        return "once" not in detour
 
     def delete_day(self, day):
         query(self.url, f"DELETE FROM {self.name} WHERE day = '{day}'")
@@ -219,7 +224,7 @@ class CatalogWorld(SparkWorld):
         return self.spark.table(self.table)
 
     def hides_source(self, detour):
-        return detour == "checkpoint" or (detour == "spark" and self.format == "iceberg")
+        return super().hides_source(detour) or (detour == "spark" and self.format == "iceberg")
 
     def delete_day(self, day):
         self.spark.sql(f"DELETE FROM {self.table} WHERE day = '{day}'")
