@@ -87,12 +87,12 @@ def _in_two_frames(frame):
     return {"one": frame.select("value"), "two": frame.select("value")}
 
 
-def batch(spark, home, url, *, splits=False, rows_max=100, recorded=False):
+def batch(spark, home, url, *, splits=False, rows_max=100, recorded=False, on_retry=None):
     frame = _random(spark.range(9).selectExpr("id AS value"))
     options = {"deterministic": False, "record_in": url} if recorded else {}
     options |= {"transform": _in_two_frames} if splits else {}
     with rules(), mock.patch.object(serverless, "ROWS_MAX", rows_max):
-        windowed.write_once(frame, "copy", run=1, sinks=_sinks(url), **options)
+        windowed.write_once(frame, "copy", run=1, sinks=_sinks(url), on_retry=on_retry, **options)
 
 
 def stream(spark, home, url):

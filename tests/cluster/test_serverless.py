@@ -44,7 +44,8 @@ def written(postgresql_url):
 @pytest.mark.parametrize("recorded", [False, True])
 @pytest.mark.parametrize("splits", [False, True])
 def test_a_batch_job_computes_its_frame_once(run, written, splits, recorded):
-    assert [run("batch", splits=splits, recorded=recorded) for _ in range(2)] == [[], []]
+    for on_retry in (None, "skip"):
+        assert run("batch", splits=splits, recorded=recorded, on_retry=on_retry) == []
     assert written() == list("012345678")
 
 

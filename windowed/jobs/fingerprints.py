@@ -109,8 +109,11 @@ def stage_with_fingerprints(
     frames = _by_table(output)
     if not (computes_in_stage(sink) and all(map(can_read_observation, frames.values()))):
         caches.enter_context(cached(frames.values()))
+        # Where Spark refuses the cache, the source may grow between the two passes. In this order,
+        # the fingerprint then has no row that the sink lacks.
+        fingerprints = compute_fingerprints(output)
         sink.stage(window, output)
-        return compute_fingerprints(output)
+        return fingerprints
 
     from pyspark.sql import Observation
 
@@ -120,7 +123,7 @@ def stage_with_fingerprints(
         for table, frame in frames.items()
     }
     sink.stage(window, observed if isinstance(output, Mapping) else observed[""])
-    fingerprints = {}
+    reported = {}
     for table, observation in observations.items():
         report = read_observation(observation, _REPORT_WAIT_S)
         sums = _split_sums(report["sums"]) if report else None
@@ -129,8 +132,8 @@ def stage_with_fingerprints(
         if sums is None or not (sums[0] or frames[table].isEmpty()):
             logger.warning("Spark has not reported the written rows, so no retry can check them.")
             return None
-        fingerprints[table] = _read_sums(_SPARK, sorted(frames[table].columns), sums)
-    return fingerprints
+        reported[table] = _read_sums(_SPARK, sorted(frames[table].columns), sums)
+    return reported
 
 
 def _by_table(output: Output) -> Mapping[str, Frame]:

@@ -42,7 +42,7 @@ def pause(monkeypatch, step, action, *, after=False):
 
 
 def once(sink, run, word):
-    return write_once(frame((word, 1)), "job", run=run, sinks={"out": sink})
+    return write_once(frame((word, 1)), "job", run=run, sinks={"out": sink}, on_retry="skip")
 
 
 @pytest.mark.sample(2)
