@@ -62,7 +62,8 @@ class RedoesRunsContract(SinkPlace):
         """The other run stays, and a later retry of the run changes nothing."""
         for word, n, redo in (("a", 1, False), ("b", 2, False), (run, 3, True), (run, 4, False)):
             sinks = {"out": self.sink(place)}
-            write_once(frame((word, n)), "contract", run=word, sinks=sinks, redo=redo)
+            rows = frame((word, n))
+            write_once(rows, "contract", run=word, sinks=sinks, redo=redo, on_retry="skip")
         assert sorted(self.rows(place)) == sorted({"a": 1, "b": 2, run: 3}.items())
 
 
