@@ -9,7 +9,7 @@ from typing import Any
 from windowlog.declarations import CommandLine
 from windowlog.declarations.command_line import FLAG_DEFAULTS, INPUT_ARGUMENT_FIELDS, OPTION_FIELDS
 from windowlog.declarations.names import EACH_TOPIC
-from windowlog.declarations.options import argument_of, parse_value, split_commas
+from windowlog.declarations.options import argument_of, parse_value, path_of, split_commas
 from windowlog.words import Fix
 
 # For -s and for -t, the connector's arguments that also have a flag of their own.
@@ -132,7 +132,8 @@ def _convert_for_flag(field: str, value: Any) -> Any:
 
 def _conflicts_with(pair: str, path: str) -> bool:
     """Tell whether a typed NAME=VALUE pair must be removed before `path` can be set."""
-    typed_path, _, text = pair.partition("=")
+    typed_path = path_of(pair)
+    text = pair.partition("=")[2]
     if path.startswith(f"{typed_path}."):
         # An entry such as `types.zip` can be added to a dict, but not to `types=string`.
         return not isinstance(parse_value(text), dict)

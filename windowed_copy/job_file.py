@@ -23,7 +23,7 @@ from windowed.pipeline import LOCATED, Pipeline
 from windowlog.arguments import check_keywords
 from windowlog.declarations import Call
 from windowlog.declarations.names import strip_default_schema
-from windowlog.declarations.options import contains_secret, is_secret_name
+from windowlog.declarations.options import VariableText, contains_secret, is_secret_name
 from windowlog.errors import KitError
 from windowlog.redaction import as_argument
 
@@ -53,7 +53,7 @@ class JobFile:
         path: Where `save` puts the file.
         inputs: The call of each input, by its name.
         secrets: The environment variables that the text reads, with their values.
-        masked_secrets: The same variables, with stars for the secret part of each value.
+        masked_secrets: Those that the user has not named, with stars for the secret part of each.
     """
 
     def __init__(
@@ -122,7 +122,9 @@ class JobFile:
         current = {strip_default_schema(name).lower() for name in _list_source_tables(self.text)}
         return [name for name in saved if strip_default_schema(name).lower() not in current]
 
-    def _render_value(self, value: Any, variable: str, depth: int = 1, key: object = "") -> str:
+    def _render_value(
+        self, value: Any, variable: str, depth: int = 1, key: object = "", within: object = ""
+    ) -> str:
         """Return a value as Python code, and note the imports and secrets that the code needs.
 
         Args:
@@ -130,6 +132,7 @@ class JobFile:
             variable: The beginning of the environment variable's name for a secret in the value.
             depth: The level of indentation.
             key: The keyword or dict key under which the value stands, if any.
+            within: For a dict key, the keyword or key under which the dict stands.
         """
         if isinstance(value, Call):
             return self._render_call(value, variable, depth)
@@ -137,7 +140,8 @@ class JobFile:
             variable = f"{variable}_{key}"
         if isinstance(value, dict):
             entries = [
-                f"{_render_literal(name)}: {self._render_value(entry, variable, depth + 1, name)}"
+                f"{_render_literal(name)}: "
+                + self._render_value(entry, variable, depth + 1, name, within=key)
                 for name, entry in value.items()
             ]
             return _join_in_brackets("{", entries, "}", depth)
@@ -146,7 +150,9 @@ class JobFile:
             return _join_in_brackets("[", items, "]", depth)
         if isinstance(value, os.PathLike):
             value = os.fspath(value)
-        if isinstance(value, str) and (is_secret_name(key) or contains_secret(value)):
+        if isinstance(value, VariableText):
+            return f'os.environ["{self._add_variable(value.variable, str(value))}"]'
+        if isinstance(value, str) and (is_secret_name(key, within) or contains_secret(value)):
             return f'os.environ["{self._add_secret(value, variable, key)}"]'
         return _render_literal(value)
 
@@ -160,12 +166,16 @@ class JobFile:
         return _join_in_brackets(f"{name}(", [*positional, *keywords], ")", depth)
 
     def _add_secret(self, secret: str, variable: str, key: object) -> str:
-        """Note a secret, and return the name of a variable that holds no other secret."""
-        variable = make_variable_name(variable)
-        while self.secrets.get(variable, secret) != secret:
-            variable += "_"
-        self.secrets[variable] = secret
+        """Note a secret that was typed, and return the variable that stands for it."""
+        variable = self._add_variable(make_variable_name(variable), secret)
         self.masked_secrets[variable] = "***" if is_secret_name(key) else str(as_argument(secret))
+        return variable
+
+    def _add_variable(self, variable: str, value: str) -> str:
+        """Note a variable's value, and return a name that holds no other value."""
+        while self.secrets.get(variable, value) != value:
+            variable += "_"
+        self.secrets[variable] = value
         return variable
 
     def _add_import(self, function: str) -> str:

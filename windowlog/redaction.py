@@ -4,15 +4,28 @@ import os
 import re
 from collections.abc import Callable, Iterable, Mapping
 
+
+def _with_one_typo(word: str) -> str:
+    """Return a pattern for the word with a letter left out, replaced, added or swapped."""
+    variants = []
+    for at in range(1, len(word)):
+        before = word[:at]
+        variants.append(rf"{before}\w?{word[at + 1 :]}")
+        variants.append(rf"{before}[\w-]{word[at:]}")
+        variants.append(f"{before[:-1]}{word[at]}{before[-1]}{word[at + 1 :]}")
+    return "|".join([word[1:], *variants])
+
+
+# A misspelt option is refused or ignored, but its value is still the user's password.
+_PASSWORD = rf"(?:password|passwd|pwd|passphrase|{_with_one_typo('password')})"
 # A password in a URL may hold anything, also @ and /: it ends at the last @ of the word.
 _IN_URL = re.compile(r"(://[^\s/@:]*:)\S*@")
 _NAMED = re.compile(
-    r"""((?:password|passwd|pwd|passphrase|token|secret|[a-z]_?key)\b['"]?\s*[=:]\s*)"""
+    rf"""((?:{_PASSWORD}|token|secret|[a-z]_?key)\b['"]?\s*[=:]\s*)"""
     # MySQL reports "(using password: NO)", which is the best hint at a forgotten password.
     r"""(?!(?:YES|NO)\))('[^']*'|"[^"]*"|\{(?:[^}]|\}\})*\}|[^\s&;,)}\]]+)""",
     re.IGNORECASE,
 )
-_PASSWORD = r"(?:password|passwd|pwd|passphrase)"
 # Messages also speak of password= and of keys in rows, and a file's path may have = and @ in it.
 # These two patterns leave that readable.
 _URL_IN_MESSAGE = re.compile(r"(:/+[^\s/@:]*:)(?!PASSWORD@|[0-9]{1,5}/)\S*@")
@@ -26,7 +39,15 @@ _TO_THE_END = re.compile(
     r"""(?:\s*=|['"]\s*:)\s*)\S.*"""
 )
 _LOGIN = re.compile(r"(?s)(:/+[^/@:]*:|^(?!.*:/)[\w.-]+:).+@")
-_SECRET_NAME = re.compile(rf"(?i){_PASSWORD}|secret|(token|credential|[a-z][._]?key|user\.info)$")
+_SECRET_NAME = re.compile(
+    rf"(?i){_PASSWORD}|pa?s+w|^(pass|pw)$|secret"
+    r"|(token|credential|authorization|[a-z][._]?key|(access|account|api)-key|user\.info)$"
+)
+# A header has its scheme or stands in a dict, unlike a column `authorization` in a query.
+_AUTHORIZATION = re.compile(
+    r"""(?i)(authorization(?:['"]\s*:|\s*[=:](?=\s*['"]?(?:bearer|basic|token)\s))\s*)"""
+    r"""(b?'[^']*'|b?"[^"]*"|(?:\w+ +)?[^\s,}]+)"""
+)
 _KEYWORDS = re.compile(r"\s*[A-Za-z][\w ]*=")
 _LOGIN_FIRST = re.compile(r"[\w+:.-]+:(/[^/@:]*:|(?![/\\])).+@[\w.-]+(:[0-9]+)?[/(]")
 # Oracle has USER/PASSWORD@, and an unquoted value of SQL Server may contain spaces.
@@ -39,7 +60,9 @@ _SQLSERVER_SECRET = re.compile(
 )
 
 
-def _in_jdbc_urls(text: str) -> str:
+def _in_whole_forms(text: str) -> str:
+    """Hide the secrets of JDBC's URLs and of headers, which other patterns would cut in two."""
+    text = _AUTHORIZATION.sub(r"\1***", text)
     if "sqlserver:" in text.lower():
         text = _SQLSERVER_SECRET.sub(r"\1***", text)
     return _ORACLE_LOGIN.sub(r"\1***@", text)
@@ -47,20 +70,20 @@ def _in_jdbc_urls(text: str) -> str:
 
 def redacted(text: object) -> str:
     """Text without the passwords and keys that a URL or a connection string in it may hold."""
-    return _NAMED.sub(r"\1***", _IN_URL.sub(r"\1***@", _in_jdbc_urls(str(text))))
+    return _NAMED.sub(r"\1***", _IN_URL.sub(r"\1***@", _in_whole_forms(str(text))))
 
 
 def cut_at_password(text: str) -> str:
     """Return the text up to the first password or key that it names."""
-    return _TO_THE_END.sub(r"\1***", _in_jdbc_urls(text))
+    return _TO_THE_END.sub(r"\1***", _in_whole_forms(text))
 
 
 def in_message(value: object) -> object:
     """Return a value of an error without the passwords in it. Any other is returned as it is."""
 
     def hide(text: str) -> str:
-        """Begin with JDBC's forms, whose passwords the other patterns would cut in two."""
-        return _NAMED_IN_MESSAGE.sub(r"\1***", _URL_IN_MESSAGE.sub(r"\1***@", _in_jdbc_urls(text)))
+        text = _URL_IN_MESSAGE.sub(r"\1***@", _in_whole_forms(text))
+        return _NAMED_IN_MESSAGE.sub(r"\1***", text)
 
     return _hidden(value, hide)
 

@@ -10,7 +10,13 @@ from dataclasses import dataclass
 from windowed_copy.job_file import make_variable_name
 from windowlog.declarations import CommandLine
 from windowlog.declarations.command_line import FLAG_DEFAULTS, flag_of
-from windowlog.declarations.options import contains_secret, is_secret_name
+from windowlog.declarations.options import (
+    contains_secret,
+    is_secret_name,
+    is_secret_path,
+    parse_value,
+    variable_of,
+)
 
 # After a port, an @ belongs to a setting or a path.
 _URL_WITH_PASSWORD = re.compile(
@@ -69,14 +75,26 @@ class Shell:
 
     def _spell_flag_value(self, flag: str, text: str, unset_variables: list[str]) -> str:
         """Quote what follows a flag. In a NAME=VALUE pair of -s or -t, only the value is hidden."""
-        if flag not in _VARIABLE_PREFIXES or "=" not in text:
+        if flag not in _VARIABLE_PREFIXES:
             return self._spell_text(text, flag.strip("-"), unset_variables)
-        path, _, value = text.partition("=")
+        if variable_of(text):
+            return quote_word(text)
+        path, equals_sign, value = text.partition("=")
+        if not equals_sign:
+            # Nothing shows where the name of such a mistyped pair ends.
+            if is_secret_name(text) or contains_secret(text):
+                return self._refer_to_secret(
+                    text, f"{_VARIABLE_PREFIXES[flag]}_OPTION", unset_variables
+                )
+            return quote_word(text)
         label = f"{_VARIABLE_PREFIXES[flag]}_{path}"
-        if is_secret_name(path.rpartition(".")[2]):
+        if is_secret_path(path):
             return f"{quote_word(path)}={self._refer_to_secret(value, label, unset_variables)}"
         if contains_secret(value):
             return f"{quote_word(path)}={self._spell_text(value, label, unset_variables)}"
+        if contains_secret(parse_value(value)):
+            whole = self._refer_to_secret(value, f"WINDOWED_{label}", unset_variables)
+            return f"{quote_word(path)}={whole}"
         return quote_word(text)
 
     def _spell_text(self, text: str, label: str, unset_variables: list[str]) -> str:

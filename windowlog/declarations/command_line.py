@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import dataclasses
 import keyword
+import os
 import re
 from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from windowlog.arguments import known_arguments
 from windowlog.declarations.options import (
+    VariableText,
     argument_of,
     drop_empty,
-    is_secret_name,
+    is_secret_path,
     parse_value,
+    path_of,
     split_commas,
+    variable_of,
 )
 
 Names: TypeAlias = tuple[str, ...]
@@ -206,19 +210,38 @@ def _split_renames(text: str) -> list[tuple[str, str]]:
 
 
 def _parse_options(flag: str, pairs: Names) -> dict[str, Any]:
-    """Read NAME=VALUE pairs. `options.sep=;` sets one entry of a dict. Secrets stay text."""
+    """Read NAME=VALUE pairs. `options.sep=;` sets one entry of a dict."""
     options: dict[str, Any] = {}
     for pair in pairs:
-        path, equals_sign, text = pair.partition("=")
+        path = path_of(pair)
         name, _, entry = path.partition(".")
-        if not equals_sign or not name.isidentifier() or keyword.iskeyword(name):
-            raise UsageError(f"{flag} takes NAME=VALUE, as in {flag} evolve=add_columns.")
+        if path == pair or not name.isidentifier() or keyword.iskeyword(name):
+            raise UsageError(
+                f"{flag} takes NAME=VALUE, as in {flag} evolve=add_columns, or NAME:env:VARIABLE"
+                " for the value of an environment variable."
+            )
         extends_dict = bool(entry) and isinstance(options.get(name), dict)
         if name in options and not extends_dict:
             raise UsageError(f"{flag} {name} is given twice. Keep one of them.")
-        value = text if is_secret_name(entry or name) else parse_value(text)
+        value = _read_value(flag, pair)
         if entry:
             options.setdefault(name, {})[entry] = value
         else:
             options[name] = value
     return options
+
+
+def _read_value(flag: str, pair: str) -> Any:
+    """Return the value of a pair. A secret and the value of a variable stay text."""
+    variable = variable_of(pair)
+    if variable is None:
+        path, _, text = pair.partition("=")
+        return text if is_secret_path(path) else parse_value(text)
+    if variable not in os.environ:
+        raise UsageError(
+            f"{flag} {path_of(pair)} needs the environment variable {variable}, which is not set."
+            f" Set it first, as in: export {variable}=VALUE"
+        )
+    value = VariableText(os.environ[variable])
+    value.variable = variable
+    return value

@@ -15,11 +15,33 @@ _LITERAL_START = re.compile(r"""[\[{('"]|(None|-?(0|[1-9][\d_]*)(\.\d+)?)\Z""")
 _UNIT_S = {"ms": 0.001, "": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86_400}
 _INTERVAL = re.compile(r"(\d*\.?\d+) ?([a-z]*)")
 _ACCESS_ARGUMENTS = ("user", "password", "catalog", "storage", "storage_options")
+# The keys of these arguments are columns, which may have any name.
+_ARGUMENTS_BY_COLUMN = ("types", "rename")
+# A pair with an equals sign always has its value after that sign, whatever the value looks like.
+_PAIR_WITH_VARIABLE = re.compile(r"(?P<path>[^=]+):env:(?P<variable>[A-Za-z_][A-Za-z0-9_]*)")
+
+
+class VariableText(str):
+    """The text of an environment variable. A job's file has the variable's name in its place."""
+
+    variable: str
+
+
+def variable_of(pair: str) -> str | None:
+    """Return the variable of a pair such as `password:env:SHOP_PASSWORD`, or None."""
+    found = _PAIR_WITH_VARIABLE.fullmatch(pair)
+    return found["variable"] if found else None
+
+
+def path_of(pair: str) -> str:
+    """Return the NAME of NAME=VALUE or of NAME:env:VARIABLE."""
+    found = _PAIR_WITH_VARIABLE.fullmatch(pair)
+    return found["path"] if found else pair.partition("=")[0]
 
 
 def argument_of(pair: str) -> str:
     """Return the argument that a pair sets: `options` for `options.sep=;`."""
-    return pair.partition("=")[0].partition(".")[0]
+    return path_of(pair).partition(".")[0]
 
 
 def parse_seconds(text: str) -> float | None:
@@ -52,11 +74,20 @@ def select_access_options(options: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in options.items() if name in _ACCESS_ARGUMENTS}
 
 
-def is_secret_name(name: object) -> bool:
-    """Tell whether the whole value of an argument or variable of this name is a secret."""
-    return as_argument({name: ""}) != {name: ""}
+def is_secret_name(name: object, within: object = "") -> bool:
+    """Tell whether the whole value of an argument or variable of this name is a secret.
+
+    For the key of a dict, `within` is the argument that has the dict.
+    """
+    return within not in _ARGUMENTS_BY_COLUMN and as_argument({name: ""}) != {name: ""}
 
 
-def contains_secret(text: str) -> bool:
-    """Tell whether a text, such as a URL, has a password or a key in it."""
-    return as_argument(text) != text
+def is_secret_path(path: str) -> bool:
+    """Like `is_secret_name`, for the NAME of a pair, such as `catalog.header.Authorization`."""
+    argument, _, entry = path.partition(".")
+    return is_secret_name(entry, within=argument) if entry else is_secret_name(argument)
+
+
+def contains_secret(value: object) -> bool:
+    """Tell whether a value, such as a URL or a dict, has a password or a key in it."""
+    return as_argument(value) != value
