@@ -57,6 +57,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Engine
 
     from connectors.table.changes.lag import LagMeter
+    from connectors.table.changes.slot.idle import FailoverTimer
     from connectors.table.changes.tables import Tables
     from connectors.table.changes.window.planner import Planner
     from connectors.table.changes.window.rows import TableRows
@@ -172,6 +173,7 @@ class ChangeInput(
         self._meanings = Meanings()
         self._tables: Tables
         self._lag: LagMeter
+        self._failover_timer: FailoverTimer
         self._positions = Positions()
         self._frames = Frames(None)
         self._context: InputContext | None = None
@@ -220,6 +222,7 @@ class ChangeInput(
     def open(self, context: InputContext) -> None:
         """Begin a run. The connection is made on first use."""
         from connectors.table.changes.lag import LagMeter
+        from connectors.table.changes.slot.idle import FailoverTimer
         from connectors.table.changes.tables import Tables
 
         self.close()
@@ -228,6 +231,7 @@ class ChangeInput(
         self._server.in_run = context.in_run
         self._server.notices = given_notices(__name__, context.name)
         self._lag = LagMeter(self._server)
+        self._failover_timer = FailoverTimer(self._server)
         self._tables = Tables(
             server=self._server,
             selection=self._selection,
@@ -398,6 +402,7 @@ class ChangeInput(
         if not has_content and not self._has_moved_enough(planner, before):
             self._server.pass_over(before.lsn, end.lsn)
             return None
+        self._failover_timer.note_plan()
         parts = tuple(Part(frame, detail) for frame, detail in details.items())
         if not parts:
             parts = (Part(_NO_ROWS, {}),)
@@ -410,7 +415,7 @@ class ChangeInput(
         moved_bytes = planner.rows.lsn - before.lsn
         if planner.is_cut or self._tables.leaving:
             return moved_bytes > 0
-        return moved_bytes >= _IDLE_BYTES
+        return moved_bytes >= _IDLE_BYTES or (moved_bytes > 0 and self._failover_timer.is_due())
 
     def _warn_of_migrations(self, planner: Planner) -> None:
         """Give one warning for each table that the planner has notes about."""
@@ -571,6 +576,8 @@ class ChangeInput(
             return None
         assert isinstance(bounds.detail, int)
         if self._open_context.in_run:
+            # A run asks for the lag as soon as a window and the purge of its log are done.
+            self._failover_timer.note_window_end()
             return self._lag.after_plan(position, bounds.detail, self._waiting)
         return self._lag.by_peeking(position, bounds.detail)
 

@@ -42,18 +42,19 @@ _SERVER = sql.text(
     " current_setting('server_version_num')::int / 10000 AS version,"
     " quote_ident(current_user) AS role"
 )
+# The column `failover` came with PostgreSQL 17, so it is read from the row's JSON.
 _SLOT = sql.text(
     "SELECT confirmed_flush_lsn - '0/0', restart_lsn - '0/0', wal_status = 'lost',"
     " plugin = 'pgoutput' AND database = current_database(), active_pid,"
-    " pg_current_wal_flush_lsn() - '0/0', pg_walfile_name(pg_current_wal_flush_lsn())"
-    " FROM pg_replication_slots WHERE slot_name = :slot"
+    " pg_current_wal_flush_lsn() - '0/0', pg_walfile_name(pg_current_wal_flush_lsn()),"
+    " to_jsonb(s) ->> 'failover' = 'true' FROM pg_replication_slots s WHERE slot_name = :slot"
 )
 # A sender whose socket is full hangs while it reports the first signal, and keeps the slot.
+# After a restart of the server, the pid may be that of another driver's sender.
 _END_SENDER = sql.text(
-    "SELECT pg_terminate_backend(pid, 300) OR pg_terminate_backend(pid, 1000) FROM pg_stat_activity"
-    " WHERE pid = :pid AND backend_start <= to_timestamp(:seen_at_s) AND usename = current_user"
+    "SELECT pg_terminate_backend(:pid, 300) OR pg_terminate_backend(:pid, 1000)"
+    " WHERE pg_postmaster_start_time() <= to_timestamp(:seen_at_s) AND session_user = current_user"
 )
-_FAILS_OVER = sql.text("SELECT failover FROM pg_replication_slots WHERE slot_name = :slot")
 # What `begin` and the user's engine have set, by which a stream must print its values too.
 _SESSION_SETTINGS = sql.text(
     "SELECT name, setting FROM pg_settings WHERE source = 'session' AND name !~ '^transaction_'"
@@ -69,6 +70,7 @@ _HAS_FREE_SLOT = sql.text(
 _PEEK_NOTHING = sql.text("SELECT pg_logical_slot_peek_binary_changes(NULL, NULL, NULL)")
 _PUBLICATION = sql.text("SELECT true FROM pg_publication WHERE pubname = :name")
 _CLOCK = sql.text("SELECT extract(epoch FROM clock_timestamp()) * 1000000")
+_SNAPSHOT = sql.text("SELECT pg_current_snapshot()::text")
 _NEW_XID = sql.text("SELECT pg_current_xact_id()::text")
 _OLDEST_XID = sql.text("SELECT pg_snapshot_xmin(pg_current_snapshot())::text")
 # FETCH counts rows. A NULL follows a message for each 2 KiB of it, so that it also limits bytes.
@@ -88,6 +90,8 @@ _IN_USE = Trouble(
 _STILL_OPEN = Trouble(True, "Run again when it has ended, or raise lock_wait_s.")
 _NO_FREE_SLOT = Trouble(False, "Drop a slot that nobody reads, or raise max_replication_slots.")
 MIGRATING = "A migration may hold the lock. Run again when it has ended, or raise lock_wait_s."
+# The input cannot do without pg_replication_slots, for example.
+_SYSTEM_VIEW = re.compile(r"permission denied for view (pg_\w+)")
 _VERSION_MIN = 14
 # From this version on, standbys can synchronise a slot.
 _FAILOVER_FROM = 17
@@ -109,6 +113,7 @@ class Slot(NamedTuple):
         restart_lsn: The server keeps its log from here on.
         pid: The server's process that reads the slot.
         end_lsn: The end of the log on disk, which is on this `timeline`.
+        fails_over: Whether standbys may synchronise it.
     """
 
     confirmed_lsn: int
@@ -117,6 +122,7 @@ class Slot(NamedTuple):
     pid: int | None
     end_lsn: int
     timeline: int
+    fails_over: bool
 
 
 @dataclass
@@ -147,6 +153,7 @@ class Server(Link):
         declares: Whether the frames' columns carry the source's types. Old logs have none.
         in_run: Whether the slot is held, and read as a stream. Otherwise it is only peeked at.
         timeline: That of the server's log, when the slot was last made or checked.
+        fails_over: Whether it was a failover slot then.
         notices: What the run has told the user already.
     """
 
@@ -158,6 +165,7 @@ class Server(Link):
         self.declares = True
         self.in_run = False
         self.timeline: int | None = None
+        self.fails_over = False
         self.notices: set[object] = set()
         self._grant: Callable[[], str] | None = None
         self._stream: Stream | None = None
@@ -200,6 +208,9 @@ class Server(Link):
         trouble = super()._trouble(error, reason)
         if trouble.lock:
             return replace(trouble, remedy=MIGRATING)
+        if trouble is RIGHTS and (view := _SYSTEM_VIEW.search(reason)):
+            grant = f"GRANT SELECT ON {view[1]} TO {self.role}"
+            return Trouble(False, f"Have an administrator run: {grant}")
         if trouble is RIGHTS and self._grant is not None:
             return Trouble(False, f"Have an administrator run: {self._grant()}")
         return trouble
@@ -254,6 +265,10 @@ class Server(Link):
     def clock_us(self) -> int:
         """Return the time of the clock that stamps the commits, in microseconds since 1970."""
         return self._query_number("read the clock", _CLOCK)
+
+    def snapshot(self) -> str:
+        """Return a text that changes whenever a transaction that has written ends."""
+        return str(self.run("take a snapshot", lambda connection: connection.scalar(_SNAPSHOT)))
 
     def flush(self) -> int:
         """Wait until all commits that queries have seen are on disk, and return their end LSN.
@@ -324,7 +339,7 @@ class Server(Link):
         row = connection.execute(_SLOT, {"slot": name}).one_or_none()
         if row is None:
             return None
-        confirmed_lsn, restart_lsn, is_lost, is_compatible, pid, end_lsn, wal_file = row
+        confirmed_lsn, restart_lsn, is_lost, is_compatible, pid, end_lsn, wal_file, fails_over = row
         if not is_compatible:
             reason = f"slot {name} belongs to another database or plugin"
             raise self.refusal_error(reason, "Pass another name as slot=.")
@@ -338,6 +353,7 @@ class Server(Link):
             end_lsn=int(end_lsn),
             # The name of a file of the log begins with its timeline.
             timeline=int(wal_file[:8], 16),
+            fails_over=bool(fails_over),
         )
 
     def _usable_slot(self, connection: sql.Connection, name: str) -> Slot:
@@ -374,6 +390,7 @@ class Server(Link):
         """Like `check_slot`. After a failover, the server must also have all that was read."""
         slot = self.check_slot(connection, position.slot, position.lsn or 0)
         self.timeline = slot.timeline
+        self.fails_over = slot.fails_over
         if position.timeline is not None and position.timeline != slot.timeline:
             timelines = (position.timeline, slot.timeline)
             if timelines != self._checked_timelines:
@@ -444,7 +461,9 @@ class Server(Link):
                 connection.exec_driver_sql(
                     f"SELECT pg_create_logical_replication_slot('{name}', 'pgoutput'{option})"
                 )
-            self.timeline = self._usable_slot(connection, name).timeline
+            slot = self._usable_slot(connection, name)
+            self.timeline = slot.timeline
+            self.fails_over = slot.fails_over
             return list(connection.scalars(_SIMILAR, {"slot": name, "pattern": similar}))
 
         self._end_stream()
@@ -604,7 +623,7 @@ class Server(Link):
         settings["client_encoding"] = sent_encoding(connection.connection.driver_connection)
         enables_failover = False
         if self.version >= _FAILOVER_FROM and _OWN_SLOT.fullmatch(start.slot):
-            enables_failover = not connection.scalar(_FAILS_OVER, {"slot": start.slot})
+            enables_failover = not self.fails_over
         stream = Stream(self.engine, self.name)
         self._stream = stream
         try:
@@ -706,9 +725,7 @@ def current_visibility_test(connection: sql.Connection) -> Callable[[int], bool]
 
     A commit is in the log before it is visible, and for long if it waits for a standby.
     """
-    return visibility_test(
-        connection.exec_driver_sql("SELECT pg_current_snapshot()::text").scalar_one()
-    )
+    return visibility_test(connection.execute(_SNAPSHOT).scalar_one())
 
 
 def peek(

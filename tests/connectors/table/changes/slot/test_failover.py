@@ -8,6 +8,7 @@ import pytest
 from connectors.table.errors import ChangesLost
 from tests import servers
 from tests.connectors.table.changes.gear import Mirror
+from tests.connectors.table.changes.slot.test_outages import following
 from tests.connectors.table.changes.slot.test_stream import insert, until
 from tests.connectors.table.gear import ask
 from tests.server_versions import from_conda_forge
@@ -92,6 +93,29 @@ def test_a_running_job_goes_on_at_the_promoted_standby(standby, mirror):
         run.stop()
         assert run.wait().records == 3
     assert mirror.check() == [(0,), (2,), (3,), (4,)]
+
+
+@pytest.mark.parametrize("is_on_source", [False, True])
+def test_a_standby_keeps_the_slot_of_a_mirror_without_changes(
+    programs, tmp_path, monkeypatch, is_on_source
+):
+    def is_kept():
+        ask(primary.url, "INSERT INTO other VALUES (1)", "SELECT pg_log_standby_snapshot()")
+        return ask(standby.url, PLACE)
+
+    monkeypatch.setattr("connectors.table.changes.slot.idle._EVERY_S", 0.5)
+    monkeypatch.setattr("connectors.table.changes.input._IDLE_BYTES", 2**40)
+    with PostgresService(programs=programs, settings=SETTINGS) as primary:
+        ask(primary.url, "CREATE TABLE orders (id int PRIMARY KEY); CREATE TABLE other (id int)")
+        target = primary.create_database() if is_on_source else f"sqlite:///{tmp_path}/copy.db"
+        mirror = Mirror(primary.url, target, tmp_path / "log")
+        mirror.run()
+        mirror.change("INSERT INTO other VALUES (1)")
+        with Standby(primary) as standby:
+            with following(mirror):
+                until(is_kept)
+            ask(standby.url, "SELECT pg_promote()")
+            assert ask(standby.url, PLACE)
 
 
 def test_a_position_ahead_of_the_promoted_standby_stops_the_input(standby, mirror, tell):
