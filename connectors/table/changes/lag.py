@@ -16,8 +16,11 @@ from connectors.table.changes.window.routing import Router
 from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable
 from windowlog.values import Lag
 
-_ESTIMATED_ROWS = sql.text(
-    "SELECT coalesce(sum(greatest(reltuples::bigint, pg_stat_get_live_tuples(oid))), 0)"
+_SEES_STATISTICS = sql.text(
+    "SELECT has_function_privilege('pg_stat_get_live_tuples(oid)', 'EXECUTE')"
+)
+_ESTIMATED_ROWS = (
+    "SELECT coalesce(sum(greatest(reltuples::bigint, {live_rows})), 0)"
     " FROM pg_class WHERE oid = ANY (CAST(:oids AS oid[]))"
 )
 # A command must not make the server decode gigabytes only to print a figure.
@@ -92,10 +95,14 @@ class LagMeter:
         if not tables:
             return None
         parameters = {"oids": [oid for oids in tables.values() for oid in oids]}
-        total = self._server.run(
-            "read the catalog", lambda connection: connection.scalar(_ESTIMATED_ROWS, parameters)
-        )
-        return max(1, int(total) - self._copied_rows.total())
+
+        def estimate(connection: sql.Connection) -> int:
+            live_rows = "pg_stat_get_live_tuples(oid)" if connection.scalar(_SEES_STATISTICS) else 0
+            query = sql.text(_ESTIMATED_ROWS.format(live_rows=live_rows))
+            return int(connection.scalar(query, parameters))
+
+        total = self._server.run("read the catalog", estimate)
+        return max(1, total - self._copied_rows.total())
 
 
 def _being_copied(tables: Mapping[str, TableState]) -> dict[str, Iterable[int]]:

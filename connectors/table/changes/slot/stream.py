@@ -53,6 +53,12 @@ _IS_DECODING = """
     SELECT coalesce(wait_event_type, '') NOT IN ('Client', 'Activity') FROM pg_stat_activity
     WHERE pid = {pid} AND state IS NOT NULL
 """
+_SEES_ACTIVITY = """
+    SELECT has_table_privilege('pg_stat_activity', 'SELECT')
+        AND has_function_privilege('pg_stat_get_activity(integer)', 'EXECUTE')
+"""
+# A sender whose activity is hidden may owe an answer for this long while it holds the slot.
+_UNSEEN_S = 900.0
 # The session of a driver that has vanished frees the slot before the default lock_wait_s is over.
 _TIMEOUT = "20s"
 _HEARTBEAT_S = 1.0
@@ -73,7 +79,7 @@ _CLOSE_POLL_S = 0.002
 
 
 class Sender(NamedTuple):
-    """The server's process behind a stream. A later one with its pid has a later start."""
+    """The server's process behind a stream. `seen_at_s` is a time of the server's clock."""
 
     pid: int
     seen_at_s: float
@@ -109,6 +115,7 @@ class Stream(Session):
         self._confirmed_lsn = 0
         self._is_in_transaction = False
         self._awaits_reply = False
+        self._asked_s = 0.0
         self._received: deque[bytes] = deque()
         # The last Relation message of each table, by its table id.
         self._relations: dict[bytes, bytes] = {}
@@ -251,7 +258,7 @@ class Stream(Session):
                 is_alive = self._wait_for_bytes()
                 if time.monotonic() - probed_s > _PROBE_S:
                     has_flushed = has_flushed or self._is_in_transaction or self._ask(_FLUSH)
-                    is_alive = is_alive or self._ask(_IS_DECODING.format(pid=self.sender.pid))
+                    is_alive = is_alive or self._is_decoding()
                     probed_s = time.monotonic()
                 # A stopped run waits only for changes that really arrive. Nothing is logged yet.
                 if is_alive and not waits.is_stopping:
@@ -260,6 +267,17 @@ class Stream(Session):
                         return self._receive_towards(up_to)
                 waits.check_request(wait)
         return True
+
+    def _is_decoding(self) -> bool:
+        """Tell whether a sender that does not answer is busy, as far as this role may see."""
+        pid = self.sender.pid
+        if self._ask(_SEES_ACTIVITY):
+            rows = self._request(lambda: self._query(_IS_DECODING.format(pid=pid)))
+            if rows:
+                return bool(rows[0][0])
+        # The server ends a sender that gets no heartbeats, unless that sender is busy.
+        is_plausible = time.monotonic() - self._asked_s < _UNSEEN_S
+        return is_plausible and self._ask(_HOLDS_SLOT.format(pid=pid))
 
     def _receive_towards(self, up_to: int) -> bool:
         """Queue what has arrived, and tell whether it brings a read to `up_to` further."""
@@ -279,6 +297,7 @@ class Stream(Session):
         # Further requests would pile up at a server that is too busy to read them.
         if not self._awaits_reply:
             self._awaits_reply = True
+            self._asked_s = time.monotonic()
             self._send_status(wants_reply=True)
         return self._replication.is_readable(_ASK_S)
 

@@ -18,6 +18,10 @@ from windowlog.errors import Outage
 IMPATIENT = RetryPolicy(silence_timeout_s=0.7, max_pause_s=0.05, run_attempts=None)
 HEARTBEAT = b"d\0\0\0&r"
 SENDER_WAITS = f"SELECT wait_event FROM pg_stat_activity WHERE pid IN ({SENDER})"
+STATISTICS = [
+    "SELECT ON pg_stat_activity",
+    "EXECUTE ON FUNCTION pg_stat_get_activity, pg_stat_get_live_tuples",
+]
 MORE_THAN_SOCKETS_HOLD = "INSERT INTO orders SELECT generate_series(1, 40), repeat('x', 1000000)"
 
 
@@ -79,7 +83,19 @@ def test_a_transaction_stays_with_the_server_in_a_pause_and_outlasts_a_silence(m
         assert mirror.change(SENDER) != sender
 
 
-def test_a_server_that_is_busy_decoding_keeps_its_connection(mirror, source):
+@pytest.fixture
+def hidden(request, mirror):
+    """Take a right to the server's statistics from the mirror's role."""
+    if request.param:
+        request.getfixturevalue("role")
+        mirror.change(f"REVOKE {request.param} FROM PUBLIC")
+
+
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("hidden", [None, *STATISTICS], indirect=True)
+def test_a_server_that_is_busy_decoding_keeps_its_connection(mirror, source, hidden):
+    mirror.change("INSERT INTO orders VALUES (2), (3)")
+    mirror.options["max_records_per_window"] = 1
     mirror.run()
     with mirror.pipeline(retry=IMPATIENT).open(None) as run, servers.connect(source) as other:
         step(run)
@@ -93,6 +109,29 @@ def test_a_server_that_is_busy_decoding_keeps_its_connection(mirror, source):
         assert until(lambda: step(run)) == [1]
         unlock.join()
         assert mirror.change(SENDER) == sender
+
+
+@pytest.mark.parametrize("hidden", STATISTICS[:1], indirect=True)
+def test_a_silent_sender_is_replaced_although_its_activity_is_hidden(mirror, hidden, monkeypatch):
+    monkeypatch.setattr(stream, "_UNSEEN_S", 0.5)
+    with Proxy(mirror.source) as proxy:
+        mirror.source = proxy.url
+        mirror.run()
+        with mirror.pipeline(retry=IMPATIENT).open(None) as run:
+            step(run)
+            assert proxy.pause_before(HEARTBEAT).reached.wait(60)
+            mirror.change(insert(1))
+            assert until(lambda: step(run)) == [1]
+
+
+@pytest.mark.parametrize("view", ["pg_replication_slots", "pg_settings"])
+def test_a_hidden_view_that_is_needed_is_named_with_its_grant(mirror, role, view):
+    mirror.run()
+    mirror.change(f"REVOKE SELECT ON {view} FROM PUBLIC", insert(1))
+    with pytest.raises(TableUnreadable) as raised:
+        mirror.run()
+    mirror.change(raised.value.values["remedy"].partition("run: ")[2])
+    assert len(mirror.check()) == 1
 
 
 @pytest.mark.parametrize("sign", [b"START_REPLICATION", HEARTBEAT])
