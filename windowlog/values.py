@@ -127,9 +127,12 @@ class Lag:
         seconds: For how long the oldest unread data has been waiting, or 0 if there is none.
         held_back: What keeps the input from reading that data and what to do about it, in full
             sentences without rows or secrets. Empty if the data only waits for its turn.
+        unfollowed: The tables that the sinks have and the input should read, but no longer does.
+            Each name has the reason and the remedy, in full sentences without rows or secrets.
     """
 
     records: int | None = None
     bytes: int | None = None
     seconds: float | None = field(default=None, compare=False)
     held_back: str = field(default="", compare=False)
+    unfollowed: Mapping[str, str] = field(default_factory=dict, compare=False, repr=False)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
@@ -25,7 +25,7 @@ class JobState(StrEnum):
     UP_TO_DATE = "up to date"
     # Its trigger or its sinks' pace keeps it from looking for new data just now.
     PAUSED = "paused"
-    # It waits for a server or a lock, or its data is held back.
+    # It waits for a server or a lock, its data is held back, or it no longer follows a table.
     STALLED = "stalled"
     # Its last attempt has failed, and it will try again.
     FAILING = "failing"
@@ -34,6 +34,11 @@ class JobState(StrEnum):
     # Its process has gone without reporting an end.
     KILLED = "killed"
     UNKNOWN = "unknown"
+
+
+_UNWELL = JobState.STALLED, JobState.FAILING, JobState.FAILED, JobState.KILLED
+_NO_LONGER_FOLLOWS = "It no longer follows"
+_TABLES_SHOWN = 10
 
 
 @known_arguments
@@ -73,8 +78,38 @@ class Health:
     @property
     def is_well(self) -> bool:
         """Whether the job needs nobody's attention, as far as is known."""
-        unwell = JobState.STALLED, JobState.FAILING, JobState.FAILED, JobState.KILLED
-        return self.state not in unwell
+        return self.state not in _UNWELL and not self.unfollowed
+
+    @property
+    def unfollowed(self) -> dict[str, str]:
+        """The mirrored tables that the job no longer follows, each with its reason and remedy."""
+        return {name: text for lag in self.lag.values() for name, text in lag.unfollowed.items()}
+
+    @property
+    def is_only_incomplete(self) -> bool:
+        """Whether the `unfollowed` tables are the reason for which the job is not well."""
+        return bool(self.unfollowed) and self.reason.startswith(_NO_LONGER_FOLLOWS)
+
+    def with_unfollowed_named(self, since: datetime | None = None) -> Health:
+        """Give the `unfollowed` tables as the reason, unless the job has a more urgent trouble.
+
+        A running job then counts as stalled, from `since` on.
+        """
+        tables = self.unfollowed
+        if not tables or self.state in _UNWELL:
+            return self
+        names = list(tables)[:_TABLES_SHOWN]
+        more = f" and {len(tables) - len(names)} more" if len(tables) > len(names) else ""
+        listed = f"{'table' if len(tables) == 1 else 'tables'} {', '.join(names)}{more}"
+        advice = "The job copies a mended table again. To do without a table, exclude it."
+        named = replace(
+            self,
+            reason=f"{_NO_LONGER_FOLLOWS} {listed}, so the target is out of date.",
+            advice=" ".join([*(tables[name] for name in names), advice]),
+        )
+        if self.is_running:
+            return replace(named, state=JobState.STALLED, since=since or self.since)
+        return named
 
     @property
     def is_running(self) -> bool:
@@ -123,6 +158,7 @@ def lags_to_json(lags: Mapping[str, Lag]) -> dict[str, Any]:
             "bytes": as_count(lag.bytes),
             "seconds": None if lag.seconds is None else round(float(lag.seconds), 6),
             **({"held_back": lag.held_back} if lag.held_back else {}),
+            **({"unfollowed": dict(lag.unfollowed)} if lag.unfollowed else {}),
         }
         for name, lag in lags.items()
     }
@@ -136,6 +172,7 @@ def lags_from_json(values: Any) -> dict[str, Lag]:
             bytes=as_count(lag["bytes"]),
             seconds=None if lag.get("seconds") is None else float(lag["seconds"]),
             held_back=str(lag.get("held_back", "")),
+            unfollowed={table: str(text) for table, text in lag.get("unfollowed", {}).items()},
         )
         for name, lag in values.items()
     }

@@ -55,7 +55,7 @@ class HeldBackNotices(Listener):
 
     def tell_if_due(self, health: Health) -> None:
         """Tell now and then while the job is stalled or failing."""
-        if health.is_well:
+        if health.is_well or health.is_only_incomplete:
             self._due_s = None
             self._error = None
         elif self._due_s is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
@@ -77,6 +77,10 @@ class Verdict:
 
 def list_verdicts(status: Status) -> dict[str, Verdict]:
     """Return the answers that a person wants first, by their labels."""
+    health = status.health
+    if not health.is_running and any(lag.unfollowed for lag in status.lag.values()):
+        # The table may have changed since the job last ran.
+        status = replace(status, health=replace(health, lag=status.lag).with_unfollowed_named())
     verdicts = {
         "Health": _judge_check(status) or _describe_health(status),
         "Lag": _judge_lag(status),
@@ -128,12 +132,15 @@ def _describe_health(status: Status) -> Verdict:
     health = status.health
     headline = _HEADLINES.get(health.state, health.state.capitalize())
     detail = health.reason or _DETAILS.get(health.state, "")
+    if health.is_only_incomplete:
+        first, *others = health.unfollowed
+        headline = f"Not following {first}" + (f" and {len(others)} more" if others else "")
     if health.since and not health.is_running:
         detail += f" It was last active {status.ago(health.since)}."
     elif health.since and not health.is_well:
         detail += f" This began {status.ago(health.since)}."
     tone = "good" if health.is_well else "bad"
-    if health.state in (JobState.UNKNOWN, JobState.STARTING, JobState.PAUSED):
+    if health.is_well and health.state in (JobState.UNKNOWN, JobState.STARTING, JobState.PAUSED):
         tone = "plain"
     return Verdict(tone, headline, detail, health.advice)
 
@@ -181,6 +188,11 @@ def _judge_lag(status: Status) -> Verdict:
     text = lag_text(lags)
     if holds := " ".join(lag.held_back for lag in measured.values() if lag.held_back):
         return Verdict("warn", f"{text} behind" if text else "Held back", holds)
+    if health.unfollowed:
+        detail = (
+            f"Changes of {count_text(len(health.unfollowed), 'table')} are not followed at all."
+        )
+        return Verdict("warn", f"{text} behind" if text else "Partly unknown", detail)
     if text:
         if any(_is_growing(name, status.windows[-RECENT:]) for name in lags):
             detail = f"It grew over the last {RECENT} windows. {detail}"

@@ -6,7 +6,7 @@ import hashlib
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
@@ -28,7 +28,13 @@ from connectors.table.changes.window.news import (
     news_of,
     news_to_json,
 )
-from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable, UnchangedValues
+from connectors.table.errors import (
+    ChangesLost,
+    ChangesRefused,
+    TableUnavailable,
+    TableUnreadable,
+    UnchangedValues,
+)
 from connectors.table.meaning.step import Conversions, Meanings, converted, with_converted_defaults
 from connectors.table.settings import Settings, frame_name
 from windowlog.arguments import check_count, known_arguments
@@ -578,8 +584,13 @@ class ChangeInput(
         if self._open_context.in_run:
             # A run asks for the lag as soon as a window and the purge of its log are done.
             self._failover_timer.note_window_end()
-            return self._lag.after_plan(position, bounds.detail, self._waiting)
-        return self._lag.by_peeking(position, bounds.detail)
+            lag = self._lag.after_plan(position, bounds.detail, self._waiting)
+            return replace(lag, unfollowed=self._tables.unfollowed)
+        peeked = self._lag.by_peeking(position, bounds.detail)
+        with suppress(ChangesRefused):  # A table that was never mirrored is the next run's concern.
+            if unfollowed := self._tables.find_unfollowed(position):
+                return replace(peeked or Lag(), unfollowed=unfollowed)
+        return peeked
 
     def held_back_bytes(self, position: Json) -> int | None:
         """Return how much of its log the server keeps for the slot."""

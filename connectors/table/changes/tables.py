@@ -6,7 +6,7 @@ name comes back. The sinks keep its rows, and the other tables go on.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -57,6 +57,7 @@ class Tables:
         copiers: A copier for each table whose changes are read, by its frame.
         leaving: For each dropped or renamed table, the LSN up to which its changes are still read.
         waiting: What keeps tables from joining.
+        unfollowed: As in `Lag`.
     """
 
     def __init__(
@@ -85,6 +86,7 @@ class Tables:
         self.copiers: dict[str, Copier] = {}
         self.leaving: dict[str, int] = {}
         self.waiting: list[str] = []
+        self.unfollowed: dict[str, str] = {}
 
     def sync_with_catalog(self, position: Position, *, publishes: bool) -> Position:
         """Return the position with the tables as they are now, and update the attributes.
@@ -162,6 +164,14 @@ class Tables:
         publication = self._refresh(position, publishes=False)
         publication.check_rights(list(self._wanted.values()))
 
+    def find_unfollowed(self, position: Position) -> dict[str, str]:
+        """Return `unfollowed` as a run would find it now, without any warning."""
+        try:
+            self._take_snapshot(position)
+        finally:
+            self.catalog.invalidate()
+        return self.unfollowed
+
     def initial_state(self, frame: str, position: Position) -> TableState:
         """Return the state that a table would have before its first copy, to learn its columns."""
         if self.catalog.has_changed():
@@ -197,7 +207,17 @@ class Tables:
         return publication
 
     def _read_catalog(self, position: Position) -> Publication:
-        """Take a new snapshot of the catalog, check it, and decide which tables are followed."""
+        """Take a new snapshot of the catalog, and check it against the arguments."""
+        snapshot, publication = self._take_snapshot(position)
+        choice = self._selection.choice
+        for frame, table in self._wanted.items():
+            choice.select(choice.table_of(frame), (column.name for column in table.columns))
+        self._check_publication(position, snapshot.publication.version)
+        self._notices.check_patterns(snapshot, is_first_copy=not (position.lsn or position.tables))
+        return publication
+
+    def _take_snapshot(self, position: Position) -> tuple[CatalogSnapshot, Publication]:
+        """Read the catalog, and decide which tables are followed."""
         excluded = position.excluded if self._snapshot is None else self._snapshot.excluded
         snapshot = self.catalog.read(position.publication, excluded)
         self._snapshot = snapshot
@@ -211,12 +231,41 @@ class Tables:
             self._server, snapshot.publication, is_managed=self._manages_publication
         )
         self._select_tables(snapshot.tables, publication, position)
-        choice = self._selection.choice
-        for frame, table in self._wanted.items():
-            choice.select(choice.table_of(frame), (column.name for column in table.columns))
-        self._check_publication(position, snapshot.publication.version)
-        self._notices.check_patterns(snapshot, is_first_copy=not (position.lsn or position.tables))
-        return publication
+        self.unfollowed = self._describe_unfollowed(snapshot, position)
+        return snapshot, publication
+
+    def _describe_unfollowed(self, snapshot: CatalogSnapshot, position: Position) -> dict[str, str]:
+        """Explain each mirrored table that is left out now, wholly or with some partitions.
+
+        A table counts as mirrored if the position knows it under any name, or if it has the name of
+        a sink's table that no other table keeps current.
+        """
+        mirrored_oids = {_last_oid_of(state) for state in position.tables.values()}
+        stale_targets = {*map(_target_name, position.tables)} - {*map(_target_name, self._wanted)}
+        unfollowed = {}
+        for root, table, obstacle in self._list_obstacles(snapshot):
+            oids = {root.oid, *(member.oid for member in root.members)}
+            if oids & mirrored_oids or _target_name(root.frame) in stale_targets:
+                subject = "Table" if table is root else f"Partition {table.sql_name} of table"
+                remedy = obstacle.remedy.removesuffix(".")
+                unfollowed.setdefault(
+                    root.name, f"{subject} {root.name} {obstacle.reason}. {remedy}."
+                )
+        for frame, name in snapshot.missing.items():
+            relation = self._find_relation(_last_oid_of(position.tables[frame]))
+            if relation is not None and relation.name == name:
+                unfollowed[name] = (
+                    f"Table {name} is not on this role's search path any more. Grant the role USAGE"
+                    f" on schema {relation.schema} if it lacks that, or else pass {relation}."
+                )
+        return unfollowed
+
+    def _list_obstacles(self, snapshot: CatalogSnapshot) -> Iterator[tuple[Table, Table, Obstacle]]:
+        """Yield each table or partition that is left out, after its root and before the reason."""
+        for root in snapshot.tables:
+            for table in (root, *(root.partitions or ())):
+                if obstacle := self._obstacles.get(table.oid):
+                    yield root, table, obstacle
 
     def _select_tables(
         self, tables: Sequence[Table], publication: Publication, position: Position
@@ -343,16 +392,12 @@ class Tables:
             for frame, name in snapshot.missing.items()
             if not position.tables[frame].definition
         }
-        for root in snapshot.tables:
-            for table in (root, *(root.partitions or ())):
-                obstacle = self._obstacles.get(table.oid)
-                if obstacle is None:
-                    continue
-                if obstacle.blocks_writes and table.is_published:
-                    consequence = f"In {position.publication}, its updates and deletes fail"
-                    obstacle = obstacle._replace(reason=f"{obstacle.reason}. {consequence}")
-                name = root.name if table is root else f"partition {table.sql_name} of {table.name}"
-                obstacles[name] = obstacle
+        for root, table, obstacle in self._list_obstacles(snapshot):
+            name = root.name if table is root else f"partition {table.sql_name} of {table.name}"
+            reason = obstacle.reason
+            if obstacle.blocks_writes and table.is_published:
+                reason += f". In {position.publication}, its updates and deletes fail"
+            obstacles[name] = obstacle._replace(reason=reason)
         self._notices.warn_of_obstacles(obstacles)
         self._notices.warn_of_other_rows(
             snapshot, self._wanted.values(), has_begun=bool(position.tables)
@@ -429,6 +474,12 @@ class Tables:
 def _oid_of(state: TableState) -> int:
     """Return a table's oid, or 0 if the table is forgotten."""
     return state.definition.oid if state.definition else 0
+
+
+def _last_oid_of(state: TableState) -> int:
+    """Return the oid that a table had when it was last followed, or 0 if that is not known."""
+    definition = state.definition or (state.backlog.oldest if state.backlog else None)
+    return definition.oid if definition else 0
 
 
 def _target_name(frame: str) -> str:
