@@ -19,7 +19,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from windowlog.caller import caller
 from windowlog.waiting import call_abandonable, current_waits
@@ -42,8 +42,8 @@ _USUAL_PORTS = frozenset({80, 443, 1080, 10000})
 _ADDRESS = re.compile(r"(?:(?:https?|socks\w*)://)?[^/\s]+:(\d{1,5})(?:[/?].*)?", re.IGNORECASE)
 _ADDRESS_VARIABLE = re.compile(r"(https?|all)_proxy|(aws|azure|google)_.*endpoint.*", re.IGNORECASE)
 _DESCRIPTORS = "/proc/self/fd"
-# tcpi_bytes_acked and tcpi_bytes_received in struct tcp_info.
-_TCP_INFO = "=120xQQ"
+# tcpi_unacked, tcpi_bytes_acked, tcpi_bytes_received and tcpi_notsent_bytes in struct tcp_info.
+_TCP_INFO = "=24xI92xQQ8xI"
 _END: Any = ...
 
 
@@ -123,29 +123,88 @@ def _find_ports(addresses: Iterable[object] | None) -> frozenset[int] | None:
 def _count_bytes(ports: frozenset[int] | None) -> set[tuple[int, int, int]] | None:
     """Return a value for each of this process's connections that changes when data moves.
 
-    The result is None if the system does not count. Python's sockets cannot be used for this:
-    wrapping a descriptor may change its mode, and closing a duplicate drops a file's locks.
+    The result is None if the system does not count.
     """
     if sys.platform != "linux" or not os.path.isdir(_DESCRIPTORS):
         return None
-    system = ctypes.PyDLL(None)
     counts = set()
-    for descriptor in map(int, os.listdir(_DESCRIPTORS)):
-        peer = _ask_kernel(system.getpeername, descriptor)
-        if peer is None or (ports is not None and int.from_bytes(peer[2:4]) not in ports):
+    for descriptor in _find_connections(ports):
+        traffic = read_traffic(descriptor)
+        if traffic is None:
             continue
-        info = _ask_kernel(system.getsockopt, descriptor, socket.IPPROTO_TCP, socket.TCP_INFO)
-        if info is None:
-            continue
-        sent, received = struct.unpack(_TCP_INFO, info)
-        if not sent and not received:
+        if not traffic.sent and not traffic.received:
             return None  # Linux counts the handshake as a byte, but a sandbox's kernel may not.
-        if received or sent >= _SENT_BYTES_MIN:
-            counts.add((descriptor, sent // _SENT_BYTES_MIN, received))
+        if traffic.received or traffic.sent >= _SENT_BYTES_MIN:
+            counts.add((descriptor, traffic.sent // _SENT_BYTES_MIN, traffic.received))
     return counts
 
 
+def _find_connections(ports: frozenset[int] | None) -> Iterator[int]:
+    """Yield the descriptors of this process's connections to these ports, or to any."""
+    if sys.platform != "linux" or not os.path.isdir(_DESCRIPTORS):
+        return
+    find_peer = ctypes.PyDLL(None).getpeername
+    for descriptor in map(int, os.listdir(_DESCRIPTORS)):
+        peer = _ask_kernel(find_peer, descriptor)
+        if peer is not None and (ports is None or int.from_bytes(peer[2:4]) in ports):
+            yield descriptor
+
+
+class Traffic(NamedTuple):
+    """What the system has counted for one TCP connection.
+
+    Attributes:
+        sent: The bytes that the other side has acknowledged.
+        received: The bytes that have arrived.
+        is_sending: Whether some bytes are still on their way to the other side.
+    """
+
+    sent: int
+    received: int
+    is_sending: bool
+
+
+def read_traffic(descriptor: int) -> Traffic | None:
+    """Return a connection's counts, or None if it is closed, is not TCP, or this is not Linux.
+
+    A client cannot see this by itself: the system accepts megabytes at once and sends them later.
+    """
+    if sys.platform != "linux":
+        return None
+    read_option = ctypes.PyDLL(None).getsockopt
+    info = _ask_kernel(read_option, descriptor, socket.IPPROTO_TCP, socket.TCP_INFO)
+    if info is None:
+        return None
+    unacknowledged, sent, received, unsent = struct.unpack(_TCP_INFO, info)
+    return Traffic(sent, received, is_sending=bool(unacknowledged or unsent))
+
+
+class Uploads:
+    """Notices long uploads. Short requests do not count, since they may be retries that fail."""
+
+    def __init__(self) -> None:
+        self._sent: dict[int, int] = {}
+
+    def have_moved(self, descriptors: Iterable[int] | None = None) -> bool:
+        """Tell whether a connection was sending at the last call, has got further, and still is.
+
+        Args:
+            descriptors: The client's connections. Default: all of this process.
+        """
+        before = self._sent
+        self._sent = {
+            descriptor: traffic.sent
+            for descriptor in (_find_connections(None) if descriptors is None else descriptors)
+            if (traffic := read_traffic(descriptor)) and traffic.is_sending
+        }
+        return any(sent > before.get(descriptor, sent) for descriptor, sent in self._sent.items())
+
+
 def _ask_kernel(function: Callable[..., int], *arguments: int) -> bytes | None:
+    """Call the C library, since Python's sockets cannot be used for another's descriptor.
+
+    Wrapping a descriptor may change its mode, and closing a duplicate drops a file's locks.
+    """
     answer = ctypes.create_string_buffer(struct.calcsize(_TCP_INFO))
     length = ctypes.c_uint32(len(answer))
     return None if function(*arguments, answer, ctypes.byref(length)) else answer.raw

@@ -22,6 +22,7 @@ from tests.jdbc_sink.connecting.conftest import WORD, User, changed, either, num
 from tests.pgbouncer import pooled
 from tests.proxy import LIMIT_S, Proxy
 from tests.servers import ask, connect, run
+from tests.windowed.outages.network import Network
 from windowed.testing.sink_story import SCHEMA, hold
 from windowlog.access.sql.servers import (
     discard_connection,
@@ -50,8 +51,8 @@ def using(driver, url):
     return changed(url, drivername=f"{SCHEMES[driver]}+{driver}")
 
 
-def sleeping(url):
-    return either(url, f"SELECT pg_sleep({LONG_S})", f"SELECT sleep({LONG_S})")
+def sleeping(url, seconds=LONG_S):
+    return either(url, f"SELECT pg_sleep({seconds})", f"SELECT sleep({seconds})")
 
 
 @pytest.fixture
@@ -348,6 +349,62 @@ def test_the_time_to_produce_rows_is_no_silence(server_url, driver, opened, wait
     connection = opened(using(driver, server_url)).connection.driver_connection
     loader = either(server_url, copy, load)
     assert loader.load_rows(connection, "words", batch.schema, batches()) == 2000
+
+
+@each_driver
+def test_an_upload_goes_on_while_the_system_still_sends_it(server_url, driver, opened, waits):
+    with closing(Network(sqlalchemy.make_url(server_url).port, is_narrow=True)) as network:
+        connection = opened(changed(using(driver, server_url), port=network.port))
+        network.rate = 400_000
+        waits.silence_timeout_s = LONG_S
+        assert connection.exec_driver_sql(f"SELECT length('{'x' * 600_000}')").scalar() == 600_000
+
+
+# ----------------------------------------------------------------------------
+# Hidden statistics
+
+
+def hide(url, statistics):
+    """Deny them to ordinary users, in this database only."""
+    ask(url, f"REVOKE ALL ON {statistics} FROM PUBLIC")
+
+
+VIEW, FUNCTION = "pg_stat_activity", "FUNCTION pg_stat_get_activity"
+on_postgresql = pytest.mark.parametrize("server_url", ["postgresql"], indirect=True)
+
+
+@on_postgresql
+@pytest.mark.usefixtures("waits", "impatient")
+def test_a_lost_commit_is_ended_without_the_view(server_url, proxy, user, story_on):
+    hide(server_url, VIEW)
+    url = changed(proxy.url, username=user.name, password=user.password)
+    assert recovers(story_on(url), proxy, b"COMMIT", server_url)
+
+
+@on_postgresql
+@pytest.mark.parametrize("statistics", [VIEW, FUNCTION])
+def test_hidden_statistics_end_no_long_statement(server_url, statistics, user, opened, waits):
+    hide(server_url, statistics)
+    connection = opened(user.url, password=user.password)
+    waits.silence_timeout_s = SHORT_S
+    connection.exec_driver_sql(sleeping(server_url))
+
+
+def test_a_request_that_nobody_may_see_gets_more_time_at_each_attempt(
+    server_url, user, opened, waits, monkeypatch
+):
+    monkeypatch.setattr("windowlog.access.sql.watching.watch._given_up_unseen", {})
+    if either(server_url, True, False):
+        hide(server_url, FUNCTION)
+    else:
+        # MariaDB cannot hide a user's own sessions, so this asks for a table that it does deny.
+        denied = "SELECT 1 FROM mysql.user"
+        monkeypatch.setattr(MySqlSession, "own_activity", lambda _, query: query(denied))
+    first, second = (opened(user.url, password=user.password) for _ in range(2))
+    waits.silence_timeout_s = 0.07
+    with pytest.raises(sqlalchemy.exc.OperationalError, match=r"for 0\.7 s, and this user may not"):
+        first.exec_driver_sql(sleeping(server_url, 5))
+    second.exec_driver_sql(sleeping(server_url, 1))
 
 
 # ----------------------------------------------------------------------------

@@ -1,11 +1,13 @@
-"""A proxy on the loopback interface for any protocol, which refuses, resets or goes silent."""
+"""A proxy on the loopback interface for any protocol, which fails or slows down."""
 
 import socket
 import struct
 import threading
+import time
 from contextlib import suppress
 
 REFUSE, RESET, SILENCE = TROUBLES = "refuse", "reset", "silence"
+_SLOW_PIECE_BYTES = 4096
 
 
 class Network:
@@ -13,9 +15,17 @@ class Network:
 
     A connection that has gone silent stays so after `heal`, and neither side learns that the other
     has closed it. `met_trouble` is set when a client has run into the present trouble.
+
+    `rate` limits the bytes a second of each connection, and `moved` counts the bytes of all. With
+    `is_narrow`, the proxy buffers as little as a router, so a sender sees its bytes leave slowly.
+    `edit` may change what the server answers.
     """
 
-    def __init__(self, server_port, port=0):
+    def __init__(self, server_port, port=0, *, is_narrow=False):
+        self.rate = None
+        self.moved = 0
+        self.edit = lambda data: data
+        self._is_narrow = is_narrow
         self.server_port = server_port
         self.met_trouble = threading.Event()
         self._trouble = None
@@ -56,6 +66,8 @@ class Network:
 
     def _listen(self):
         self._listener = _bound(self.port)
+        if self._is_narrow:
+            self._listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 2 * _SLOW_PIECE_BYTES)
         self._listener.listen()
         self._accepting = _start(self._accept, self._listener)
 
@@ -91,9 +103,12 @@ class Network:
     def _forward(self, sender, receiver, is_client):
         with suppress(OSError):
             sender.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := sender.recv(2**16):
+            while data := sender.recv(_SLOW_PIECE_BYTES if self.rate else 2**16):
                 if sender not in self._silent:
-                    receiver.sendall(data)
+                    receiver.sendall(data if is_client else self.edit(data))
+                    self.moved += len(data)
+                    if self.rate:
+                        time.sleep(len(data) / self.rate)
                 elif is_client:
                     self.met_trouble.set()
         with self._lock:

@@ -17,7 +17,7 @@ from windowlog.access.transfers import OWN_TIMEOUT, Transfers
 from windowlog.waits import ConnectionSilent
 
 # Any usable connection sends this much within the `read_timeout`.
-_SMALL_UPLOAD_BYTES = 256 * 2**10
+_SMALL_UPLOAD_BYTES = 16 * 2**10
 
 
 class Download(NamedTuple):

@@ -11,6 +11,7 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from getpass import getuser
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlsplit
@@ -197,6 +198,7 @@ def _why(causes: list[BaseException]) -> str:
 
 # A live host accepts a connection in milliseconds, and a dead one never responds.
 CONNECT_S_MAX = 5.0
+_UNSENT_BYTES_MAX = 2**15
 
 
 def need_packages(place: HdfsPlace) -> None:
@@ -215,6 +217,8 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     session = requests.Session()
     # Otherwise Content-Length would count compressed bytes.
     session.headers["Accept-Encoding"] = "identity"
+    for adapter in session.adapters.values():
+        adapter.poolmanager.connection_pool_kw["socket_options"] = _socket_options()  # type: ignore[attr-defined]
     timeout_s = timeout_of(place)
     common = {
         "url": place.base(number),
@@ -228,6 +232,17 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     if place.token is not None:
         return hdfs.TokenClient(token=place.token, **common)
     return hdfs.InsecureClient(user=user_of(place), **common)
+
+
+def _socket_options() -> list[tuple[int, int, int]]:
+    """Keep the system from buffering megabytes, whose slow upload would look like a silence."""
+    options = [(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)]
+    # Windows and the kernels of some sandboxes lack the option.
+    with suppress(AttributeError, OSError), socket.socket() as trial:
+        limit = socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX
+        trial.setsockopt(*limit)
+        options.append(limit)
+    return options
 
 
 def timeout_of(place: HdfsPlace) -> float:

@@ -59,6 +59,9 @@ class PyMySqlWatch(Watch):
     def _identify(self) -> Session:
         return MySqlSession.identify(self.query, self._connection().thread_id())
 
+    def _fileno(self) -> int:
+        return int(self._socket.fileno())
+
     def _is_outside_transaction(self) -> bool:
         connection = self._connection()
         return connection.open and not connection.server_status & _IN_TRANSACTION

@@ -23,8 +23,6 @@ from windowlog.waiting import CHECK_EVERY_S
 
 # libpq's PQTRANS_IDLE
 _NO_TRANSACTION = 0
-# Where Linux's struct tcp_info counts the acknowledged and the received bytes.
-_BYTE_COUNTS = slice(120, 136)
 _COPIES = ("copy_expert", "copy_from", "copy_to")
 _Steps = Generator[Any, Any, Any]
 
@@ -126,8 +124,11 @@ class PsycopgWatch(_LibpqWatch):
     def _is_ready(self, events: int) -> bool:
         """Ask the system, since psycopg 3.2.3 reports each interval's end as a ready socket."""
         with selectors.DefaultSelector() as selector:
-            selector.register(self._connection().fileno(), events)
+            selector.register(self._fileno(), events)
             return bool(selector.select(0))
+
+    def _fileno(self) -> int:
+        return int(self._connection().fileno())
 
     def _cut(self) -> None:
         self._connection().pgconn.finish()
@@ -143,7 +144,6 @@ class Psycopg2Watch(_LibpqWatch):
         super().__init__(connection, what)
         self._descriptor = connection.fileno()
         self._inode = os.fstat(self._descriptor).st_ino
-        self._byte_counts = b""
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
         self._thread = threading.Thread(
             target=_make_calls, args=(self._calls,), name="windowed-psycopg2", daemon=True
@@ -191,7 +191,7 @@ class Psycopg2Watch(_LibpqWatch):
         try:
             self._calls.put(call)
             while not call.ended.acquire(timeout=CHECK_EVERY_S):
-                if (calls_back and self._is_calling_back()) or self._has_traffic():
+                if (calls_back and self._is_calling_back()) or self._is_readable():
                     self.end_silence()
                 else:
                     self.note_silence()
@@ -232,17 +232,14 @@ class Psycopg2Watch(_LibpqWatch):
         # The user's cursor class may wrap these methods in Python.
         return code is not _Call.make.__code__ and code.co_name not in _COPIES
 
-    def _has_traffic(self) -> bool:
-        """Return whether bytes are waiting to be read, or have moved since the last look."""
-        before = self._byte_counts
+    def _is_readable(self) -> bool:
         with suppress(OSError), self._socket() as line, selectors.DefaultSelector() as selector:
             selector.register(line, selectors.EVENT_READ)
-            if selector.select(0):
-                return True
-            if sys.platform == "linux":
-                info = line.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _BYTE_COUNTS.stop)
-                self._byte_counts = info[_BYTE_COUNTS]
-        return self._byte_counts != before
+            return bool(selector.select(0))
+        return False
+
+    def _fileno(self) -> int:
+        return self._descriptor
 
     def _cut(self) -> None:
         with suppress(OSError), self._socket() as line:

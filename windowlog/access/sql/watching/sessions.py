@@ -22,6 +22,7 @@ class Activity(Enum):
     LOCKED = "a statement is waiting for another session's lock"
     REPLICATING = "a commit is waiting for a synchronous replica"
     UNKNOWN = "no answer yet, and a second connection cannot find out why"
+    HIDDEN = "no answer yet, and this user may not see what the server is doing"
     IDLE = "no answer, although the server is not working on the request"
     GONE = "no answer, and the server does not know this connection"
     UNREACHABLE = "no answer, also on a second connection"
@@ -92,7 +93,10 @@ _BY_WAIT = {"Client": Activity.IDLE, "Lock": Activity.LOCKED}
 
 
 class PostgreSqlSession(Session):
-    """Goes by the wait events in pg_stat_activity."""
+    """Goes by the wait events of the user's own sessions.
+
+    It calls the function behind pg_stat_activity, since some servers deny that view to their users.
+    """
 
     @classmethod
     def identify(cls, query: Query, announced_number: int) -> Session:
@@ -119,7 +123,8 @@ class PostgreSqlSession(Session):
     def _likely_activity(self, query: Query, running_s: float) -> Activity:
         return self._activity_where(
             query,
-            "datname = current_database() AND backend_type = 'client backend'"
+            "datid = (SELECT datid FROM pg_stat_get_activity(pg_backend_pid()))"
+            " AND backend_type = 'client backend'"
             f" AND query_start <= now() - interval '{running_s:f} s'",
         )
 
@@ -136,8 +141,9 @@ class PostgreSqlSession(Session):
 
     def _select(self, query: Query, columns: str, condition: str) -> list[Any]:
         return query(
-            f"{_AS_LOGIN} SELECT {columns} FROM pg_stat_activity"
-            f" WHERE usename = session_user AND pid <> pg_backend_pid() AND {condition}"
+            f"{_AS_LOGIN} SELECT {columns} FROM pg_stat_get_activity(NULL)"
+            " WHERE pg_get_userbyid(usesysid) = session_user AND pid <> pg_backend_pid()"
+            f" AND {condition}"
         )
 
 

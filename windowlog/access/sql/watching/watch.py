@@ -14,8 +14,9 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, suppress
 from typing import Any
 
-from windowlog.access.sql.server_errors import UNREACHABLE, diagnose
+from windowlog.access.sql.server_errors import RIGHTS, UNREACHABLE, diagnose
 from windowlog.access.sql.watching.sessions import Activity, Query, Session
+from windowlog.access.transfers import Traffic, read_traffic
 from windowlog.caller import calling
 from windowlog.errors import Outage
 from windowlog.waiting import NO_ANSWER, ThreadCall, current_waits
@@ -34,6 +35,11 @@ _INQUIRY_PAUSE_AT_STOP_S = STOP_GRACE_S / 5
 _SHORTEST_INQUIRY_TIMEOUT_S = 4.0
 # How long a connection that is given up waits for the end of its session.
 _ENDING_S = 0.5
+# Where a server hides what a session does, a request gets this many silence timeouts.
+_HIDDEN_TIMEOUTS = 10
+# For each such server, the requests that were given up. Each doubles the time of later ones, so
+# that a statement of any length succeeds in the end.
+_given_up_unseen: dict[str, int] = {}
 
 
 class Watch(ABC):
@@ -56,6 +62,7 @@ class Watch(ABC):
         self._connection: Callable[[], Any] = weakref.ref(connection)
         self._inquirer: _Inquirer | None = None
         self._silence: _Silence | None = None
+        self._traffic: Traffic | None = None
 
     @staticmethod
     @abstractmethod
@@ -77,6 +84,9 @@ class Watch(ABC):
 
     @abstractmethod
     def _identify(self) -> Session: ...
+
+    @abstractmethod
+    def _fileno(self) -> int: ...
 
     @abstractmethod
     def _is_outside_transaction(self) -> bool: ...
@@ -105,6 +115,10 @@ class Watch(ABC):
 
     def note_silence(self) -> None:
         """Note that the driver has waited in vain, and raise if the request must be given up."""
+        before = self._traffic
+        self._traffic = read_traffic(self._fileno())
+        if self._traffic != before:
+            self.end_silence()
         silence = self._silence or _Silence(self.what, self._inquirer)
         self._silence = silence
         try:
@@ -162,7 +176,9 @@ class _Inquirer:
             return Activity.UNKNOWN
         try:
             return self._session.activity(query, running_s)
-        except Exception:
+        except Exception as error:
+            if diagnose(error) is RIGHTS:
+                return Activity.HIDDEN
             # A pooler admits clients even if it has no free session for them.
             if self._session.label:
                 return Activity.UNKNOWN
@@ -209,6 +225,8 @@ class _Silence:
             self._without_hope.note_life()
         if activity := self._new_answer(self._inquirer):
             self._note(activity)
+            if activity is Activity.HIDDEN:
+                self._limit_unseen_request()
             self._waits.check_request(self._without_hope)
         # Only a stop does not wait for the next answer.
         with suppress(ConnectionSilent):
@@ -222,6 +240,17 @@ class _Silence:
             self._without_hope.note_life()
         elif not (activity.is_hopeless or self._waits.is_stopping):
             self._without_hope.note_life()
+
+    def _limit_unseen_request(self) -> None:
+        what = self._without_work.what
+        given_up = _given_up_unseen.get(what, 0)
+        limit_s = self._waits.silence_timeout_s * _HIDDEN_TIMEOUTS * 2**given_up
+        if self._without_work.elapsed_s >= limit_s:
+            _given_up_unseen[what] = given_up + 1
+            raise ConnectionSilent(
+                f"no answer for {limit_s:g} s, and this user may not see whether the server is"
+                " working on the request; the next attempt gets twice the time"
+            )
 
     def _new_answer(self, inquirer: _Inquirer) -> Activity | None:
         """Start an inquiry if one is due, or return the answer of one that has just ended."""
