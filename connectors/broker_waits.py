@@ -21,7 +21,7 @@ def await_answer(
     poll: Callable[[float], bool],
     what: str,
     timeout_s: float,
-    progress: Callable[[], int] = lambda: 0,
+    progress: Callable[[], object] = lambda: 0,
 ) -> None:
     """Wait for a request that a library's own thread makes.
 
@@ -29,7 +29,7 @@ def await_answer(
         poll: Waits for at most so many seconds, and tells whether the answer has come.
         what: The broker, as messages name it.
         timeout_s: The seconds without progress after which the request is given up.
-        progress: Returns a count that changes while the request is moving on.
+        progress: Returns a value that changes while the request is moving on.
 
     Raises:
         Stopped: The run was stopped, and the request makes no progress.
@@ -37,10 +37,10 @@ def await_answer(
     """
     if poll(CHECK_EVERY_S):
         return
-    last_count = progress()
+    last_value = progress()
     with waiting_for(what, timeout_s=timeout_s) as wait:
         while not poll(CHECK_EVERY_S):
-            if (count := progress()) != last_count:
-                last_count = count
+            if (value := progress()) != last_value:
+                last_value = value
                 wait.note_life()
             current_waits().check_request(wait)

@@ -97,6 +97,13 @@ class Options:
         }
 
 
+@dataclass(slots=True)
+class _Link:
+    """Remembers, from one attempt to the next, that the short timeout was too short."""
+
+    is_slow: bool = False
+
+
 @known_arguments
 class KafkaSink(Sink, TakesWideWindows):
     """Writes each window to Kafka in one transaction, together with the sink's ledger.
@@ -122,8 +129,8 @@ class KafkaSink(Sink, TakesWideWindows):
         producer: "kafka-python" or "confluent-kafka". The default, "auto", takes the second and
             faster one if it is installed and supports the login.
         transaction_timeout_s: Seconds within which a window must be sent. Default: 60 for up to
-            20,000 records and 16 MiB, and otherwise 900.
-        stall_timeout_s: Seconds without an answer before a call fails. Default: 60.
+            20,000 records and 16 MiB, and 900 for more or over a slow link.
+        stall_timeout_s: Seconds without progress before a call fails. Default: 60.
             Any other value also replaces the policy's `silence_timeout_s`.
         ledger_prefix: The ledger topic and the transactional id are named PREFIX.PIPELINE.SINK.
             Default: "windowed".
@@ -182,6 +189,7 @@ class KafkaSink(Sink, TakesWideWindows):
             _check_avro(avro, topic, schema_registry, stall_timeout_s),
             auto_create_topics,
         )
+        self._link = _Link()
         self._run: _Run | None = None
 
     def __repr__(self) -> str:
@@ -212,7 +220,7 @@ class KafkaSink(Sink, TakesWideWindows):
     def open(self, context: SinkContext) -> None:
         """Begin a run. Connections are made on first use, and a producer only to write."""
         self.close()
-        self._run = _Run(self._options, context, self.identity())
+        self._run = _Run(self._options, context, self.identity(), self._link)
 
     def held(self) -> Held | None:
         """Return the newest committed ledger entry."""
@@ -331,7 +339,9 @@ def _check_avro(
 class _Run:
     """A sink between `open` and `close`."""
 
-    def __init__(self, options: Options, context: SinkContext, identity: SinkIdentity) -> None:
+    def __init__(
+        self, options: Options, context: SinkContext, identity: SinkIdentity, link: _Link
+    ) -> None:
         self._options, self._context, self._identity = options, context, identity
         self.connection = connection = SinkConnection(options.settings, context.sink)
         name = ledger_name(options.ledger_prefix, context.pipeline, context.sink)
@@ -350,6 +360,7 @@ class _Run:
         self._cluster: str | None = None
         self._partition_counts: dict[str, int] = {}
         self._resizes = 0
+        self._link = link
 
     # ------------------------------------------------------------------------
     # The ledger and the topics
@@ -527,7 +538,7 @@ class _Run:
         options = self._options
         is_short = records.count <= _SHORT_RECORDS_MAX and records.size_bytes <= _SHORT_BYTES_MAX
         timeout_s = options.transaction_timeout_s or (
-            SHORT_TIMEOUT_S if is_short else LONG_TIMEOUT_S
+            SHORT_TIMEOUT_S if is_short and not self._link.is_slow else LONG_TIMEOUT_S
         )
         topics = [options.topic] if options.topic else records.partitions
         limits = [limit for name in topics if (limit := self.connection.batch_bytes_max(name))]
@@ -558,6 +569,7 @@ class _Run:
         try:
             self.transactions.commit(move)
         except ProducerError as error:
+            self._link.is_slow |= error.needs_more_time
             raise self._explain(error, move) from None
 
     def _explain(self, error: ProducerError, move: Move) -> KitError:

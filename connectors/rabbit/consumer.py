@@ -20,7 +20,7 @@ from connectors.rabbit.traits import Request, Traits, find_traits
 from windowlog.errors import BadArgument, KitError, Outage
 from windowlog.redaction import redacted
 from windowlog.waiting import current_waits, waiting_for
-from windowlog.waits import CLOSING_GRACE_S, ConnectionSilent, Stopped
+from windowlog.waits import CLOSING_GRACE_S, ConnectionSilent, Stopped, Wait
 
 # ----------------------------------------------------------------------------
 # Where the queue is
@@ -187,6 +187,8 @@ class Consumer:
         self._connection: Any = None
         self._channel: Any = None
         self._server: dict[str, Any] = {}
+        # The latest wait of `receive`, during which other requests are made.
+        self._wait_for_messages: Wait | None = None
         arguments = (_parameters(queue, input_name),)
         self._thread = threading.Thread(None, self._run, _THREAD, arguments, daemon=True)
         self._thread.start()
@@ -237,6 +239,7 @@ class Consumer:
     def _await_messages(self, last: int) -> None:
         received = self._received
         with waiting_for(self._what, "no messages arrive", timeout_s=self._timeout_s) as wait:
+            self._wait_for_messages = wait
             while not self._wait(lambda: self._received >= last, _SILENCE_S):
                 if self._received == received:
                     is_empty = self.last_number() == received
@@ -341,15 +344,28 @@ class Consumer:
             self._post(lambda: self._channel.basic_cancel(tag))
 
     def _expect(self, done: Callable[[], bool]) -> None:
+        counted = self._count_received_bytes()
+
+        def progress() -> int:
+            """An answer may have to wait behind many messages, or behind a large one."""
+            nonlocal counted
+            if (received := self._count_received_bytes()) - counted >= _PROGRESS_BYTES:
+                counted = received
+                if self._wait_for_messages is not None:
+                    self._wait_for_messages.note_life()
+            return counted
+
         try:
-            await_answer(partial(self._wait, done), self._what, self._timeout_s, self._progress)
+            await_answer(partial(self._wait, done), self._what, self._timeout_s, progress)
         except ConnectionSilent:
             raise self._fail(f"it did not answer within {self._timeout_s:g} s") from None
 
-    def _progress(self) -> int:
-        """An answer may have to wait behind many messages, or behind a large one."""
+    def _count_received_bytes(self) -> int:
         connection = self._connection
-        return 0 if connection is None else int(connection.bytes_received) // _PROGRESS_BYTES
+        if connection is None:
+            return 0
+        # pika counts only whole frames, which have up to 128 KiB.
+        return int(connection.bytes_received) + len(getattr(connection, "_frame_buffer", b""))
 
     def _wait(self, done: Callable[[], bool], timeout_s: float) -> bool:
         with self._changed:

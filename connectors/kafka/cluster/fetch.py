@@ -17,7 +17,7 @@ import pyarrow
 
 from connectors.kafka.cluster.columns import HEADERS, Columns, integers, parse_columns, unpacked
 from connectors.kafka.cluster.credentials import prepare_options
-from connectors.kafka.cluster.network import create_client
+from connectors.kafka.cluster.network import create_client, last_transfer_s
 from windowlog.waiting import current_waits
 from windowlog.waits import ConnectionSilent, Wait
 
@@ -405,7 +405,8 @@ def fetch_ranges(
                 lulls.close()
             else:
                 tp = min(positions)
-                lulls.note_empty_poll((tp.topic, tp.partition, positions[tp], ends[tp]))
+                unread = tp.topic, tp.partition, positions[tp], ends[tp]
+                lulls.note_empty_poll(unread, last_transfer_s(consumer))
 
 
 class _Lulls:
@@ -419,8 +420,13 @@ class _Lulls:
         self._wait: Wait | None = None
         self._looked_s = 0.0
 
-    def note_empty_poll(self, unread: Range) -> None:
-        """Begin or continue a lull. Raises Stalled, Stopped and the errors of `when_quiet`."""
+    def note_empty_poll(self, unread: Range, transfer_s: float) -> None:
+        """Begin or continue a lull, which ends if part of a fetch has arrived at `transfer_s`.
+
+        Raises Stalled, Stopped and the errors of `when_quiet`.
+        """
+        if self._wait is not None and transfer_s > self._wait.since_s:
+            self.close()
         if self._wait is None:
             what = f"the Kafka topic {unread[0]}"
             self._wait = Wait(what, "no records arrive", timeout_s=self._stall_timeout_s)

@@ -23,7 +23,8 @@ from urllib.parse import quote
 from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 from connectors.broker_waits import silence_limit_s
-from windowlog.waiting import call_abandonable, pause, waiting_for
+from windowlog.access.transfers import Transfers
+from windowlog.waiting import pause, waiting_for
 
 logger = logging.getLogger(__name__)
 
@@ -217,11 +218,12 @@ class Registry:
         wait = (self.waiting or _wait_in_tasks)(self.timeout_s)
         limit_s = silence_limit_s(self.timeout_s)
         send = partial(self._send, path, body, min(limit_s, _ATTEMPT_S_MAX))
+        transfers = Transfers(self.address.shown, (self.address.url,), limit_s)
         attempts = 0
         while True:
             attempts += 1
             try:
-                status, answer = call_abandonable(send, self.address.shown, timeout_s=limit_s)
+                status, answer = transfers.call(send)
                 if status < HTTPStatus.INTERNAL_SERVER_ERROR and status not in _TRANSIENT:
                     return self._checked(path, wanted, status, answer)
                 reason = self._status_text(path, status, answer)

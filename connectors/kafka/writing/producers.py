@@ -24,8 +24,10 @@ from connectors.broker_waits import await_answer, silence_limit_s
 from connectors.kafka.cluster import security
 from connectors.kafka.cluster.client import common_options
 from connectors.kafka.cluster.native import LOGIN_FAILED, ONLY_PLAIN, connection_options
+from connectors.kafka.cluster.network import last_transfer_s
 from connectors.kafka.cluster.offsets import Offsets
 from connectors.kafka.writing.connection import SinkConnection
+from windowlog.access.transfers import Uploads
 from windowlog.caller import words
 from windowlog.errors import KitError
 from windowlog.waiting import CHECK_EVERY_S, call_abandonable, current_waits
@@ -58,10 +60,18 @@ _KINDS: dict[int, Kind] = {
 
 
 class ProducerError(Exception):
-    """A producer has failed. `kind` says what the user can do."""
+    """A producer has failed.
 
-    def __init__(self, reason: str, kind: Kind = "transient") -> None:
+    Attributes:
+        kind: What the user can do.
+        needs_more_time: Whether the transaction has expired although its records were moving.
+    """
+
+    def __init__(
+        self, reason: str, kind: Kind = "transient", *, needs_more_time: bool = False
+    ) -> None:
         super().__init__(reason)
+        self.needs_more_time = needs_more_time
         self.kind = kind
 
 
@@ -98,6 +108,8 @@ class Producer(ABC):
         silence_s = silence_limit_s(connection.settings.stall_timeout_s)
         self._stall_s = min(silence_s, tuning.transaction_timeout_s)
         self._deadline_s = 0.0
+        # When records were last seen to move.
+        self._moved_s = 0.0
         self._can_abort = False
         self._client: Any = None
 
@@ -124,6 +136,7 @@ class Producer(ABC):
             if error.kind == "transient":
                 self._check_deadline(f", and failed with {error}")
             raise
+        self._moved_s = time.monotonic()
         self._check_deadline()
 
     def send_offsets(self, group: str, offsets: Offsets) -> None:
@@ -157,7 +170,8 @@ class Producer(ABC):
                 "raise transaction_timeout_s, and if necessary the brokers'"
                 f" transaction.max.timeout.ms; then make later {words().windows} smaller"
             )
-            raise ProducerError(f"{reason} ({remedy})")
+            was_moving = self._moved_s > self._deadline_s - seconds / 2
+            raise ProducerError(f"{reason} ({remedy})", needs_more_time=was_moving)
 
     @contextmanager
     def _failing(self) -> Iterator[None]:
@@ -172,8 +186,17 @@ class Producer(ABC):
         self,
         poll: Callable[[float], bool],
         timeout_s: float,
-        progress: Callable[[], int] = lambda: 0,
+        count_open: Callable[[], int] = lambda: 0,
     ) -> None:
+        fewest_open = math.inf
+
+        def progress() -> object:
+            nonlocal fewest_open
+            # librdkafka's count includes events, which come and go during an outage.
+            fewest_open = min(fewest_open, count_open())
+            self._moved_s = max(self._moved_s, self._last_transfer_s())
+            return fewest_open, self._moved_s
+
         def poll_while_logged_in(seconds: float) -> bool:
             if poll(seconds):
                 return True
@@ -181,6 +204,9 @@ class Producer(ABC):
             return False
 
         await_answer(poll_while_logged_in, self._connection.what, timeout_s, progress)
+
+    @abstractmethod
+    def _last_transfer_s(self) -> float: ...
 
     @abstractmethod
     def _check_login(self) -> None: ...
@@ -226,7 +252,8 @@ class PlainProducer(Producer):
             # `flush` ends the wait. Without one, the sender takes turns with each single record.
             "linger_ms": 100,
             "request_timeout_ms": stall_ms // 2,
-            "delivery_timeout_ms": stall_ms,
+            # It counts from `send`, however well the bytes move. `_await` limits a silence.
+            "delivery_timeout_ms": int(tuning.transaction_timeout_s * 1000),
             "max_block_ms": stall_ms,
             "retry_backoff_ms": _RETRY_MS,
             "allow_auto_create_topics": False,
@@ -243,6 +270,9 @@ class PlainProducer(Producer):
 
     def _check_login(self) -> None:
         self._client._sender._client.guard.check_login()
+
+    def _last_transfer_s(self) -> float:
+        return last_transfer_s(self._client._sender)
 
     def _look_up(self, topics: set[str]) -> None:
         """Otherwise the first `send` to each topic would block."""
@@ -350,6 +380,7 @@ class FastProducer(Producer):
         # The latest error of the client's connections for each code.
         self._connection_errors: dict[int, str] = {}
         self._groups: dict[str, bytes] = {}
+        self._uploads = Uploads()
         self._in_use = threading.Lock()
         self._closed = threading.Event()
 
@@ -392,6 +423,10 @@ class FastProducer(Producer):
         if (error := self._login_error()) is not None:
             raise error
 
+    def _last_transfer_s(self) -> float:
+        # librdkafka does not say which connections are its own.
+        return time.monotonic() if self._uploads.have_moved() else 0.0
+
     def _login_error(self) -> ProducerError | None:
         if (reason := self._connection_errors.get(LOGIN_FAILED)) is None:
             return None
@@ -409,8 +444,8 @@ class FastProducer(Producer):
         errors = self._connection_errors
         return connection_options(given) | {
             "transactional.id": tuning.transactional_id,
+            # This also limits each message and request as a whole. `_await` limits a silence.
             "transaction.timeout.ms": int(tuning.transaction_timeout_s * 1000),
-            "message.timeout.ms": int(self._stall_s * 1000),
             "batch.size": tuning.batch_bytes,
             "compression.type": tuning.compression or "none",
             "message.max.bytes": _REQUEST_BYTES_MAX,

@@ -29,8 +29,8 @@ def _through_proxy(world, topic):
     return f"'127.0.0.1:{port}', {topic!r}, client={listeners.client('FAR', 'PLAIN')!r}"
 
 
-def _body(number):
-    return json.dumps({"id": number}).encode()
+def _body(world, number):
+    return (json.dumps({"id": number}) + world.padding).encode()
 
 
 def _kafka_input(world):
@@ -38,7 +38,8 @@ def _kafka_input(world):
     topic = broker.create()
     place = _through_proxy(world, topic)
     world.source = f"connectors.KafkaInput({place}, group_id={topic!r}, {_JSON})"
-    world.send = lambda ids: broker.send(topic, *map(_body, ids))
+    world.pads = True
+    world.send = lambda ids: broker.send(topic, *(_body(world, one) for one in ids))
 
 
 def _kafka_sink(producer, world):
@@ -59,9 +60,10 @@ def _registry(world):
 
     def send(ids):
         """Only a new schema makes the job ask the registry."""
-        schema = record(id="long") | {"doc": f"From {ids[0]} on."}
+        schema = record(id="long") | {"doc": f"From {ids[0]} on.{world.padding}"}
         broker.send(topic, *(producer.encode(topic, schema, {"id": number}) for number in ids))
 
+    world.pads = True
     world.send = send
 
 
@@ -71,7 +73,8 @@ def _rabbit(world):
     # The broker keeps a silent connection's messages until it has missed its heartbeats.
     url = broker.url.replace(f":{broker.port}/", f":{world.proxy(broker.port)}/") + "?heartbeat=2"
     world.source = f"connectors.RabbitInput({url!r}, queue={queue!r}, {_JSON})"
-    world.send = lambda ids: broker.publish(queue, [(str(one), _body(one)) for one in ids])
+    world.pads = True
+    world.send = lambda ids: broker.publish(queue, [(str(one), _body(world, one)) for one in ids])
 
 
 ROWS = {

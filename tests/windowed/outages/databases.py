@@ -14,7 +14,11 @@ def _through_proxy(world, url):
 
 def _make_source(world, url):
     ask(url, "CREATE TABLE orders (id bigint PRIMARY KEY)")
-    world.send = lambda ids: ask(url, "INSERT INTO orders VALUES (%s), (%s), (%s)", ids)
+
+    def send(ids):
+        ask(url, "INSERT INTO orders VALUES " + ", ".join(f"({number})" for number in ids))
+
+    world.send = send
 
 
 def _sink(server, world):

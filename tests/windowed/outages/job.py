@@ -5,6 +5,7 @@ import os
 import sys
 import threading
 import time
+from dataclasses import replace
 from pathlib import Path
 
 import windowed
@@ -13,6 +14,9 @@ from windowed.engine.run import Run
 SHORT_TIMEOUTS = windowed.RetryPolicy(
     silence_timeout_s=2, request_timeout_s=2, first_pause_s=0.1, max_pause_s=0.5, run_attempts=None
 )
+# A job is stalled after half of this time, which a busy machine must not reach.
+ON_SLOW_LINK = replace(SHORT_TIMEOUTS, silence_timeout_s=4, request_timeout_s=None)
+POLICIES = {"real": None, "short": SHORT_TIMEOUTS, "slow link": ON_SLOW_LINK}
 
 
 def _report(run):
@@ -33,8 +37,15 @@ def run_job(source, sink, log):
 
     Run.execute = reporting
     sink.begin_rest = lambda: 0.0  # A lake would add a minute to each step.
-    retry = SHORT_TIMEOUTS if "short" in sys.argv else None
+    retry = POLICIES[sys.argv[1]]
+    # A recording takes the rows through a log behind the slow link.
+    records = retry is ON_SLOW_LINK and log != "log"
     pipeline = windowed.Pipeline(
-        "orders", inputs={"orders": source}, sinks={"copy": sink}, log=log, retry=retry
+        "orders",
+        inputs={"orders": source},
+        sinks={"copy": sink},
+        log=log,
+        retry=retry,
+        deterministic=not records,
     )
     assert pipeline.run(until=windowed.forever()).stopped

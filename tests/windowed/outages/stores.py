@@ -52,16 +52,28 @@ def _bucket_log(world):
     world.log = repr(url)
 
 
+def _through_hdfs_proxy(world, url):
+    """An outage is that of the name node. A slow link leads to the data node, as the rows do."""
+    proxied = _through_proxy(world, url)
+    if world.is_narrow:
+        name_node = world.network
+        world.request.addfinalizer(name_node.close)
+        port = world.fixture("hdfs")._data_node_port()
+        real, ours = (f":{one}/webhdfs".encode() for one in (port, world.proxy(port)))
+        name_node.edit = lambda data: data.replace(real, ours)
+    return proxied
+
+
 def _hdfs_input(world):
     server, url = world.fixture("hdfs"), world.fixture("on_hdfs")
     path = server.hdfs_url + urlsplit(url).path
-    storage = _through_proxy(world, server.webhdfs_url)
+    storage = _through_hdfs_proxy(world, server.webhdfs_url)
     world.source = f"connectors.FileInput({path!r}, storage={storage!r}, {_AS_JSON})"
     world.send = lambda ids: ask(f"{url}/{ids[0]:04}.json", "PUT", "CREATE", _encode(ids))
 
 
 def _hdfs_log(world):
-    world.log = repr(_through_proxy(world, world.fixture("on_hdfs")))
+    world.log = repr(_through_hdfs_proxy(world, world.fixture("on_hdfs")))
 
 
 def _ids_in(lake):

@@ -10,13 +10,16 @@ from contextlib import closing
 import pytest
 
 from tests.windowed.outages import brokers, databases, stores
+from tests.windowed.outages.job import ON_SLOW_LINK
 from tests.windowed.outages.network import REFUSE, SILENCE, TROUBLES
-from tests.windowed.outages.world import World
+from tests.windowed.outages.world import BULK_BYTES, World
 
 ROWS = databases.ROWS | brokers.ROWS | stores.ROWS
 # These only tell a hang from a busy machine. The test records the seconds that each step took.
 LIMITS_S = {"short": 90, "real": 240}
 STOP_LIMIT_S = 40
+# In bytes a second. It applies to the rows that move little, such as those of a catalog.
+SLOWEST_RATE = 40_000
 
 
 @pytest.mark.slow
@@ -62,6 +65,37 @@ def test_a_job_outlasts_an_outage(row, timeouts, request, tmp_path, outside):
             world.network.heal()
             expect_all_rows(f"after {trouble}")
         stop("at the end")
+        assert sorted(world.stored()) == world.sent
+
+
+@pytest.mark.slow
+@pytest.mark.sample(2)
+@pytest.mark.parametrize("row", ROWS)
+def test_a_slow_link_is_no_outage(row, request, tmp_path, outside):
+    states = set()
+
+    def is_loaded():
+        _, state, reason = world.health()
+        states.add((state, reason))
+        return state == "up to date" and len(world.stored()) >= len(world.sent)
+
+    with closing(World(request, tmp_path, is_narrow=True)) as world:
+        ROWS[row](world)
+        world.send_more()
+        world.start("slow link")
+        world.wait_until("the first rows", is_loaded, LIMITS_S["short"])
+        before = world.network.moved
+        world.send_bulk()
+        world.wait_until("all rows over a fast link", is_loaded, LIMITS_S["short"])
+
+        # The same amount again takes longer than the job's limit.
+        slow_s = 1.5 * ON_SLOW_LINK.silence_timeout_s
+        size = BULK_BYTES if world.pads else world.network.moved - before
+        world.network.rate = max(size / slow_s, SLOWEST_RATE)
+        states.clear()
+        world.send_bulk()
+        world.wait_until("all rows over a slow link", is_loaded, LIMITS_S["short"])
+        assert not [one for one in states if one[0] in ("stalled", "failing")], world.describe()
         assert sorted(world.stored()) == world.sent
 
 

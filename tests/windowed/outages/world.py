@@ -2,16 +2,20 @@
 
 import json
 import os
+import random
 import sqlite3
 import subprocess
 import sys
 import time
 from contextlib import closing, suppress
+from itertools import accumulate
 from pathlib import Path
 
 from tests.windowed.outages.network import Network
 
 ROOT = Path(__file__).parents[3]
+BULK_ROWS = 40_000
+BULK_BYTES = 400_000
 PROGRAM = """
 import connectors, file_sink, jdbc_sink, lake_sink, windowlog
 from tests.windowed.outages.job import run_job
@@ -23,9 +27,14 @@ class World:
     """A row sets `source` and `send`, or `sink` and `stored`, or `log`, and calls `proxy`.
 
     `source`, `sink` and `log` are Python expressions. `send` and `stored` bypass the proxy.
+
+    A row whose source has messages sets `pads`, and adds `padding` to each message.
     """
 
-    def __init__(self, request, folder):
+    def __init__(self, request, folder, *, is_narrow=False):
+        self.is_narrow = is_narrow
+        self.pads = False
+        self.padding = ""
         self.request = request
         self.folder = folder
         self.source = "connectors.FileInput('landing', format='json', schema='id bigint')"
@@ -44,13 +53,22 @@ class World:
 
     def proxy(self, server_port, port=0):
         """Put the proxy in front of a server, and return the proxy's port."""
-        self.network = Network(server_port, port)
+        self.network = Network(server_port, port, is_narrow=self.is_narrow)
         return self.network.port
 
     def send_more(self):
         ids = range(len(self.sent) + 1, len(self.sent) + 4)
         self.sent += ids
         self.send(list(ids))
+
+    def send_bulk(self):
+        """Send some hundred kilobytes: one large message, or many ids that compress badly."""
+        self.padding = " " * BULK_BYTES
+        last = self.sent[-1]
+        steps = random.Random(last).choices(range(1, 2**44), k=1 if self.pads else BULK_ROWS)
+        ids = [last + distance for distance in accumulate(steps)]
+        self.sent += ids
+        self.send(ids)
 
     def start(self, timeouts):
         (self.folder / "health").unlink(missing_ok=True)

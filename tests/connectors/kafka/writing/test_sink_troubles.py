@@ -99,7 +99,7 @@ def test_records_that_expire_in_the_client_fail_the_window(own, target, after_on
     def cut_off(_):
         own.proxy.refusing = True
         own.proxy.cut_all()
-        threading.Timer(3.5, setattr, (own.proxy, "refusing", False)).start()
+        threading.Timer(4.5, setattr, (own.proxy, "refusing", False)).start()
 
     after_one_record(cut_off)
     with pytest.raises((NotHeld, SinkUnavailable)):
