@@ -24,6 +24,7 @@ from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
 from windowed.engine.run import OwnRun, Run, Until, drained
 from windowed.engine.whole_sources import warn_of_whole_sources
+from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.recovery.table import decide
 from windowed.spark.frames import (
@@ -390,12 +391,14 @@ class Pipeline:
         until = until if until is not None else drained()
         reporters = reporter(self.name, progress)
         all_listeners = [*listeners, *reporters]
+        monitors = [listener for listener in listeners if isinstance(listener, HealthMonitor)]
         return Run(
             lambda: self._loop(spark, clock, all_listeners),
             make,
             until=validation.check_until(until),
             trigger=None if trigger is None else validation.check_trigger(trigger),
             pipeline=self.name,
+            monitor=monitors[0] if monitors else None,
             signalled=reporters[0].stopping if reporters else None,
         )
 

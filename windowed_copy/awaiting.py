@@ -8,18 +8,15 @@ import threading
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-from windowed.commands._service import serving_by_name
+from windowed.monitoring.monitor import HealthMonitor
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
-from windowed_copy.naming import CopyNames
-from windowed_copy.request import parse_request
-from windowlog.caller import calling
 from windowlog.declarations import CommandLine
 from windowlog.declarations.command_line import SourceEmpty
 from windowlog.errors import KitError, Outage, tell
 from windowlog.redaction import redacted
 from windowlog.waiting import pause
-from windowlog.waits import Stopped, Waits
+from windowlog.waits import Stopped
 
 logger = logging.getLogger(__name__)
 
@@ -27,37 +24,36 @@ logger = logging.getLogger(__name__)
 POLL_S = 2.0
 
 
-def await_job(line: CommandLine) -> JobFile | None:
+def await_job(line: CommandLine, monitor: HealthMonitor) -> JobFile | None:
     """Return the job once the source shows its format, or None if a signal comes first."""
     try:
-        # With `waits`, the clients make their requests in threads, so a signal is handled at once.
-        with _stopping_at_signals(), calling(waits=Waits()), ExitStack() as servers:
-            return _build_when_ready(line, servers)
+        with _stopping_at_signals():
+            return _build_when_ready(line, monitor)
     except Stopped:
         tell("The copy was stopped before it began. Nothing was changed.", logger)
         return None
 
 
-def _build_when_ready(line: CommandLine, servers: ExitStack) -> JobFile:
+def _build_when_ready(line: CommandLine, monitor: HealthMonitor) -> JobFile:
     has_seen_source = False
     told: type[Exception] | None = None
     while True:
         try:
             return build_job(line)
         except (SourceEmpty, KitError) as error:
+            is_news = type(error) is not told
+            told = type(error)
             if isinstance(error, SourceEmpty):
                 has_seen_source = True
                 notice = f"There is no file at {redacted(line.source)} yet. The copy waits for one."
+                monitor.tracker.note_awaiting(notice)
             elif error.passing or (has_seen_source and error.outage is Outage.MISSING):
                 notice = f"{error.summary} The copy waits, and begins when that works again."
+                if is_news:
+                    monitor.note_failed_attempt(error)
             else:
                 raise
-            if told is None:
-                # Without an answer from /health, a supervisor would restart the waiting copy.
-                name = CopyNames(parse_request(line)).pipeline
-                servers.enter_context(serving_by_name(name, line.http))
-            if type(error) is not told:
-                told = type(error)
+            if is_news:
                 tell(notice, logger)
         pause(POLL_S)
 

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import shlex
-from typing import Annotated, Any
+from collections.abc import Callable
+from functools import partial
+from typing import Annotated, Any, TypeVar
 
 import typer
 
@@ -12,18 +14,19 @@ from windowed.commands._service import (
     Every,
     Http,
     LogFormat,
+    Watch,
     formatting_output,
     parse_interval,
-    serving_status,
+    watching,
 )
 from windowed.commands.run import report
 from windowed.engine.run import forever
 from windowed.pipeline import Pipeline
-from windowed.progress import Listener
+from windowed.progress import Listener, Summary
 from windowed.saved_copies import copy_name
 from windowed_copy.awaiting import await_job
 from windowed_copy.corrections import remove_start_over
-from windowed_copy.job import build_job
+from windowed_copy.job import build_job, find_report_place
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request, reads_several_topics
 from windowed_copy.stops.advisor import Advisor
@@ -36,6 +39,7 @@ from windowlog.declarations.names import EACH_TOPIC, has_pattern
 from windowlog.errors import BadArgument, tell
 
 Repeated = list[str] | None
+_Result = TypeVar("_Result")
 
 
 def _declare_option(metavar: str, help_text: str, *flags: str) -> Any:
@@ -197,6 +201,7 @@ def copy(
       -t dead_letters=rejected    Keep rows that the table refuses in that one.
       -t format=csv               Write a folder as CSV instead of Parquet.
       -t partition_by=day         Partition a folder or a lake table.
+      -t password:env:VARIABLE    Take a value from the environment. Also for -s.
     """  # noqa: D301 (\\b keeps the lines of a paragraph as they are)
     line = _build_command_line(locals())
     shell = Shell(program=context.find_root().info_name or "windowed", variables=dict(os.environ))
@@ -206,7 +211,7 @@ def copy(
     with formatting_output(form, follows=line.keeps_running and not print_) as listeners:
         try:
             with calling(words=FlagWords(line)):
-                _copy_with_fallback(line, advisor, listeners)
+                _run_command(line, advisor, listeners)
         except typer.Exit:
             raise
         except Exception as error:
@@ -223,40 +228,48 @@ def _build_command_line(parameters: dict[str, Any]) -> CommandLine:
     return CommandLine(**fields)
 
 
-def _copy_with_fallback(line: CommandLine, advisor: Advisor, listeners: list[Listener]) -> None:
-    """Run the command. If an argument is refused, the source may give another command to run."""
+def _run_command(line: CommandLine, advisor: Advisor, printers: list[Listener]) -> None:
+    """Print the job, show what --apply would delete, or save the job and run it."""
+    if line.print:
+        _with_fallback(_print_job, line, advisor)
+    elif (line.start_over or line.take_over) and not line.apply:
+        _with_fallback(partial(_show_dry_run, advisor=advisor), line, advisor)
+    else:
+        # A port that is taken must stop the command before it deletes anything.
+        with watching(find_report_place(line), "copy", line.http, printers) as watch:
+            summary = _with_fallback(partial(_copy, advisor=advisor, watch=watch), line, advisor)
+        if summary is not None:
+            report(summary, follows=line.keeps_running)
+
+
+def _with_fallback(
+    action: Callable[[CommandLine], _Result], line: CommandLine, advisor: Advisor
+) -> _Result:
+    """Act on the line. If an argument is refused, the source may give another line to act on."""
     source_connector = parse_request(line).source_connector
     try:
-        _run_command(line, advisor, listeners)
+        return action(line)
     except BadArgument as error:
         # The advisor's line lacks a --start-over that has already been done.
         fallback_line = source_connector.fall_back(advisor.line, error)
         if fallback_line is None:
             raise
-        _run_command(fallback_line, advisor, listeners)
+        return action(fallback_line)
 
 
-def _run_command(line: CommandLine, advisor: Advisor, listeners: list[Listener]) -> None:
-    """Print the job, show what --apply would delete, or save the job and run it."""
-    if (line.start_over or line.take_over) and not (line.apply or line.print):
-        _show_dry_run(line, advisor)
-        return
-    may_wait = line.keeps_running and not (line.print or line.start_over)
-    job = await_job(line) if may_wait else build_job(line)
+def _copy(line: CommandLine, advisor: Advisor, watch: Watch) -> Summary | None:
+    """Build the job, save it and run it. Return None if a signal comes before it is built."""
+    may_wait = line.keeps_running and not line.start_over
+    job = await_job(line, watch.monitor) if may_wait else build_job(line)
     if job is None:
-        return
+        return None
     pipeline = _load_pipeline(job, line)
-    if line.print:
-        _print_job(job)
-        return
-    # A port that is taken must stop the command before it deletes anything.
-    with serving_status(pipeline, line.http) as servers:
-        if line.start_over:
-            _start_over(pipeline, line, advisor)
-        if line.replace and has_pattern(line.from_table or line.table):
-            _tell_of_former_tables(job)
-        notices = _save_job(job, advisor) + _list_flag_notices(line)
-        _run_job(pipeline, line, notices, [*listeners, *servers])
+    if line.start_over:
+        _start_over(pipeline, line, advisor)
+    if line.replace and has_pattern(line.from_table or line.table):
+        _tell_of_former_tables(job)
+    notices = _save_job(job, advisor) + _list_flag_notices(line)
+    return _run_job(pipeline, line, notices, watch.listeners)
 
 
 def _load_pipeline(job: JobFile, line: CommandLine) -> Pipeline:
@@ -281,8 +294,8 @@ def _tell_of_former_tables(job: JobFile) -> None:
 
 def _run_job(
     pipeline: Pipeline, line: CommandLine, notices: list[str], listeners: list[Listener]
-) -> None:
-    """Run the job, and print its notices and its summary."""
+) -> Summary:
+    """Run the job, and print its notices."""
     # Notices come after the run, so that they do not hide an error. With --follow, it has no end.
     if notices and line.keeps_running:
         tell("\n".join(notices))
@@ -293,13 +306,15 @@ def _run_job(
     )
     if notices and not line.keeps_running:
         tell("\n".join(notices))
-    report(summary, follows=line.keeps_running)
+    return summary
 
 
-def _print_job(job: JobFile) -> None:
+def _print_job(line: CommandLine) -> None:
     """Print the job's file, and tell the user which variables it needs."""
+    job = build_job(line)
+    _load_pipeline(job, line)
     typer.echo(job.text, nl=False)
-    if job.secrets:
+    if job.masked_secrets:
         tell("The job's file has no passwords. Before you use it, set them in place of the stars:")
     for variable, masked_value in job.masked_secrets.items():
         tell(f"  export {variable}={shlex.quote(masked_value)}")

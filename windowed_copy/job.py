@@ -7,6 +7,8 @@ from dataclasses import replace
 from functools import partial
 from uuid import uuid4
 
+from windowed.monitoring.health_file import ReportPlace
+from windowed.monitoring.json_lines import local_folder
 from windowed.recovery.anew import bound_inputs
 from windowed.saved_copies import JOB_FILE
 from windowed_copy.combinations import check_flags, check_input_flags
@@ -48,6 +50,21 @@ def build_job(line: CommandLine) -> JobFile:
     request = replace(request, target=replace(request.target, place=target_place))
     assemble = partial(_assemble_job, names)
     return assemble(separate_equal_names(request, assemble))
+
+
+def find_report_place(line: CommandLine) -> ReportPlace | None:
+    """Return where the copy reports its health, without connecting to anything.
+
+    A line whose options are refused still names its copy. If its source or its target is refused,
+    return None, and leave the error to `build_job`.
+    """
+    for candidate in (line, line.with_flags(source_option=(), target_option=())):
+        with suppress(UsageError, KitError, OSError):
+            names = CopyNames(parse_request(candidate))
+            folder = names.folder_for(names.find_first_spelling()).absolute()
+            with closing(WindowLog(line.log or folder / LOG_FOLDER)) as log:
+                return ReportPlace(names.pipeline, local_folder(log), folder)
+    return None
 
 
 def _assemble_job(names: CopyNames, request: CopyRequest) -> JobFile:

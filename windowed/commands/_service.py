@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
-from pathlib import Path
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Annotated, Any
 
 import typer
 
 from windowed.engine.pace import Trigger, every
-from windowed.monitoring.json_lines import history_path
+from windowed.monitoring.health_file import ReportPlace
+from windowed.monitoring.json_lines import HISTORY_FILE
+from windowed.monitoring.monitor import HealthMonitor
 from windowed.monitoring.output import JsonOutput, adding_timestamps
 from windowed.monitoring.server import Endpoint, StatusSite, serving
-from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowlog.access.urls import redacted
+from windowlog.caller import calling
 from windowlog.declarations.options import parse_seconds
 from windowlog.errors import BadArgument, KitError, tell
+from windowlog.waits import Waits
 
 _LOOPBACK = "127.0.0.1"
 _ENDPOINT = re.compile(r"(?:(?:\[(?P<v6>[\w:.%]+)\]|(?P<name>[\w.-]+)):)?(?P<port>\d+)", re.ASCII)
@@ -65,7 +67,7 @@ Every = Annotated[
 ]
 Http = Annotated[
     str,
-    _declare_option("[ADDRESS:]PORT", "Serve /metrics, /health and a status page.", parse_endpoint),
+    _declare_option("[ADDRESS:]PORT", "Serve health, metrics and a status page.", parse_endpoint),
 ]
 LogFormat = Annotated[
     str, _declare_option("text|json", "Print timestamps, or events as JSON.", _check_log_format)
@@ -107,18 +109,52 @@ def error_text(error: Exception) -> str:
     return f"{type(error).__name__}: {redacted(error)}"
 
 
-def serving_status(pipeline: Pipeline, http: str) -> AbstractContextManager[list[Listener]]:
-    """Serve the job's status if --http has a value, and yield the listeners for the run."""
-    return serving_by_name(pipeline.name, http, history_path(pipeline.parts))
+class Watch:
+    """The health of a command's job, from before that is built. `watching` makes one.
+
+    Attributes:
+        listeners: What the run must be given, so that it goes on with the same health.
+    """
+
+    def __init__(self, monitor: HealthMonitor, site: StatusSite | None) -> None:
+        self.monitor = monitor
+        self.listeners: list[Listener] = [monitor]
+        self._site = site
+        self._is_named = False
+
+    def name_job(self, place: ReportPlace) -> None:
+        """Begin to report under the job's name, as soon as that is known."""
+        if self._is_named:
+            return
+        self._is_named = True
+        if self._site is not None and place.log_folder is not None:
+            self._site.add_history(place.log_folder / HISTORY_FILE, place.pipeline)
+        self.monitor.name_job(place)
 
 
 @contextmanager
-def serving_by_name(name: str, http: str, history: Path | None = None) -> Iterator[list[Listener]]:
-    """Like `serving_status`, also for a job that is not built yet."""
-    if not http:
-        yield []
-        return
-    site = StatusSite(name, history)
-    with serving(site, parse_endpoint(http)) as endpoint:
-        tell(f"{name}: its status is at http://{endpoint}/, with /health and /metrics.")
-        yield site.listeners
+def watching(
+    place: ReportPlace | None, label: str, http: str, printers: list[Listener]
+) -> Iterator[Watch]:
+    """Track a job while the block builds and runs it, and serve its status if --http has a value.
+
+    Args:
+        place: The job's name and folders, or None if only the block can find them out.
+        label: What to call the job until then.
+        http: The value of --http.
+        printers: The listeners from `formatting_output`.
+    """
+    name = place.pipeline if place else label
+    monitor = HealthMonitor(name, Waits())
+    site = StatusSite(monitor.tracker) if http else None
+    listeners = [*printers, *(site.listeners if site else ())]
+    watch = Watch(monitor, site)
+    watch.listeners += listeners
+    # With `waits`, the clients show their requests, and make them so that a signal is not held up.
+    with ExitStack() as servers, monitor.starting(listeners), calling(waits=monitor.waits):
+        if place is not None:
+            watch.name_job(place)
+        if site is not None:
+            endpoint = servers.enter_context(serving(site, parse_endpoint(http)))
+            tell(f"{name}: its status is at http://{endpoint}/, with /health and /metrics.")
+        yield watch

@@ -23,7 +23,7 @@ from windowed.commands._common import (
     opened_pipeline,
     refuse,
 )
-from windowed.commands._health import health_in_log
+from windowed.commands._health import place_of, reported_health
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
 from windowed.spark.chosen_columns import chosen_original
@@ -100,7 +100,7 @@ def compare(
         if not opened.parts.is_copy:
             typer.echo(_TRANSFORMED)
         results = [_check(opened, each, rows) for each in mirrors if each.name in (table or names)]
-        health = health_in_log(opened.parts.log, opened.parts.pipeline)
+        health = reported_health(place_of(opened.parts.log, opened.parts.pipeline, pipeline))
     if _Result.FAILED in results:
         raise typer.Exit(1)
     if _Result.INCOMPLETE in results and not health.is_running:

@@ -10,13 +10,14 @@ from typing import Annotated
 import typer
 
 from windowed.commands._common import Locator, SparkChoice, locate_with_module, session_for
+from windowed.commands._health import place_of, place_without_import
 from windowed.commands._service import (
     Every,
     Http,
     LogFormat,
     formatting_output,
     parse_interval,
-    serving_status,
+    watching,
 )
 from windowed.engine import run as engine
 from windowed.progress import Summary, count_text
@@ -41,17 +42,19 @@ def run(
     """
     follows = forever or bool(every)
     with formatting_output(log_format, follows=follows) as printers:
-        found, module = locate_with_module(pipeline)
-        if every and not forever:
-            tell("With --every, the job keeps running until it is stopped, as with --forever.")
-        with serving_status(found, http) as servers:
+        label = str(in_message(pipeline))
+        with watching(place_without_import(pipeline), label, http, printers) as watch:
+            found, module = locate_with_module(pipeline)
+            watch.name_job(place_of(found.log, found.name, pipeline))
+            if every and not forever:
+                tell("With --every, the job keeps running until it is stopped, as with --forever.")
             session = session_for(found, spark)
             with _printing_traceback():
                 summary = found.run(
                     session,
                     until=engine.forever() if follows else None,
                     trigger=parse_interval(every) if every else vars(module).get("trigger"),
-                    listeners=[*printers, *servers, *vars(module).get("listeners", ())],
+                    listeners=[*watch.listeners, *vars(module).get("listeners", ())],
                 )
         report(summary, follows=follows)
 

@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -16,9 +15,15 @@ from windowed.commands._common import (
     Locator,
     Opened,
     exclusive_parts,
-    open_input,
 )
-from windowed.commands._health import health_in_log, health_without_import
+from windowed.commands._health import health_without_import, place_of, reported_health
+from windowed.commands._positions import (
+    BESIDE_A_RUN,
+    add_last_commit,
+    measure_lag,
+    problem_text,
+    waiting_briefly,
+)
 from windowed.commands._show_report import (
     CAN_START,
     describe_pipeline,
@@ -28,16 +33,12 @@ from windowed.commands._show_text import next_run_text, print_findings, print_ta
 from windowed.engine import lifecycle
 from windowed.monitoring.health import JobState
 from windowed.monitoring.health_file import health_from_events
-from windowed.monitoring.json_lines import history_path, read_events
+from windowed.monitoring.json_lines import history_path, local_folder, read_events
 from windowed.monitoring.page import render
 from windowed.monitoring.verdicts import Status
 from windowed.recovery.surveys import IMPATIENT
 from windowed.run_errors import NotLocated
-from windowlog.access.urls import redacted
-from windowlog.caller import calling
 from windowlog.errors import BadArgument, KitError
-from windowlog.retry import RetryPolicy
-from windowlog.waits import Waits
 
 if TYPE_CHECKING:
     from windowed.components import Parts
@@ -46,9 +47,6 @@ if TYPE_CHECKING:
 # Not 1: the command itself has not failed.
 REFUSED = 3
 _USUAL_WINDOWS = 10
-# A job with a backlog keeps its DuckDB file, so a longer wait would not help.
-_BESIDE_A_RUN = RetryPolicy(request_timeout_s=2)
-_SILENCE_TIMEOUT_S = 10.0
 
 
 def show(
@@ -104,9 +102,9 @@ def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> 
     if health.is_running:
         print_verdicts(status)
     is_check_optional = health.is_running and health.is_well and not details
-    policy = _BESIDE_A_RUN if is_check_optional else IMPATIENT
+    policy = BESIDE_A_RUN if is_check_optional else IMPATIENT
     try:
-        with nullcontext() if details else _waiting_briefly(policy):
+        with nullcontext() if details else waiting_briefly(policy):
             status, opened = _check(status, parts, windows)
             # Counting a source of which nothing was read yet could take long.
             if opened is not None and opened.facts.has_windows and not health.is_running:
@@ -128,12 +126,6 @@ def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> 
     elif not status.refusal:
         typer.echo("Add --details for all positions and the newest windows.")
     return status
-
-
-@contextmanager
-def _waiting_briefly(policy: RetryPolicy) -> Iterator[None]:
-    with policy.applied(), calling(waits=Waits(silence_timeout_s=_SILENCE_TIMEOUT_S)):
-        yield
 
 
 def _write_page(status: Status, parts: Parts, windows: int, page: Path) -> Status:
@@ -174,7 +166,7 @@ def _save(page: Path, text: str) -> None:
 
 def _read_reported(parts: Parts, history: Path | None) -> Status:
     """Read the job's health and history, which needs no server and no lock."""
-    health = health_in_log(parts.log, parts.pipeline)
+    health = reported_health(place_of(parts.log, parts.pipeline, parts.locator))
     path = history or history_path(parts)
     if path is None:
         note = (
@@ -197,6 +189,8 @@ def _check(status: Status, parts: Parts, windows: int) -> tuple[Status, Opened |
     report, opened = _report(parts, windows)
     problems = [report["unfinished_redo"]["text"]] if "unfinished_redo" in report else []
     status = replace(status, report=report, problems=problems)
+    if opened is not None and local_folder(parts.log) is None:
+        status = replace(status, health=add_last_commit(status.health, opened))
     if report["start"]["answer"] not in CAN_START:
         return replace(status, refusal=report["start"]["text"]), None
     return status, opened
@@ -218,27 +212,10 @@ def _report(parts: Parts, windows: int) -> tuple[dict[str, Any], Opened | None]:
 
 def _with_lag(status: Status, opened: Opened) -> Status:
     """Ask the sources, because the history of a stopped pipeline cannot know what came since."""
-    for sink in opened.parts.sinks.values():
-        sink.idle()  # A run that starts meanwhile needs its database file.
-    lags = {}
-    problems = list(status.problems)
-    for name in opened.parts.inputs:
-        try:
-            with IMPATIENT.applied():
-                source = open_input(opened, name)
-                lag = source.lag_behind(opened.facts.positions().get(name), source.bounds())
-        except Exception as error:  # noqa: BLE001 (it is shown with the rest)
-            problems.append(_problem_text(f"input {name}", error))
-        else:
-            if lag is not None:
-                lags[name] = lag
-    return replace(status, lag=lags, problems=problems)
+    lags, problems = measure_lag(opened)
+    return replace(status, lag=lags, problems=[*status.problems, *problems])
 
 
 def _with_failed_check(status: Status, parts: Parts, error: Exception) -> Status:
-    problem = _problem_text("the log and the sinks", error)
+    problem = problem_text("the log and the sinks", error)
     return replace(status, report=describe_unopened(parts, error), problems=[problem])
-
-
-def _problem_text(what: str, error: Exception) -> str:
-    return f"Could not check {what}. {type(error).__name__}: {redacted(error)}"

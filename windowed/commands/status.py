@@ -6,17 +6,35 @@ import json
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import chdir, contextmanager, redirect_stdout
+from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
+from uuid import uuid4
 
 import typer
 
-from windowed.commands._common import locate
-from windowed.commands._health import health_in_log, health_without_import
+from windowed.commands._common import Opened, exclusive_parts, locate
+from windowed.commands._health import (
+    NOT_LOCAL,
+    find_unsaved_copies,
+    health_without_import,
+    place_of,
+    place_without_import,
+    reported_health,
+)
 from windowed.commands._only_copy import no_copy_text
+from windowed.commands._positions import (
+    BESIDE_A_RUN,
+    add_last_commit,
+    add_unfinished_window,
+    measure_lag,
+    waiting_briefly,
+)
 from windowed.components import error_name
+from windowed.engine import lifecycle
 from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.verdicts import Status, lag_text, list_figures
+from windowed.pipeline import Pipeline
 from windowed.saved_copies import copy_name, list_saved_jobs
 from windowlog.redaction import in_message
 
@@ -41,14 +59,15 @@ def status(
 ) -> None:
     """List each job's state, last commit, rows, lag and last error.
 
-    It reads what the jobs have reported in their logs' folders, and connects to nothing. The exit
-    status is 1 if a job is stalled, failing, failed or killed, and otherwise 3 if a state is
-    unknown.
+    It reads what the jobs have reported in local folders. It connects only for a job whose log is
+    elsewhere, to find its last commit and its lag. The exit status is 1 if a job is not healthy,
+    and otherwise 3 if a state is unknown.
     """
-    names = jobs or [copy_name(job) for job in list_saved_jobs()]
+    unsaved = find_unsaved_copies()
+    names = jobs or [*map(copy_name, list_saved_jobs()), *unsaved]
     if not names:
         context.fail(no_copy_text())
-    healths = {str(in_message(name)): _find_health(name) for name in names}
+    healths = {str(in_message(name)): unsaved.get(name) or _find_health(name) for name in names}
     if as_json:
         entries = [{"name": name, **health.to_json()} for name, health in healths.items()]
         typer.echo(json.dumps(entries, indent=2))
@@ -62,15 +81,40 @@ def status(
 
 
 def _find_health(locator: str) -> Health:
+    place = place_without_import(locator)
+    health = health_without_import(locator)
+    if place and health and (place.log_folder is not None or health.is_running):
+        return health
     try:
-        if health := health_without_import(locator):
-            return health
         with _apart_from_other_jobs():
             pipeline = locate(locator)
-            return health_in_log(pipeline.parts.log, pipeline.name)
+            place = place_of(pipeline.log, pipeline.name, locator)
+            health = reported_health(place)
+            is_all_known = place.log_folder is not None or health.is_running
+            return health if is_all_known else _ask_log_and_sources(health, locator, pipeline)
     except Exception as error:  # noqa: BLE001 (one broken job must not hide the others)
-        reason = str(in_message(str(error)))
-        return Health("", JobState.UNKNOWN, reason=reason, last_error=error_name(error))
+        message = str(in_message(str(error)))
+        if health is None:
+            return Health("", JobState.UNKNOWN, reason=message, last_error=error_name(error))
+        unread = "Its last commit and its lag could not be read:"
+        return replace(health, advice=f"{health.advice} {unread} {message}")
+
+
+def _ask_log_and_sources(health: Health, locator: str, pipeline: Pipeline) -> Health:
+    """Add the last commit and the lag to the health of a job whose log is not local."""
+    with exclusive_parts(locator, pipeline) as parts, waiting_briefly(BESIDE_A_RUN):
+        run_id = str(uuid4())
+        opened = Opened(parts, lifecycle.open_and_read(parts, run_id, observes=True), run_id)
+        health = add_last_commit(health, opened)
+        if opened.refusals():
+            problems = ["Its log and its targets disagree. Run `windowed show` for the remedy."]
+        elif not opened.facts.has_windows:
+            problems = ["Its log has no window yet."]
+        else:
+            lags, problems = measure_lag(opened)
+            health = replace(health, lag=add_unfinished_window(lags, opened))
+            health = health.with_unfollowed_named()
+    return replace(health, advice=" ".join([health.advice, *problems]))
 
 
 @contextmanager
@@ -100,12 +144,14 @@ def _print_table(healths: Mapping[str, Health]) -> None:
 
 def _list_cells(name: str, health: Health) -> tuple[str, ...]:
     figures = list_figures(Status(health))
+    was_measured = health.reason == NOT_LOCAL and bool(health.lag)
+    is_lag_current = was_measured or health.state is JobState.UP_TO_DATE
     return (
         name,
         health.state.value,
         figures.get("Last commit", "-"),
         "-" if health.state is JobState.UNKNOWN else f"{health.rows:,}",
-        lag_text(health.lag) or ("0 s" if health.state is JobState.UP_TO_DATE else "-"),
+        lag_text(health.lag) or ("0 s" if is_lag_current else "-"),
         figures.get("Last error", health.last_error or "-"),
     )
 

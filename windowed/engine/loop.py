@@ -872,9 +872,17 @@ def _opened(loop: Loop) -> Iterator[Loop]:
                 close_quietly(parts)
         raise
     else:
-        with loop.working():
-            close(parts)
+        _close_after_success(loop)
         logger.info("%s: run %s ended", parts.pipeline, loop.run_id)
     finally:
         loop.account.report()
         loop.listener.ended()
+
+
+def _close_after_success(loop: Loop) -> None:
+    try:
+        with loop.working():
+            close(loop.parts)
+    except Exception as error:
+        loop.listener.failed(error)
+        raise

@@ -155,6 +155,7 @@ class Run:
         until: Until,
         trigger: Trigger | None,
         pipeline: str,
+        monitor: HealthMonitor | None = None,
         signalled: Callable[[str], None] | None = None,
     ) -> None:
         self._make_loop = make_loop
@@ -163,8 +164,10 @@ class Run:
         # Only a run without an end leaves its pace to the sinks.
         self._trigger = trigger or (None if until.retry else Trigger())
         self._stop = _WakingStop()
-        self._waits = Waits(self._stop, is_service=until.retry)
-        self._monitor = HealthMonitor(pipeline, self._waits)
+        self._monitor = monitor or HealthMonitor(pipeline, Waits())
+        self._waits = self._monitor.waits
+        self._waits.stop = self._stop
+        self._waits.is_service = until.retry
         self._signalled = False
         self._on_signal = signalled
         self._thread: threading.Thread | None = None

@@ -1,4 +1,4 @@
-"""The file in a local log's folder by which other processes learn a job's health.
+"""The file in a local folder by which other processes learn a job's health.
 
 Like the history, it is no part of the log, is never synced, and may be deleted. Its writer keeps it
 locked. The system frees that lock when the process dies, so a kill shows at once, also from another
@@ -44,8 +44,8 @@ _LAST_EVENTS = ("failed", "interrupted", "ended")
 class HealthFile:
     """One run's access to the file."""
 
-    def __init__(self, log_folder: Path) -> None:
-        self.path = log_folder / HEALTH_FILE
+    def __init__(self, folder: Path) -> None:
+        self.path = folder / HEALTH_FILE
         self._file: BinaryIO | None = None
 
     def write(self, health: Health) -> None:
@@ -90,6 +90,37 @@ class _Report:
     health: Health
     time: datetime
     is_locked: bool
+
+
+@dataclass(frozen=True)
+class ReportPlace:
+    """Where a job reports its health.
+
+    Attributes:
+        pipeline: The job's name.
+        log_folder: The absolute path of its log, or None unless that is a local folder.
+        copy_folder: The absolute path of a copy's own folder, or None for any other job.
+    """
+
+    pipeline: str
+    log_folder: Path | None = None
+    copy_folder: Path | None = None
+
+    def read_health(self) -> Health:
+        """Return what the log's folder says, or else what the copy's folder says."""
+        health = Health(self.pipeline, JobState.UNKNOWN)
+        if self.log_folder is not None:
+            health = read_health(self.log_folder, self.pipeline)
+        has_no_report = health.state is JobState.UNKNOWN and health.since is None
+        if has_no_report and self.copy_folder is not None:
+            return read_health(self.copy_folder, self.pipeline)
+        return health
+
+
+def read_pipeline_name(folder: Path) -> str | None:
+    """Return the name of the job that has reported in this folder, if one has."""
+    report = _read_report(folder / HEALTH_FILE)
+    return None if report is None else report.health.pipeline
 
 
 def read_health(log_folder: Path, pipeline: str) -> Health:
@@ -156,7 +187,7 @@ def health_from_events(events: Sequence[Event], pipeline: str) -> Health:
         reason = "It gives no sign of life. It was killed, or is in a long window or pause."
         advice = "Check whether its process is running."
         health = replace(health, state=JobState.UNKNOWN, reason=reason, advice=advice)
-    return _age_lag(health, measured.time)
+    return _age_lag(health.with_unfollowed_named(), measured.time)
 
 
 def _count_rows_of_last_run(newest_first: Sequence[Event]) -> int:

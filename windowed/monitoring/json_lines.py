@@ -24,6 +24,7 @@ from windowlog.arguments import known_arguments
 from windowlog.codec import format_time, parse_time
 from windowlog.contracts import Storage
 from windowlog.errors import BadArgument, KitWarning
+from windowlog.log import WindowLog
 from windowlog.values import Lag
 from windowlog.wiring import RowCounts
 
@@ -80,14 +81,20 @@ class JsonLinesListener(Listener):
         return EventLines(self._file.append, pipeline)
 
 
+def local_folder(log: WindowLog) -> Path | None:
+    """Return the absolute path of a log, or None unless it is a local folder."""
+    folder = Storage.adapt(log.storage).folder
+    return Path(folder) if folder and os.path.isabs(folder) else None
+
+
 def history_path(parts: Parts) -> Path | None:
     """Return the file with a pipeline's recent events, or None unless its log is a local folder.
 
     It bypasses the log's storage, whose writes are durable and whose failures stop the run. The dot
     hides it from the log's listing, from its second copy and from FileInput.
     """
-    folder = Storage.adapt(parts.log.storage).folder
-    return Path(folder, HISTORY_FILE) if folder and os.path.isabs(folder) else None
+    folder = local_folder(parts.log)
+    return None if folder is None else folder / HISTORY_FILE
 
 
 def history_listener(parts: Parts) -> Listener:

@@ -1,4 +1,4 @@
-"""Reports a run's health from a thread of its own: to the health file, and when it is stalled."""
+"""Reports a job's health from a thread of its own: to the health file, and when it is stalled."""
 
 from __future__ import annotations
 
@@ -8,16 +8,16 @@ import threading
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import replace
 from datetime import UTC, datetime
 
 from windowed.components import Parts
 from windowed.monitoring.health import Health, JobState
-from windowed.monitoring.health_file import REWRITE_EVERY_S, HealthFile, read_health
+from windowed.monitoring.health_file import ReportPlace
 from windowed.monitoring.held_back import HeldBackNotices
-from windowed.monitoring.json_lines import history_path
+from windowed.monitoring.json_lines import local_folder
+from windowed.monitoring.publisher import Publisher
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
-from windowed.progress import Listener
+from windowed.progress import Listener, Listeners
 from windowlog.access.urls import redacted
 from windowlog.errors import tell
 from windowlog.waits import Waits
@@ -31,56 +31,82 @@ _REMINDER_FACTOR = 10
 _THREAD_WAIT_S = 1.0
 
 
-class HealthMonitor:
-    """Keeps one run's tracker, and reports its verdicts inside `running`."""
+class HealthMonitor(Listener):
+    """Keeps one job's tracker, and reports its verdicts inside `starting` and `running`.
+
+    A run makes its own monitor. A command makes one before it builds its job, and hands it to the
+    run among the listeners.
+    """
 
     def __init__(self, pipeline: str, waits: Waits) -> None:
         self.tracker = HealthTracker(pipeline, waits)
         self.held_back = HeldBackNotices(waits)
-        self._waits = waits
+        self.waits = waits
         self._notices = _StallNotices(self.tracker)
-        self._publisher: _Publisher | None = None
-        self._is_running = False
-        self._is_attached = False
+        self._publisher: Publisher | None = None
+        self._command_listeners: Sequence[Listener] = ()
+        # Hears of failures for as long as no loop reports them.
+        self._listener = Listener()
+        self._is_reporting = False
+        self._has_loop = False
+
+    # Before the run
+
+    @contextmanager
+    def starting(self, listeners: Sequence[Listener]) -> Iterator[None]:
+        """Report while a command builds and runs its job, also if that fails before the run."""
+        self._command_listeners = listeners
+        with self._reporting():
+            try:
+                yield
+            except BaseException as error:
+                if self.tracker.health().is_running:
+                    self.tracker.note_end(error)
+                    self._listener.failed(error)
+                raise
+            if self.tracker.health().is_running:
+                self.tracker.note_end(None)
+
+    def name_job(self, place: ReportPlace) -> None:
+        """Take the job's name and folders, which a command may know before it has the job."""
+        self._report_in(place)
+        self._listen(Listeners(self._command_listeners).for_pipeline(place.pipeline).members())
+        self.publish_once()
+
+    def note_failed_attempt(self, error: Exception) -> None:
+        """Note a failure to build the job, after which the command tries again."""
+        self.tracker.failed(error)
+        self._listener.failed(error)
+
+    # The run
 
     @contextmanager
     def running(self) -> Iterator[None]:
-        """Report while the block runs, and then report how it has ended."""
-        ended = threading.Event()
-        thread = threading.Thread(
-            target=self._report_until, args=(ended,), name="windowed-health", daemon=True
-        )
-        self._is_running = True
+        """Report while a run goes on, and then report how it has ended."""
+        self._has_loop = False
         try:
-            # Python 3.12 starts no thread while it exits, and an exit handler may still run a job.
-            with suppress(RuntimeError):
-                thread.start()
-            yield
-        except BaseException as error:
-            self.tracker.note_end(error)
-            raise
-        else:
-            self.tracker.note_end(None)
-            for watcher in self._notices.watchers:
-                watcher.finished()
+            with self._reporting():
+                try:
+                    yield
+                except BaseException as error:
+                    self.tracker.note_end(error)
+                    raise
+                self.tracker.note_end(None)
+                for watcher in self._notices.watchers:
+                    watcher.finished()
         finally:
-            ended.set()
-            if thread.is_alive():
-                thread.join(_THREAD_WAIT_S)
-            if self._publisher is not None:
-                self._publisher.publish()
             self.held_back.tell_at_end(self.tracker.health())
 
     def attach(self, parts: Parts, listeners: Sequence[Listener]) -> None:
         """Take the pipeline and the listeners of a start or restart. This writes nothing."""
         self.held_back.parts = parts
-        if not self._is_attached:
-            self._is_attached = True
-            self._begin(parts)
-        watchers = [listener for listener in listeners if isinstance(listener, WatchesHealth)]
-        for watcher in watchers:
-            watcher.watch_health(self.tracker)
-        self._notices.watchers = watchers
+        if not self._has_loop:
+            self._has_loop = True
+            if self._is_reporting:
+                copy_folder = self._publisher.place.copy_folder if self._publisher else None
+                self._report_in(ReportPlace(parts.pipeline, local_folder(parts.log), copy_folder))
+            self.tracker.note_start(parts.inputs)
+        self._listen(listeners)
 
     def note_recovery(self) -> None:
         """Note that the start was not refused, so that the log's folder is this job's."""
@@ -88,24 +114,51 @@ class HealthMonitor:
             self._publisher.has_recovered = True
             self.publish_once()
 
+    # Reporting
+
     def publish_once(self) -> None:
-        """Write the run's first report without waiting for the thread, so that any kill shows."""
+        """Write the first report without waiting for the thread, so that any kill shows."""
         if self._publisher is not None and not self._publisher.has_begun:
             self._publisher.publish()
 
-    def _begin(self, parts: Parts) -> None:
-        history = history_path(parts)
-        if history is None or not self._is_running:
-            self.tracker.note_start(parts.inputs, Health(parts.pipeline, JobState.UNKNOWN))
+    def _report_in(self, place: ReportPlace) -> None:
+        if self._publisher is not None:
+            if self._publisher.place == place:
+                return
+            self._publisher.close()
+        publisher = Publisher(self.tracker, place, self.waits)
+        self.tracker.note_job(publisher.earlier)
+        self._publisher = publisher
+
+    def _listen(self, listeners: Sequence[Listener]) -> None:
+        watchers = [listener for listener in listeners if isinstance(listener, WatchesHealth)]
+        for watcher in watchers:
+            watcher.watch_health(self.tracker)
+        self._notices.watchers = watchers
+        self._listener = Listeners(listeners)
+
+    @contextmanager
+    def _reporting(self) -> Iterator[None]:
+        """Report from a thread while the block runs, unless an outer block does so already."""
+        if self._is_reporting:
+            yield
             return
-        earlier = read_health(history.parent, parts.pipeline)
-        self.tracker.note_start(parts.inputs, earlier)
-        self._publisher = _Publisher(
-            self.tracker,
-            HealthFile(history.parent),
-            has_run_here=earlier.since is not None,
-            is_service=self._waits.is_service,
+        ended = threading.Event()
+        thread = threading.Thread(
+            target=self._report_until, args=(ended,), name="windowed-health", daemon=True
         )
+        self._is_reporting = True
+        try:
+            # Python 3.12 starts no thread while it exits, and an exit handler may still run a job.
+            with suppress(RuntimeError):
+                thread.start()
+            yield
+        finally:
+            ended.set()
+            if thread.is_alive():
+                thread.join(_THREAD_WAIT_S)
+            if self._publisher is not None:
+                self._publisher.publish()
 
     def _report_until(self, ended: threading.Event) -> None:
         while not ended.wait(min(LOOK_EVERY_S, self.tracker.stalled_after_s)):
@@ -113,69 +166,6 @@ class HealthMonitor:
             if self._publisher is not None:
                 self._publisher.publish()
             self.held_back.tell_if_due(self.tracker.health())
-
-
-class _Publisher:
-    """Decides when a run writes the health file. Trouble with that file never fails the run."""
-
-    def __init__(
-        self, tracker: HealthTracker, file: HealthFile, *, has_run_here: bool, is_service: bool
-    ) -> None:
-        self.has_recovered = False
-        self.has_begun = False
-        self._tracker = tracker
-        self._file = file
-        self._has_run_here = has_run_here
-        self._is_service = is_service
-        self._lock = threading.Lock()
-        self._written: Health | None = None
-        self._written_s = -math.inf
-
-    def publish(self) -> None:
-        """Write the file if that is due. After the run's end, also give it up."""
-        if not self._lock.acquire(timeout=_THREAD_WAIT_S):
-            return
-        try:
-            health = self._tracker.health()
-            try:
-                self._make_folder_if_waiting(health)
-                self._write_if_due(health)
-            except OSError as error:
-                logger.debug("Cannot write %s (%s)", self._file.path, error.strerror)
-            if not health.is_running:
-                self._file.close()
-        finally:
-            self._lock.release()
-
-    def _write_if_due(self, health: Health) -> None:
-        if not self._may_write():
-            return
-        self.has_begun = True
-        # The start of a state is computed anew each time, and so it differs by microseconds.
-        news = replace(health, since=None)
-        if self._is_due(news):
-            self._file.write(health)
-            self._written = news
-            self._written_s = time.monotonic()
-
-    def _is_due(self, news: Health) -> bool:
-        if self._file.is_ours():
-            return news != self._written or time.monotonic() - self._written_s >= REWRITE_EVERY_S
-        # Of two drivers, the first keeps the file, unless only the second gets anything done.
-        other = self._file.read_running_driver()
-        return other is None or (self.has_recovered and news.is_well and not other.is_well)
-
-    def _may_write(self) -> bool:
-        """Tell whether the folder is this job's. A mistaken start must leave no trace elsewhere."""
-        return self._file.path.parent.is_dir() and (self.has_recovered or self._has_run_here)
-
-    def _make_folder_if_waiting(self, health: Health) -> None:
-        """Make the folder for a new service, which may wait for days before its log begins."""
-        is_new = self._is_service and not (self._has_run_here or self.has_begun)
-        if is_new and health.is_running and health.state is not JobState.STARTING:
-            with suppress(FileExistsError):
-                self._file.path.parent.mkdir(parents=True)
-                self._has_run_here = True
 
 
 class _StallNotices:

@@ -195,6 +195,16 @@ class _Series(WatchesHealth):
                 families.state.labels(self._pipeline, state).set_function(partial(is_in, state))
         for name in tracker.health().lag:
             families.lag_seconds.labels(self._pipeline, name).set_function(partial(lag_s, name))
+        self._note_last_commit()
+
+    def committed(self, window: Window) -> None:
+        self._families.window.labels(self._pipeline).set(window.id)
+        self._note_last_commit()
+
+    def _note_last_commit(self) -> None:
+        """After a start, give the time of an earlier run's commit, as /health does."""
+        if self._tracker is not None and (moment := self._tracker.health().last_commit):
+            self._families.commit.labels(self._pipeline).set(moment.timestamp())
 
     def planned(self, window: Window, *, replay: bool) -> None:
         for sink in window.sinks:
@@ -228,7 +238,7 @@ class _Series(WatchesHealth):
         self._families.duplicates.labels(self._pipeline).inc(count)
 
     def polled(self, lag: Mapping[str, Lag]) -> None:
-        self._is_held_back = any(unread.held_back for unread in lag.values())
+        self._is_held_back = any(unread.held_back or unread.unfollowed for unread in lag.values())
         self._note_progress(lag)
 
     def warned(self, warning: KitWarning) -> None:

@@ -1,4 +1,4 @@
-"""The server of `--http`: /metrics, /health and the status page of one running job."""
+"""The server of `--http`: /metrics, /health, /live and the status page of one running job."""
 
 from __future__ import annotations
 
@@ -16,10 +16,9 @@ from socketserver import ThreadingTCPServer
 from typing import Any, NamedTuple
 
 from windowed.monitoring import page
-from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.json_lines import Event, EventLines, parse_event, read_events
 from windowed.monitoring.prometheus import PrometheusListener
-from windowed.monitoring.tracker import HealthTracker, WatchesHealth
+from windowed.monitoring.tracker import HealthTracker
 from windowed.progress import Listener
 from windowed.run_errors import CannotListen
 
@@ -48,29 +47,27 @@ class _Response(NamedTuple):
     body: bytes
 
 
-class StatusSite(WatchesHealth):
-    """Answers requests from what its `listeners` have heard, and never asks a connector."""
+class StatusSite:
+    """Answers requests from the tracker and from its `listeners`, and never asks a connector."""
 
-    def __init__(self, pipeline: str, history: Path | None = None) -> None:
+    def __init__(self, tracker: HealthTracker) -> None:
         from prometheus_client import CollectorRegistry
 
-        self._pipeline = pipeline
-        self._tracker: HealthTracker | None = None
+        self._tracker = tracker
         # The job may count the same events in the global registry.
         self._registry = CollectorRegistry()
         self._events: deque[Event] = deque(maxlen=_EVENTS_MAX)
-        if history:
-            with suppress(OSError):
-                self._events.extend(read_events(history, pipeline))
         self.listeners: list[Listener] = [
-            self,
             PrometheusListener(registry=self._registry),
-            EventLines(self._keep_event, pipeline),
+            _EventKeeper(self._events),
         ]
 
-    def watch_health(self, tracker: HealthTracker) -> None:
-        """Keep the tracker."""
-        self._tracker = tracker
+    def add_history(self, history: Path, pipeline: str) -> None:
+        """Put the events of earlier runs before those of this one."""
+        with suppress(OSError):
+            events = [*read_events(history, pipeline), *self._events]
+            self._events.clear()
+            self._events.extend(events)
 
     def respond(self, path: str) -> _Response:
         """Return the answer to a request for this path."""
@@ -79,23 +76,28 @@ class StatusSite(WatchesHealth):
         if path == "/metrics":
             metrics = generate_latest(self._registry)
             return _Response(HTTPStatus.OK, "text/plain; version=0.0.4", metrics)
+        if path == "/live":
+            return _Response(HTTPStatus.OK, "text/plain", b"The job's process is alive.\n")
+        health = self._tracker.health()
         if path == "/health":
-            health = self._health()
             status = HTTPStatus.OK if health.is_well else HTTPStatus.SERVICE_UNAVAILABLE
             body = json.dumps(health.to_json(), indent=2) + "\n"
             return _Response(status, "application/json", body.encode())
         if path == "/":
-            html = page.render_live(self._health(), list(self._events.copy()))
+            html = page.render_live(health, list(self._events.copy()))
             return _Response(HTTPStatus.OK, "text/html", html.encode(errors="replace"))
-        return _Response(HTTPStatus.NOT_FOUND, "text/plain", b"Try /, /health or /metrics.\n")
+        known = b"Try /, /health, /live or /metrics.\n"
+        return _Response(HTTPStatus.NOT_FOUND, "text/plain", known)
 
-    def _health(self) -> Health:
-        if self._tracker is None:
-            return Health(self._pipeline, JobState.STARTING)
-        return self._tracker.health()
 
-    def _keep_event(self, line: str) -> None:
-        self._events.append(parse_event(json.loads(line)))
+class _EventKeeper(Listener):
+    """Keeps a run's events for the page."""
+
+    def __init__(self, events: deque[Event]) -> None:
+        self._events = events
+
+    def for_pipeline(self, pipeline: str) -> Listener:
+        return EventLines(lambda line: self._events.append(parse_event(json.loads(line))), pipeline)
 
 
 @contextmanager

@@ -50,10 +50,13 @@ class _Verdict:
 
 
 class HealthTracker(Listener):
-    """Follows one run across its restarts.
+    """Follows one run, from before its job is built and across its restarts.
 
     The run's thread only notes facts. The verdict is made when somebody asks, in any thread and
     without calling a connector, so it is right while the run's thread is blocked.
+
+    Attributes:
+        has_met_outage: Whether the last failure was that of a server, a login or a missing folder.
     """
 
     def __init__(self, pipeline: str, waits: Waits) -> None:
@@ -62,6 +65,8 @@ class HealthTracker(Listener):
         self._lock = threading.RLock()
         self._pipeline = pipeline
         self._backlogs: dict[str, Backlog] = {}
+        self._earlier_lags: Mapping[str, Lag] = {}
+        self._unfollowed_since: datetime | None = None
         self._seen_s = time.monotonic()
         self._activity = _Verdict(JobState.STARTING, self._seen_s)
         self._failure: _Verdict | None = None
@@ -70,6 +75,7 @@ class HealthTracker(Listener):
         self._last_commit: datetime | None = None
         self._last_error = ""
         self._last_error_time: datetime | None = None
+        self.has_met_outage = False
 
     # The verdict
 
@@ -86,7 +92,7 @@ class HealthTracker(Listener):
             now_s = time.monotonic()
             # Such a job cannot see what arrives, so it must not claim to have caught up.
             blind_s = now_s - obstacle.since_s if obstacle else 0.0
-            return Health(
+            health = Health(
                 pipeline=self._pipeline,
                 state=verdict.state,
                 since=datetime.now(UTC) - timedelta(seconds=now_s - verdict.since_s),
@@ -101,6 +107,7 @@ class HealthTracker(Listener):
                 last_error=self._last_error,
                 last_error_time=self._last_error_time,
             )
+            return health.with_unfollowed_named(self._unfollowed_since)
 
     def long_wait(self) -> Wait | None:
         """Return the wait that stalls the run, if there is one."""
@@ -123,15 +130,34 @@ class HealthTracker(Listener):
                 return _Verdict(JobState.STALLED, backlog.held_since_s, reason, _GOES_ON)
         return None
 
-    # What the loop notes
+    # What a command and the loop note
 
-    def note_start(self, inputs: Iterable[str], earlier: Health) -> None:
-        """Note the inputs' names, and take over what is known of earlier runs."""
+    def note_job(self, earlier: Health) -> None:
+        """Note the job's name, and take over what is known of its earlier runs."""
+        with self._lock:
+            self._pipeline = earlier.pipeline
+            self._last_commit = earlier.last_commit
+            self._earlier_lags = earlier.lag
+            if not self._last_error:
+                self._last_error = earlier.last_error
+                self._last_error_time = earlier.last_error_time
+
+    def note_awaiting(self, reason: str) -> None:
+        """Note that the source answers, but lacks something without which no job can be built."""
+        with self._lock:
+            self._waits.note_progress()
+            self._failure = None
+            self._activity = _Verdict(JobState.STARTING, self._activity.since_s, reason)
+
+    def note_start(self, inputs: Iterable[str]) -> None:
+        """Note that a run begins with these inputs."""
         with self._lock:
             self._backlogs = {name: Backlog() for name in inputs}
-            self._last_commit = earlier.last_commit
-            self._last_error = earlier.last_error
-            self._last_error_time = earlier.last_error_time
+            # A table stays out of date until the input says otherwise.
+            for name in self._backlogs.keys() & self._earlier_lags.keys():
+                self._backlogs[name].reported = Lag(unfollowed=self._earlier_lags[name].unfollowed)
+            self._activity = _Verdict(JobState.STARTING, self._activity.since_s)
+            self._end = None
 
     def note_bounds(self) -> None:
         """Note that the inputs have just looked at their sources."""
@@ -161,8 +187,12 @@ class HealthTracker(Listener):
                 lag = lags.get(name, _UNKNOWN_LAG)
                 has_data = _has_data(lag, is_idle=is_idle, is_unready=name in unready)
                 backlog.note_report(lag, has_data=has_data, seen_s=self._seen_s, now_s=now_s)
+            if any(lag.unfollowed for lag in lags.values()):
+                self._unfollowed_since = self._unfollowed_since or datetime.now(UTC)
+            else:
+                self._unfollowed_since = None
             return {
-                name: Lag(lag.records, lag.bytes, self._backlogs[name].age_s(now_s), lag.held_back)
+                name: replace(lag, seconds=self._backlogs[name].age_s(now_s))
                 for name, lag in lags.items()
             }
 
@@ -219,6 +249,9 @@ class HealthTracker(Listener):
         with self._lock:
             self._last_error = error_name(error)
             self._last_error_time = datetime.now(UTC)
+            self.has_met_outage = isinstance(error, KitError) and bool(
+                error.passing or error.outage
+            )
             earlier = self._failure or self._find_long_wait()
             self._failure = _Verdict(
                 JobState.FAILING,
@@ -226,11 +259,6 @@ class HealthTracker(Listener):
                 reason=f"Its last attempt has failed with {self._last_error}{waited}.",
                 advice=_advise(error),
             )
-
-    def retrying(self, error: Exception, pause_s: float) -> None:
-        """Note the failure, because an error in closing comes without the event `failed`."""
-        if self._failure is None:
-            self.failed(error)
 
     def _note_progress(self) -> None:
         self._waits.note_progress()
@@ -266,4 +294,6 @@ def _with_age(reported: Lag, seconds: float) -> Lag:
     """Return the lag with these seconds. While data is waiting, an earlier 0 is out of date."""
     if not seconds:
         return replace(reported, seconds=0.0)
-    return Lag(reported.records or None, reported.bytes or None, seconds, reported.held_back)
+    return replace(
+        reported, records=reported.records or None, bytes=reported.bytes or None, seconds=seconds
+    )

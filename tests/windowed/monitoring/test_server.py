@@ -15,8 +15,10 @@ from tests.windowed.monitoring.troubles import (
     following,
     short_intervals,  # noqa: F401 (a fixture)
 )
-from windowed.monitoring.json_lines import history_path
+from windowed.monitoring.monitor import HealthMonitor
 from windowed.monitoring.server import Endpoint, StatusSite, serving
+from windowed.monitoring.tracker import HealthTracker
+from windowlog.waits import Waits
 
 ANY_PORT = Endpoint("127.0.0.1", 0)
 
@@ -32,8 +34,9 @@ def fetch(port, path, method="GET"):
 def test_it_answers_for_a_job_in_trouble_without_rows_or_secrets(trouble, state):
     source = Troubled()
     pipeline = build(source)
-    site = StatusSite(pipeline.name, history_path(pipeline.parts))
-    with serving(site, ANY_PORT) as (_, port), following(pipeline, *site.listeners):
+    monitor = HealthMonitor(pipeline.name, Waits())
+    site = StatusSite(monitor.tracker)
+    with serving(site, ANY_PORT) as (_, port), following(pipeline, monitor, *site.listeners):
         assert fetch(port, "/health")[0] == 200
         source.trouble = trouble
         until(lambda: fetch(port, "/health")[0] == 503)
@@ -48,7 +51,7 @@ def test_it_answers_for_a_job_in_trouble_without_rows_or_secrets(trouble, state)
 
 
 def test_it_only_reads_and_a_silent_client_blocks_nobody(capsys):
-    site = StatusSite(build(Troubled()).name)
+    site = StatusSite(HealthTracker("orders", Waits()))
     with serving(site, ANY_PORT) as endpoint, socket.create_connection(endpoint):
         assert json.loads(fetch(endpoint.port, "/health?probe=1")[1])["state"] == "starting"
         assert fetch(endpoint.port, "/", "HEAD") == (200, "")

@@ -55,7 +55,7 @@ def short_intervals(monkeypatch):
     monkeypatch.setattr("windowed.engine.run.STILL_IDLE_S", 0)
     monkeypatch.setattr("windowed.engine.run.SIGNAL_POLL_S", 0.005)
     monkeypatch.setattr("windowed.monitoring.monitor.LOOK_EVERY_S", 0.02)
-    monkeypatch.setattr("windowed.monitoring.monitor.REWRITE_EVERY_S", 0.05)
+    monkeypatch.setattr("windowed.monitoring.publisher.REWRITE_EVERY_S", 0.05)
 
 
 def build(source, silence_timeout_s=0.04):
