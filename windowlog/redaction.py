@@ -82,6 +82,7 @@ def in_message(value: object) -> object:
     """Return a value of an error without the passwords in it. Any other is returned as it is."""
 
     def hide(text: str) -> str:
+        """Leave readable what only speaks of a password."""
         text = _URL_IN_MESSAGE.sub(r"\1***@", _in_whole_forms(text))
         return _NAMED_IN_MESSAGE.sub(r"\1***", text)
 

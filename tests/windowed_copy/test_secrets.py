@@ -1,6 +1,7 @@
 """No secret of -s or -t is printed or stored, and a value can come from the environment."""
 
 import shlex
+import uuid
 from pathlib import Path
 
 import pytest
@@ -15,7 +16,7 @@ from windowlog.errors import BadArgument
 from windowlog.redaction import in_message, redacted
 from windowlog.words import Fix
 
-SECRET = "invented7f3a91"
+SECRET = uuid.uuid4().hex
 WORD = "password"
 TYPOS = sorted(
     {WORD[:at] + WORD[at + 1 :] for at in range(8)}
