@@ -241,8 +241,8 @@ class WrongPipeline(KitError):
 
 
 class Fenced(KitError):
-    """Another driver runs {words.pipeline} {pipeline!r}: {evidence}. This driver has stopped and
-    its unfinished work was rolled back; the other one continues. Run only one driver at a time."""
+    """Another driver runs {words.pipeline} {pipeline!r}: {evidence}. This driver's unfinished
+    work was rolled back; the other one continues. Keep only one driver running."""
 
     code = "WL8"
 

@@ -258,6 +258,7 @@ class Run:
             loop = self._make_loop()
             loop.stop, loop.timing, loop.account = self._stop, self._timing, self._account
             loop.waits = self._waits
+            self._restarts.overlap.note_attempt(loop.clock, loop.parts.retry)
             self._duplicates_before = self.progress.duplicates
             loop.monitor = self._monitor
             try:
@@ -277,6 +278,8 @@ class Run:
                 pause_s = self._restarts.plan_restart(error, loop.parts.retry)
                 if pause_s is None:
                     raise
+                if isinstance(error, Fenced):
+                    self._in_flight = None  # The other driver finishes that window.
                 self._wait_to_restart(loop, error, pause_s)
             if self._stop.is_set():
                 self.progress = replace(self.progress, stopped=True, unheld=self._in_flight)
@@ -307,7 +310,8 @@ class Run:
 
     def _run_or_correct(self, loop: Loop) -> None:
         try:
-            self._run_windows(loop)
+            with self._restarts.overlap.blaming_other_driver(loop.parts.log):
+                self._run_windows(loop)
             return
         except KitError as error:
             if self._stop.is_set() or error.outage or not loop.open_anew(error):
@@ -330,6 +334,7 @@ class Run:
             replayed = loop.replayed
             idle.begin_poll()
             watch_folders(loop.parts)
+            self._restarts.overlap.close_if_due(loop.parts.log)
             window = loop.next(cache.bounds)
             self._restarts.has_worked = True
             if window is None:

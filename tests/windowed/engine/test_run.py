@@ -12,7 +12,7 @@ from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, words
 from windowed import Listener, RetryPolicy, drained, every, forever, windows
 from windowed.errors import TimedOut
 from windowed.testing.fakes import ListSink, ManualClock, RowsInput
-from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure, StorageFailed
+from windowlog.errors import CommitUnknown, NotHeld, PreviousFailure, StorageFailed
 from windowlog.values import Bounds
 
 UNKNOWN = CommitUnknown(sink="s", window_id=1, reason="the server is gone")
@@ -177,14 +177,11 @@ def test_a_window_held_begins_the_count_of_failures_anew() -> None:
     assert set(clock.waits[:-1]) == {1.0}
 
 
-@pytest.mark.parametrize(
-    "error", [Fenced(pipeline="made", evidence="another"), ValueError("a bad transform")]
-)
-def test_forever_does_not_wait_out_what_does_not_pass(error: Exception) -> None:
-    """A fence, a mistake in the transform: a person must look."""
+def test_forever_does_not_wait_out_what_does_not_pass() -> None:
+    """A person must look at a mistake in the code."""
     clock = ManualClock()
-    made = pipeline(rows(["a"]), {"s": HeardSink("s", [], [error])})
-    with pytest.raises(type(error)):
+    made = pipeline(rows(["a"]), {"s": HeardSink("s", [], [ValueError("a bad value")])})
+    with pytest.raises(ValueError, match="a bad value"):
         made.run(None, until=forever(), clock=clock)
     assert clock.waits == []
 
