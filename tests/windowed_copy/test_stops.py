@@ -88,7 +88,9 @@ def test_a_mistake_leaves_nothing_and_its_correction_loads_the_rows(copy, typed,
 def test_a_refusal_gives_its_reason_and_a_command(copy, typed, reason, offered):
     assert reason in copy(typed, 1)
     assert copy.commands[0] == f"copy {offered or typed}"
-    assert os.listdir() == ["landing"]
+    # A source that is away may be an outage, which `status` must learn of.
+    report = [".health"] if reason == "missing" else []
+    assert [name for _, _, names in os.walk(".") for name in names if name != "a.csv"] == report
 
 
 def test_the_files_of_a_lake_table_below_the_source_are_refused(copy):
