@@ -114,7 +114,7 @@ mutate: .venv/ready
 cover: .venv/ready
 	$(PYTHON_WITH_JAVA) -m coverage run -m pytest -q -m "not soak and not kill"
 	$(BIN)/coverage report --fail-under=100 \
-		--include='windowlog/*,windowed/recovery/table.py,windowed/recovery/refusals.py,jdbc_sink/ledger.py'
+		--include='windowlog/*,windowed/recovery/table.py,windowed/recovery/refusals.py,jdbc_sink/ledgers/ledger.py'
 
 check: .venv/ready
 	$(BIN)/ruff format --check .
@@ -162,7 +162,7 @@ server-versions: .venv/ready
 # `make test-all` has MariaDB, which accepts statements that MySQL refuses.
 mysql: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.server_versions --run mysql-server=8.4 tests/connectors/table \
-		--ignore tests/connectors/table/changes
+		--ignore tests/connectors/table/mirrors
 
 soak: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.soak $(PARTS)

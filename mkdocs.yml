@@ -40,7 +40,8 @@ plugins:
             members: false  # Only the loop calls a connector's methods. A page names those for users.
             members_order: source
             merge_init_into_class: true
-            preload_modules: [windowlog]  # The other packages export some of its names.
+            # The other packages export some of their names.
+            preload_modules: [windowed_base, windowed_addons, windowlog]
             separate_signature: true
             show_bases: false
             show_root_heading: true
@@ -102,7 +103,7 @@ nav:
           - Other databases: connectors/other_databases.md
       - Delta Lake and Iceberg:
           - Reading lake tables: connectors/lake_input.md
-          - Writing lake tables: connectors/lake.md
+          - Writing lake tables: connectors/lakes.md
       - State:
           - Totals and seen ids: connectors/state.md
   - Operating:

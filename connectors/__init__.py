@@ -2,13 +2,13 @@
 
 import logging
 
-# This comes first. Its error explains an unusable pyarrow, or names a user's own `windowlog`.
-from windowlog import _numpy_check  # noqa: F401
+# This comes first. Its error explains an unusable pyarrow.
+import windowed_base  # noqa: F401
 
 # isort: split
 from connectors.files import FileInput
 from connectors.kafka import KafkaInput, KafkaSink
-from connectors.lake import DeltaInput, IcebergInput
+from connectors.lakes import DeltaInput, IcebergInput
 from connectors.rabbit import RabbitInput
 from connectors.table import ChangeInput, TableInput, find_tables
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from windowlog.waiting import CHECK_EVERY_S, current_waits, waiting_for
+from windowed_base.retries.waiting import CHECK_EVERY_S, current_waits, waiting_for
 
 # The default of `stall_timeout_s`.
 STALL_TIMEOUT_S = 60

@@ -25,10 +25,10 @@ from weakref import WeakKeyDictionary
 import pyarrow
 from pyarrow import types
 
-from windowlog.access.threads import ThreadPool
-from windowlog.rows.pieces import slices
-from windowlog.spark.tasks import local_cores
-from windowlog.spark.versions import frame_of_plan, spark_type, to_nullable
+from windowed_base.retries.threads import ThreadPool
+from windowed_base.rows.pieces import slices
+from windowed_base.spark.tasks import local_cores
+from windowed_base.spark.versions import frame_of_plan, spark_type, to_nullable
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

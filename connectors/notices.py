@@ -6,8 +6,8 @@ from collections.abc import Hashable
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from windowlog.caller import caller
-from windowlog.waits import Waits
+from windowed_base.messages.caller import caller
+from windowed_base.messages.waits import Waits
 
 # A run has one `Waits` across its restarts.
 _GIVEN: WeakKeyDictionary[Waits, dict[Hashable, set[Any]]] = WeakKeyDictionary()

@@ -11,18 +11,18 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 import pyarrow
 
 from connectors.local_copy import copy_table
-from windowlog.rows.pieces import slices
-from windowlog.rows.spill import Spill
-from windowlog.spark.batches import fits_heap
-from windowlog.spark.frames import as_frame, store_in_parts
-from windowlog.spark.tasks import is_cluster
-from windowlog.spark.versions import count_slots, spark_schema, to_dataframe
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.batches import fits_heap
+from windowed_base.spark.frames import as_frame, store_in_parts
+from windowed_base.spark.tasks import is_cluster
+from windowed_base.spark.versions import count_slots, spark_schema, to_dataframe
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 # Each Arrow batch becomes a Spark task, so small ones are merged up to this size. Merging copies
 # the rows, hence the limit: merging a million Kafka records at once took 590 MB.

@@ -2,13 +2,13 @@
 
 import logging
 
-# This comes first. Its error explains an unusable pyarrow, or names a user's own `windowlog`.
-from windowlog import _numpy_check  # noqa: F401
+# This comes first. Its error explains an unusable pyarrow.
+import windowed_base  # noqa: F401
 
 # isort: split
 from file_sink.sink import FileSink
 from file_sink.state.store import FileState
-from windowlog.rows.modes import append, overwrite
+from windowed_base.rows.modes import append, overwrite
 
 __all__ = ["FileSink", "FileState", "append", "overwrite"]
 

@@ -21,13 +21,14 @@ from contextlib import suppress
 from dataclasses import astuple, dataclass, field, replace
 from typing import Any
 
-from windowlog import codec, records
-from windowlog.access.folders import remember_folder
-from windowlog.contracts import Storage
-from windowlog.errors import Fenced, RecordNotFound, RecordTorn
+from windowed_base.clients.folders import remember_folder
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import Fenced, RecordNotFound, RecordTorn
+from windowed_base.model import codec
+from windowed_base.model.values import Json
+from windowed_base.model.wiring import Held, SinkIdentity
+from windowlog import records
 from windowlog.records import Marks, create_exclusively
-from windowlog.values import Json
-from windowlog.wiring import Held, SinkIdentity
 
 KIND = "manifest"
 # How many digests of durable manifests are cached. More manifests rarely exist at once.

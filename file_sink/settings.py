@@ -14,14 +14,20 @@ from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.filesystems.tree import Tree
 from file_sink.layout import FILES, LAYOUTS, WINDOW_COLUMN, WINDOWS, Places
-from windowlog.access.buckets.object_store import is_object_url
-from windowlog.access.hdfs.paths import WITH_STORAGE, hdfs_path, is_hdfs, refuse_here, webhdfs_of
-from windowlog.access.local_paths import HOME, check_local_path
-from windowlog.access.urls import naming_argument, refuse_bare_address, shown_place
-from windowlog.errors import BadArgument
-from windowlog.rows.modes import WriteMode
-from windowlog.wiring import SinkIdentity
-from windowlog.words import Fix
+from windowed_base.clients.buckets.object_store import is_object_url
+from windowed_base.clients.hdfs.paths import (
+    WITH_STORAGE,
+    hdfs_path,
+    is_hdfs,
+    refuse_here,
+    webhdfs_of,
+)
+from windowed_base.clients.local_paths import HOME, check_local_path
+from windowed_base.clients.urls import naming_argument, refuse_bare_address, shown_place
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.words import Fix
+from windowed_base.model.wiring import SinkIdentity
+from windowed_base.rows.modes import WriteMode
 
 if TYPE_CHECKING:
     import pyarrow

@@ -21,21 +21,21 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.filesystems.tree import ExchangingTree
+from file_sink.jobs.batches import BatchRun, OverwritingRun
+from file_sink.jobs.own_reads import OwnReads
 from file_sink.layout import Places
+from file_sink.ownership.owners import spares_other_files
 from file_sink.publishing.existing_files import newest_window
-from file_sink.publishing.owners import spares_other_files
 from file_sink.publishing.staging_folder import find_ledger, has_hidden_staging
 from file_sink.rollups.joiners import check_rollup
-from file_sink.runs.batches import BatchRun, OverwritingRun
-from file_sink.runs.own_reads import OwnReads
 from file_sink.runs.single_file import SingleFileRun
 from file_sink.runs.windows import RedoRun, SinkRun, despite_driver
 from file_sink.settings import checked_settings, single_file_settings, tree_of
 from file_sink.writing.uploading import needs_for_uploads
-from windowlog import records
-from windowlog.arguments import known_arguments
-from windowlog.caller import words
-from windowlog.contracts import (
+from windowed_addons.routing.ledger import FolderStore, LedgerStore
+from windowed_addons.routing.template import TableSink, Template, parse_template
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import (
     ExecutorNeeds,
     KnowsColumns,
     ProposedChange,
@@ -50,28 +50,28 @@ from windowlog.contracts import (
     UsesExecutors,
     WritesFiles,
 )
-from windowlog.contracts.sink_abilities import KnowsOwners
-from windowlog.errors import (
+from windowed_base.contracts.claims import Claim
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.targets import Target
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
     BadArgument,
     SinkUsedAlone,
 )
-from windowlog.findings import Findings
-from windowlog.location import ResolvedLocation, locate_path
-from windowlog.ownership.claims import Claim
-from windowlog.ownership.targets import Target
-from windowlog.routing.ledger import FolderStore, LedgerStore
-from windowlog.routing.template import TableSink, Template, parse_template
-from windowlog.rows.modes import WriteMode, check_supported, checked_mode
-from windowlog.sink_place import SinkPlace
-from windowlog.special_kinds import Special
-from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
+from windowed_base.model.findings import Findings
+from windowed_base.model.location import ResolvedLocation, locate_path
+from windowed_base.model.sink_place import SinkPlace
+from windowed_base.model.special_kinds import Special
+from windowed_base.model.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
+from windowed_base.rows.modes import WriteMode, check_supported, checked_mode
+from windowlog import records
 
 if TYPE_CHECKING:
     import pyarrow
 
     from file_sink.filesystems.tree import Tree
-    from windowlog.contracts import Frame
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame
+    from windowed_base.model.window import Window
 
 
 # ----------------------------------------------------------------------------

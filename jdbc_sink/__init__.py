@@ -2,13 +2,13 @@
 
 import logging
 
-# This comes first. Its error explains an unusable pyarrow, or names a user's own `windowlog`.
-from windowlog import _numpy_check  # noqa: F401
+# This comes first. Its error explains an unusable pyarrow.
+import windowed_base  # noqa: F401
 
 # isort: split
 from jdbc_sink.modes import call, replace_window, sql
 from jdbc_sink.sink import JdbcSink
-from windowlog.rows.modes import accumulate, append, apply_changes, history, overwrite, upsert
+from windowed_base.rows.modes import accumulate, append, apply_changes, history, overwrite, upsert
 
 __all__ = [
     "JdbcSink",

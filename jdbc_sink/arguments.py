@@ -9,21 +9,21 @@ from typing import Any
 
 from jdbc_sink.loads.spools import folder_beside
 from jdbc_sink.modes import Mode, with_statements
-from jdbc_sink.routing import Template
-from jdbc_sink.rows import ONLY
+from jdbc_sink.routing.template import Template
+from jdbc_sink.writing.rows import ONLY
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
-from windowlog.access.hdfs.paths import HdfsPlace, parse_folder
-from windowlog.access.local_paths import FILE_URL, HOME, check_local_path
-from windowlog.access.sql.databases.names import TableName, fold
-from windowlog.access.urls import (
+from windowed_base.clients.hdfs.paths import HdfsPlace, parse_folder
+from windowed_base.clients.local_paths import FILE_URL, HOME, check_local_path
+from windowed_base.clients.sql.databases.names import TableName, fold
+from windowed_base.clients.urls import (
     naming_argument,
     redacted,
     refuse_bare_address,
     url_error,
 )
-from windowlog.errors import BadArgument
-from windowlog.rows.modes import MODE_NAMES, WriteMode, checked_mode
-from windowlog.templates import is_template
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.templates import is_template
+from windowed_base.rows.modes import MODE_NAMES, WriteMode, checked_mode
 
 _CHOICES = {"evolve": (FAIL, ADD_COLUMNS, WIDEN), "load": ("auto", "driver", "executors")}
 MODE_OPTIONS = (

@@ -21,17 +21,17 @@ from jdbc_sink.errors import (
     DatabaseUnusable,
     TargetUnsuitable,
 )
-from windowlog.access.sql.server_errors import (
+from windowed_base.clients.sql.server_errors import (
     STILL_RUNNING,
     UNREACHABLE,
     Trouble,
     diagnose,
     outage_of_unknown,
 )
-from windowlog.access.sql.servers import describe_engine, discard_connection, open_connection
-from windowlog.access.urls import redacted
-from windowlog.errors import BadArgument, KitError, Outage
-from windowlog.retry import Backoff, RetryPolicy
+from windowed_base.clients.sql.servers import describe_engine, discard_connection, open_connection
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.errors import BadArgument, KitError, Outage
+from windowed_base.retries.retry import Backoff, RetryPolicy
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine

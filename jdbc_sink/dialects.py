@@ -11,11 +11,11 @@ import sqlalchemy as sql
 from jdbc_sink import databases
 from jdbc_sink.databases.base import Database
 from jdbc_sink.generic.database import Generic, refuse_without_transactions
-from windowlog.access.sql.databases.description import ENTRY_POINT_GROUP, load_registered_class
-from windowlog.access.sql.servers import Password, server_url
-from windowlog.access.urls import redacted, shown_place
-from windowlog.discovery import entry_point_names, module_names
-from windowlog.errors import BadArgument
+from windowed_base.clients.sql.databases.description import ENTRY_POINT_GROUP, load_registered_class
+from windowed_base.clients.sql.servers import Password, server_url
+from windowed_base.clients.urls import redacted, shown_place
+from windowed_base.discovery import entry_point_names, module_names
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     from sqlalchemy import Engine

@@ -26,10 +26,10 @@ KitError
 
 from __future__ import annotations
 
-from windowlog.errors import HistoryInDoubt as HistoryInDoubt
-from windowlog.errors import KeyInDoubt as KeyInDoubt
-from windowlog.errors import KitError, KitWarning
-from windowlog.errors import RedoOfOlderRun as RedoOfOlderRun
+from windowed_base.messages.errors import HistoryInDoubt as HistoryInDoubt
+from windowed_base.messages.errors import KeyInDoubt as KeyInDoubt
+from windowed_base.messages.errors import KitError, KitWarning
+from windowed_base.messages.errors import RedoOfOlderRun as RedoOfOlderRun
 
 
 class DatabaseLocked(KitError, OSError):

@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
-from jdbc_sink.statements import (
+from jdbc_sink.writing.statements import (
     Terms,
     accumulate_statements,
     ambiguous_key_sql,
@@ -19,11 +19,11 @@ from jdbc_sink.statements import (
     key_deletion,
     upsert_statements,
 )
-from windowlog.access.sql.databases.names import fold
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument
-from windowlog.rows.modes import WriteMode
-from windowlog.words import Fix
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.sql.databases.names import fold
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.words import Fix
+from windowed_base.rows.modes import WriteMode
 
 if TYPE_CHECKING:
     import pyarrow
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.databases.parts.statements import Deletion
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 _SHOWN_COLUMNS = 12
 

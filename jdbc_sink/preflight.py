@@ -6,24 +6,24 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from jdbc_sink.ledger import UNFINISHED
+from jdbc_sink.copies.starting_over import takes_reload
+from jdbc_sink.ledgers.ledger import UNFINISHED
 from jdbc_sink.mirrors.changes import DERIVED
-from jdbc_sink.starting_over import takes_reload
 from jdbc_sink.writing.preflight import RowTrial
 from jdbc_sink.writing.rejects import Staged
-from windowlog.access.sql.databases.names import fold
-from windowlog.access.sql.rights import need_rights
-from windowlog.caller import words
-from windowlog.errors import TableRenewed
+from windowed_base.clients.sql.databases.names import fold
+from windowed_base.clients.sql.rights import need_rights
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import TableRenewed
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.modes import Mode
     from jdbc_sink.transaction import Committer
-    from windowlog.contracts import Output
-    from windowlog.findings import Findings
-    from windowlog.window import Window
+    from windowed_base.contracts import Output
+    from windowed_base.model.findings import Findings
+    from windowed_base.model.window import Window
 
 
 def check_rights(findings: Findings, run: Committer, connection: Connection) -> None:

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from sqlalchemy import URL
 
-from jdbc_sink import starting_over
 from jdbc_sink.arguments import (
     MODE_OPTIONS,
     check_options,
@@ -25,11 +24,15 @@ from jdbc_sink.arguments import (
     schemas_of,
     spool_place,
 )
+from jdbc_sink.casts.policy import ValuePolicy, checked_zone
 from jdbc_sink.connections import Connections
+from jdbc_sink.copies import starting_over
 from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import TableShared, ZoneKept
-from jdbc_sink.ledger import REDO, Ledger, row_name
-from jdbc_sink.ledger_site import Search, Site
+from jdbc_sink.jobs.table_names import find_spark_names
+from jdbc_sink.jobs.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
+from jdbc_sink.ledgers.ledger import REDO, Ledger, row_name
+from jdbc_sink.ledgers.site import Search, Site
 from jdbc_sink.loads.choice import Loads
 from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.server_limit import ServerLimit
@@ -39,25 +42,29 @@ from jdbc_sink.mirrors.comparing import all_rows
 from jdbc_sink.mirrors.sharing import SharedTables
 from jdbc_sink.mirrors.sweeping import Sweeper
 from jdbc_sink.modes import ReplaceWindow
-from jdbc_sink.owners import Owners
-from jdbc_sink.policy import ValuePolicy, checked_zone
+from jdbc_sink.ownership.owners import Owners
 from jdbc_sink.preflight import check_rights, check_rows
-from jdbc_sink.routing import refuse_unfit_names, warn_of_rows
-from jdbc_sink.rows import ONLY, large_bytes
-from jdbc_sink.table_names import find_spark_names
+from jdbc_sink.routing.template import refuse_unfit_names, warn_of_rows
 from jdbc_sink.tables import Ready, Tables, by_frame
-from jdbc_sink.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
+from jdbc_sink.writing.rows import ONLY, large_bytes
 from jdbc_sink.writing.server_rows import ServerRows
-from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.access.sql.databases.names import TableName
-from windowlog.access.sql.jdbc_properties import with_properties
-from windowlog.access.sql.rights import need_file
-from windowlog.access.sql.server_urls import SERVER_ZONE, url_time_zone
-from windowlog.arguments import known_arguments
-from windowlog.contracts import (
+from windowed_addons.mirrors.sweeps import check_other_rows
+from windowed_addons.ownership.rulings import (
+    Ruling,
+    judge_new_table,
+    refuse_losses,
+)
+from windowed_addons.ownership.sharing import REMOVE
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.hdfs.paths import HdfsPlace
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.clients.sql.jdbc_properties import with_properties
+from windowed_base.clients.sql.rights import need_file
+from windowed_base.clients.sql.server_urls import SERVER_ZONE, url_time_zone
+from windowed_base.contracts import (
     ExecutorNeeds,
     FollowsSource,
     KnowsColumns,
@@ -74,9 +81,11 @@ from windowlog.contracts import (
     WritesFiles,
     stages_as_given,
 )
-from windowlog.contracts.asking import feeds_mirror
-from windowlog.contracts.sink_abilities import KnowsOwners
-from windowlog.errors import (
+from windowed_base.contracts.asking import feeds_mirror
+from windowed_base.contracts.claims import Claim
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.targets import Target
+from windowed_base.messages.errors import (
     BadArgument,
     KitError,
     NotHeld,
@@ -86,33 +95,31 @@ from windowlog.errors import (
     tell,
     warn,
 )
-from windowlog.findings import Findings
-from windowlog.location import ResolvedLocation
-from windowlog.mirrors.sweeps import check_other_rows
-from windowlog.ownership.claims import Claim
-from windowlog.ownership.guard import Verdict
-from windowlog.ownership.guesses import Preview
-from windowlog.ownership.rulings import (
-    Ruling,
-    judge_new_table,
-    refuse_losses,
+from windowed_base.model.findings import Findings
+from windowed_base.model.guard import Verdict
+from windowed_base.model.location import ResolvedLocation
+from windowed_base.model.sink_place import SinkPlace
+from windowed_base.model.special_kinds import NOT_IN_PYTHON
+from windowed_base.model.width import DRIVER_WINDOW_BYTES
+from windowed_base.model.wiring import (
+    Held,
+    RowCounts,
+    SinkIdentity,
+    StoredRows,
+    TargetColumns,
+    TargetState,
 )
-from windowlog.ownership.sharing import REMOVE
-from windowlog.ownership.targets import Target
-from windowlog.rows.modes import Columns, WriteMode
-from windowlog.sink_place import SinkPlace
-from windowlog.special_kinds import NOT_IN_PYTHON
-from windowlog.width import DRIVER_WINDOW_BYTES
-from windowlog.wiring import Held, RowCounts, SinkIdentity, StoredRows, TargetColumns, TargetState
+from windowed_base.rows.guesses import Preview
+from windowed_base.rows.modes import Columns, WriteMode
 
 if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection, Engine
 
-    from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Output, ProposedChange, Schema, SinkContext
-    from windowlog.rows.news import SinkNews
-    from windowlog.window import Window
+    from windowed_base.clients.sql.servers import Password
+    from windowed_base.contracts import Output, ProposedChange, Schema, SinkContext
+    from windowed_base.contracts.news import SinkNews
+    from windowed_base.model.window import Window
 
 
 logger = logging.getLogger(__name__)

@@ -12,52 +12,52 @@ import pyarrow
 import pyarrow.compute as compute
 import sqlalchemy as sql
 
+from jdbc_sink.casts.values import VALUE_BYTES, is_delete
 from jdbc_sink.connections import one_line
+from jdbc_sink.copies.replacing import Replacing
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.loads.choice import Loads, Request
 from jdbc_sink.mirrors.changes import DERIVED, Changes, Transact, check_side_effects
+from jdbc_sink.mirrors.migrating import MigratingTable, renew_digests
 from jdbc_sink.mirrors.migrations import Migrations
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
-from jdbc_sink.rows import ONLY, as_table
-from jdbc_sink.values import VALUE_BYTES, is_delete
 from jdbc_sink.writing.altering import Altering, is_outdated
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
-from jdbc_sink.writing.migrating import MigratingTable, renew_digests
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
 from jdbc_sink.writing.renewing import brings_own_columns, may_renew, plan_renewal, renew_table
-from jdbc_sink.writing.replacing import Replacing
+from jdbc_sink.writing.rows import ONLY, as_table
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import StatementSizes
 from jdbc_sink.writing.table import WIDEN, NewTable, TargetTable
 from jdbc_sink.writing.writer import Writer
-from windowlog.access.sql.databases.names import TableName, execute, fold
-from windowlog.access.urls import redacted
-from windowlog.errors import warn
-from windowlog.ownership.guesses import Preview
-from windowlog.rows.declared import declared_key, declared_type
-from windowlog.rows.news import Migration
-from windowlog.rows.pieces import slices
-from windowlog.rows.row_numbers import filtered
-from windowlog.spark.batches import collected
-from windowlog.wiring import ROWS_COUNTED_MAX, SinkIdentity
-from windowlog.words import Fix
+from windowed_base.clients.sql.databases.names import TableName, execute, fold
+from windowed_base.clients.urls import redacted
+from windowed_base.contracts.news import Migration
+from windowed_base.messages.errors import warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.wiring import ROWS_COUNTED_MAX, SinkIdentity
+from windowed_base.rows.declared import declared_key, declared_type
+from windowed_base.rows.guesses import Preview
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.row_numbers import filtered
+from windowed_base.spark.batches import collected
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
+    from jdbc_sink.casts.policy import ValuePolicy
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.ledger import Ledger
+    from jdbc_sink.ledgers.ledger import Ledger
     from jdbc_sink.loads.early_append import EarlyAppend
     from jdbc_sink.mirrors.sharing import SharedTables
-    from jdbc_sink.policy import ValuePolicy
-    from jdbc_sink.routing import Template
-    from jdbc_sink.rows import Rows
+    from jdbc_sink.routing.template import Template
     from jdbc_sink.writing.rejects import DeadLetters
-    from windowlog.contracts import Output, Schema, SinkContext
-    from windowlog.rows.news import SinkNews
-    from windowlog.window import Window
+    from jdbc_sink.writing.rows import Rows
+    from windowed_base.contracts import Output, Schema, SinkContext
+    from windowed_base.contracts.news import SinkNews
+    from windowed_base.model.window import Window
 
 
 # ----------------------------------------------------------------------------

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.connections import Begun, Connections, one_line
+from jdbc_sink.copies.replacing import Replacing
 from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
 from jdbc_sink.databases.parts.sessions import NeedsMemory
 from jdbc_sink.errors import (
@@ -23,22 +24,29 @@ from jdbc_sink.errors import (
     RedoOfOlderRun,
     TransactionEnded,
 )
-from jdbc_sink.ledger import UNFINISHED, Verdict, judge_commit
+from jdbc_sink.ledgers.ledger import UNFINISHED, Verdict, judge_commit
 from jdbc_sink.mirrors.changes import SEE_EXISTING
 from jdbc_sink.modes import Overwrite, ReplaceWindow
-from jdbc_sink.owners import Owners, count_rows
-from jdbc_sink.rows import large_bytes
+from jdbc_sink.ownership.owners import Owners, count_rows
 from jdbc_sink.tables import IN_TABLE, Tables
 from jdbc_sink.writing.rejects import Staged, sift_window
 from jdbc_sink.writing.renewing import SpareTable, brings_own_columns
-from jdbc_sink.writing.replacing import Replacing
+from jdbc_sink.writing.rows import large_bytes
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
-from windowlog.access.urls import redacted
-from windowlog.caller import words
-from windowlog.contracts.asking import mirrored_frames
-from windowlog.errors import CommitUnknown, Fenced, KitError, KitWarning, NotHeld, tell, warn
-from windowlog.wiring import RowCounts
-from windowlog.words import Fix
+from windowed_base.clients.urls import redacted
+from windowed_base.contracts.asking import mirrored_frames
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
+    CommitUnknown,
+    Fenced,
+    KitError,
+    KitWarning,
+    NotHeld,
+    tell,
+    warn,
+)
+from windowed_base.messages.words import Fix
+from windowed_base.model.wiring import RowCounts
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -46,14 +54,14 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection, Transaction
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.ledger import Ledger
+    from jdbc_sink.ledgers.ledger import Ledger
     from jdbc_sink.mirrors.sweeping import Sweeper
-    from jdbc_sink.rows import Rows
     from jdbc_sink.writing.rejects import DeadLetters
+    from jdbc_sink.writing.rows import Rows
     from jdbc_sink.writing.table import TargetTable
-    from windowlog.contracts import SinkContext
-    from windowlog.window import Window
-    from windowlog.wiring import Held
+    from windowed_base.contracts import SinkContext
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import Held
 
 logger = logging.getLogger(__name__)
 

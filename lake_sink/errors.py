@@ -10,9 +10,9 @@ KitError
 
 from __future__ import annotations
 
-from windowlog.caller import words
-from windowlog.errors import KitError, KitWarning
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, KitWarning
+from windowed_base.messages.words import Fix
 
 
 class TableUnsuitable(KitError):

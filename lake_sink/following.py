@@ -1,7 +1,8 @@
 """Decides which columns a table gets for a frame, without changing anything.
 
-windowlog/rows/widening.py says which type a column needs, `may_retype` whether it may get it, and
-the table whether it alters, rewrites or cannot. Where a column stays as it is, values must fit it.
+windowed_base/rows/widening.py says which type a column needs, `may_retype` whether it may get it,
+and the table whether it alters, rewrites or cannot. Where a column stays as it is, values must fit
+it.
 """
 
 from __future__ import annotations
@@ -24,8 +25,10 @@ from lake_sink.rows.evolving import (
 )
 from lake_sink.rows.fitting import Fitting, wider_in_table
 from lake_sink.table import Change, Table
-from windowlog.ownership.guesses import Preview, is_needless, may_retype
-from windowlog.rows.conversion import (
+from windowed_addons.mirrors.history import TIMES
+from windowed_addons.mirrors.migrations import holds_type
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.conversion import (
     Changed,
     completed,
     convert,
@@ -37,11 +40,9 @@ from windowlog.rows.conversion import (
     shape_of,
     with_inner,
 )
-from windowlog.rows.history import TIMES
-from windowlog.rows.migrations import holds_type
-from windowlog.rows.pieces import slices
-from windowlog.rows.widening import common_type, widen_values
-from windowlog.wiring import TargetColumns
+from windowed_base.rows.guesses import Preview, is_needless, may_retype
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.widening import common_type, widen_values
 
 
 @dataclass(frozen=True, slots=True)

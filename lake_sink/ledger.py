@@ -8,10 +8,10 @@ import re
 from dataclasses import asdict, dataclass
 from urllib.parse import quote
 
-from windowlog.errors import NewerFormat
-from windowlog.ownership.claims import Claim, read_sole_claim
-from windowlog.values import Json
-from windowlog.wiring import Held, held_from_json
+from windowed_base.contracts.claims import Claim, read_sole_claim
+from windowed_base.messages.errors import NewerFormat
+from windowed_base.model.values import Json
+from windowed_base.model.wiring import Held, held_from_json
 
 FORMAT = 1
 # Every sink's key.

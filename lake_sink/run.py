@@ -18,7 +18,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
 
-from lake_sink.changes import Derived, derived_for
 from lake_sink.cluster.executors import Executors
 from lake_sink.cluster.writer import ClusterWriter, is_small
 from lake_sink.errors import (
@@ -29,9 +28,12 @@ from lake_sink.errors import (
     TableUnsuitable,
 )
 from lake_sink.following import Evolution, Following
+from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.ledger import BATCH_JOB, Entry
-from lake_sink.migrations import Due, change_of
-from lake_sink.owners import Owners
+from lake_sink.maintenance.upkeep import Upkeep, UpkeepOptions
+from lake_sink.mirrors.changes import Derived, derived_for
+from lake_sink.mirrors.migrations import Due, change_of
+from lake_sink.ownership.owners import Owners
 from lake_sink.rows.columns import (
     BadRowsError,
     BadTypeError,
@@ -46,12 +48,17 @@ from lake_sink.rows.fitting import Fitting
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Commit, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
-from lake_sink.upkeep import Upkeep, UpkeepOptions
-from lake_sink.writer_settings import WriterSettings
-from windowlog.caller import words
-from windowlog.contracts import Presence, ProposedChange, SinkContext
-from windowlog.declarations.writes import NotHonoured
-from windowlog.errors import (
+from windowed_addons.copies.declarations.writes import NotHonoured
+from windowed_addons.mirrors.changes import BadChanges
+from windowed_addons.ownership.rulings import (
+    describe_start_over,
+)
+from windowed_base.contracts import Presence, ProposedChange, SinkContext
+from windowed_base.contracts.claims import Claim
+from windowed_base.contracts.news import FrameNews, Migration, SinkNews
+from windowed_base.contracts.targets import Target
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
     ColumnBecomesText,
     CommitUnknown,
     Fenced,
@@ -62,27 +69,20 @@ from windowlog.errors import (
     tell,
     warn,
 )
-from windowlog.ownership.claims import Claim
-from windowlog.ownership.guesses import Preview
-from windowlog.ownership.rulings import (
-    describe_start_over,
-)
-from windowlog.ownership.targets import Target
-from windowlog.retry import Backoff
-from windowlog.rows.changes import BadChanges
-from windowlog.rows.declared import tell_of_decimals_as_text
-from windowlog.rows.news import FrameNews, Migration, SinkNews
-from windowlog.rows.widening import makes_text
-from windowlog.spark.batches import collected
-from windowlog.spark.tasks import is_cluster
-from windowlog.waiting import pause
-from windowlog.wiring import Held, SinkIdentity, TargetColumns
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
+from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.waiting import pause
+from windowed_base.rows.declared import tell_of_decimals_as_text
+from windowed_base.rows.guesses import Preview
+from windowed_base.rows.widening import makes_text
+from windowed_base.spark.batches import collected
+from windowed_base.spark.tasks import is_cluster
 
 if TYPE_CHECKING:
-    from lake_sink.sweeping import Sweeper
-    from windowlog.contracts import Frame
-    from windowlog.window import Window
+    from lake_sink.mirrors.sweeping import Sweeper
+    from windowed_base.contracts import Frame
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 T = TypeVar("T")

@@ -14,17 +14,21 @@ import pyarrow
 
 from lake_sink.cluster.executors import Executors
 from lake_sink.errors import HistoryExpired, NeedsSpark, TableUnsuitable
+from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.ledger import BATCH_JOB
-from lake_sink.migrations import can_rewrite
-from lake_sink.owners import Owners
+from lake_sink.maintenance.upkeep import ROUND_WINDOWS, UpkeepOptions
+from lake_sink.mirrors.migrations import can_rewrite
+from lake_sink.mirrors.sweeping import Sweeper
+from lake_sink.ownership.owners import Owners
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options, Run
-from lake_sink.sweeping import Sweeper
 from lake_sink.table import Change, Table
-from lake_sink.upkeep import ROUND_WINDOWS, UpkeepOptions
-from lake_sink.writer_settings import WriterSettings
-from windowlog.arguments import check_choice
-from windowlog.contracts import (
+from windowed_addons.lakes.spark_catalogs import NO_SESSION, START_SESSION, active_session
+from windowed_addons.mirrors.sweeps import Sweeps, check_other_rows
+from windowed_addons.ownership.sharing import choose_answer
+from windowed_addons.routing.template import TableSink
+from windowed_base.arguments import check_choice
+from windowed_base.contracts import (
     ExecutorNeeds,
     FollowsSource,
     KnowsColumns,
@@ -41,34 +45,30 @@ from windowlog.contracts import (
     TracesRows,
     UsesExecutors,
 )
-from windowlog.contracts.asking import written_folders
-from windowlog.contracts.sink_abilities import KnowsOwners
-from windowlog.errors import (
+from windowed_base.contracts.asking import written_folders
+from windowed_base.contracts.claims import Claim
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.targets import Target
+from windowed_base.messages.errors import (
     BadArgument,
     PreviousFailure,
     RedoOfOlderRun,
     SinkUsedAlone,
     warn,
 )
-from windowlog.findings import Findings
-from windowlog.location import ResolvedLocation, locate_path
-from windowlog.mirrors.sweeps import Sweeps, check_other_rows
-from windowlog.ownership.claims import Claim
-from windowlog.ownership.guesses import Preview
-from windowlog.ownership.sharing import choose_answer
-from windowlog.ownership.targets import Target
-from windowlog.retry import check_seconds
-from windowlog.routing.template import TableSink
-from windowlog.rows.modes import WriteMode
-from windowlog.sink_place import SinkPlace
-from windowlog.spark_catalogs import NO_SESSION, START_SESSION, active_session
-from windowlog.special_kinds import Special
-from windowlog.width import DRIVER_WINDOW_BYTES
-from windowlog.wiring import Held, SinkIdentity, TargetColumns, TargetState
+from windowed_base.model.findings import Findings
+from windowed_base.model.location import ResolvedLocation, locate_path
+from windowed_base.model.sink_place import SinkPlace
+from windowed_base.model.special_kinds import Special
+from windowed_base.model.width import DRIVER_WINDOW_BYTES
+from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns, TargetState
+from windowed_base.retries.retry import check_seconds
+from windowed_base.rows.guesses import Preview
+from windowed_base.rows.modes import WriteMode
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, SinkNews
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame, SinkNews
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -10,18 +10,18 @@ from typing import Any, ClassVar, NamedTuple
 
 import pyarrow
 
-from lake_sink.cleaner import Cleaner
 from lake_sink.ledger import Entry, ledger_key
+from lake_sink.maintenance.cleaner import Cleaner
 from lake_sink.rows.columns import conform, find_field
 from lake_sink.rows.modes import Mode
 from lake_sink.tasks import FileAccess, FileWriter, TaskFile, write_files
-from windowlog.contracts import ExecutorNeeds, SinkContext
-from windowlog.errors import KitError
-from windowlog.ownership.claims import Claim, write_sole_claim
-from windowlog.rows.pieces import gathered, slices
-from windowlog.rows.spill import Spill
-from windowlog.rows.widening import widen_values
-from windowlog.wiring import Held
+from windowed_base.contracts import ExecutorNeeds, SinkContext
+from windowed_base.contracts.claims import Claim, write_sole_claim
+from windowed_base.messages.errors import KitError
+from windowed_base.model.wiring import Held
+from windowed_base.rows.pieces import gathered, slices
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.widening import widen_values
 
 
 class Partition(NamedTuple):

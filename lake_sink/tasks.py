@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Any, Protocol, TypeAlias
 import pyarrow
 
 from lake_sink.rows.columns import BadRowsError, BadTypeError, conform
-from windowlog.access.lakes.fields import UnreadableError
-from windowlog.errors import ExecutorLost
-from windowlog.rows.pieces import slices
-from windowlog.rows.spill import Spill
-from windowlog.spark.batches import LOST_BLOCK
-from windowlog.spark.casts import convertible
-from windowlog.spark.shipping import shipped
-from windowlog.spark.versions import for_python_tasks, map_in_arrow, with_offsets
+from windowed_addons.lakes.fields import UnreadableError
+from windowed_base.messages.errors import ExecutorLost
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.batches import LOST_BLOCK
+from windowed_base.spark.casts import convertible
+from windowed_base.spark.shipping import shipped
+from windowed_base.spark.versions import for_python_tasks, map_in_arrow, with_offsets
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -213,7 +213,7 @@ def small_results(spark: SparkSession) -> Iterator[None]:
 @pytest.fixture
 def tiny_budget(monkeypatch: pytest.MonkeyPatch) -> None:
     """Send all but a few rows to disk, and have them worked on in many pieces."""
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 4096)
+    monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", 4096)
 
 
 @pytest.fixture(params=["ansi", "not_ansi"])
@@ -280,7 +280,7 @@ def outside() -> None:
 @pytest.fixture
 def as_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
     """Have the kit take a local session for a cluster's, so that it leaves its work to tasks."""
-    monkeypatch.setattr("windowlog.spark.tasks._LOCAL_MASTER", re.compile("no such master"))
+    monkeypatch.setattr("windowed_base.spark.tasks._LOCAL_MASTER", re.compile("no such master"))
 
 
 @pytest.fixture(scope="session")

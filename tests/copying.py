@@ -4,7 +4,7 @@ import pyarrow
 
 from windowed import Pipeline
 from windowed.testing import RowsInput
-from windowlog.wiring import InputIdentity
+from windowed_base.model.wiring import InputIdentity
 
 
 class Tables(RowsInput):

@@ -14,7 +14,7 @@ from typing import NoReturn
 import pyspark
 import pytest
 
-from windowlog.spark.versions import java_versions
+from windowed_base.spark.versions import java_versions
 
 ON_SPARK_3 = pyspark.__version__.startswith("3.")
 SCALA = "2.12" if ON_SPARK_3 else "2.13"

@@ -5,9 +5,9 @@ from datetime import UTC, datetime, timedelta
 import pyarrow
 
 from windowed.testing.sink_story import Story
-from windowlog.rows.changes import with_change_columns
-from windowlog.rows.declared import Declared, with_declared
-from windowlog.rows.news import FrameNews, Migration, SinkNews, TableCopy
+from windowed_addons.mirrors.changes import with_change_columns
+from windowed_base.contracts.news import FrameNews, Migration, SinkNews, TableCopy
+from windowed_base.rows.declared import Declared, with_declared
 
 TYPES = {
     "integer": pyarrow.int32(),

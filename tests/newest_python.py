@@ -18,10 +18,10 @@ VERSION = "3.14"
 # What depends most on the interpreter: pickled code, signatures, threads, signals and forks.
 TESTS = """
 tests/windowlog/test_golden.py
-tests/windowlog/test_errors.py
-tests/windowlog/spark/test_shipping.py
-tests/windowlog/access/test_threads.py
-tests/windowlog/access/test_urls_in_arguments.py
+tests/windowed_base/messages/test_errors.py
+tests/windowed_base/spark/test_shipping.py
+tests/windowed_base/retries/test_threads.py
+tests/windowed_base/clients/test_urls_in_arguments.py
 tests/windowed/test_transform.py
 tests/windowed/engine/test_run_signals.py
 tests/windowed/commands/test_app.py

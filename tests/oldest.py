@@ -34,8 +34,8 @@ OPTIONS = (
 # These run in addition to the core tests.
 TESTS = """
 tests/windowlog/test_golden.py
-tests/windowlog/access/test_urls_of_databases.py
-tests/windowlog/access/sql/test_server_urls.py
+tests/windowed_base/clients/test_urls_of_databases.py
+tests/windowed_base/clients/sql/test_server_urls.py
 tests/windowlog/storage/test_hdfs.py
 tests/windowed/engine/test_loop.py
 tests/windowed/test_progress.py
@@ -71,10 +71,10 @@ tests/connectors/kafka/cluster/test_batches.py
 tests/connectors/kafka/reading/test_decoding.py::test_columns_are_the_same_by_each_reader
 tests/connectors/decoding/test_json_values.py
 tests/connectors/kafka/test_pipeline.py
-tests/connectors/lake/delta/test_pieces.py
-tests/connectors/lake/iceberg/test_deletes.py
-tests/connectors/lake/rows/test_reading.py
-tests/connectors/lake/test_inputs.py
+tests/connectors/lakes/delta/test_pieces.py
+tests/connectors/lakes/iceberg/test_deletes.py
+tests/connectors/lakes/rows/test_reading.py
+tests/connectors/lakes/test_inputs.py
 tests/docs/test_database_log.py
 tests/docs/test_readme.py
 tests/samples/test_wordcount.py::test_one_run_with_input_log_staging_and_output_on_hdfs

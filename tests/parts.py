@@ -32,6 +32,8 @@ PACKAGES = (
     "lake_sink",
     "windowed",
     "windowed_copy",
+    "windowed_base",
+    "windowed_addons",
     "windowlog",
 )
 PASSED, FAILED, UNFINISHED = 0, 1, 3

@@ -31,16 +31,16 @@ FOLDERS = (
     "jdbc_sink",
     "windowed/jobs",
     "windowed/testing/services",
-    "windowlog/access",
+    "windowed_base/clients",
     "windowlog/storage",
 )
 # A server's version also decides what Debezium sends, and what becomes of a dead driver's session.
 FILES = {
-    "debezium": ["tests/connectors/kafka/debezium"],
+    "debezium": ["tests/connectors/kafka/keyed/debezium"],
     "kill": ["tests/kill/test_server_kills.py", "tests/docs/test_database_log.py"],
 }
 # These use ChangeInput, whose oldest PostgreSQL is 14.
-NEED_14 = ("connectors/table/changes", "debezium")
+NEED_14 = ("connectors/table/mirrors", "debezium")
 
 
 def from_conda_forge(package, folder):

@@ -38,10 +38,10 @@ _CORE = {
     "file_sink/writing/test_measuring.py": ["test_tasks_hash_and_count_the_files[parquet]"],
     "windowed/spark/test_labels.py": [],
     "connectors/files/reading/test_record_count.py": [],
-    "windowlog/rows/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
-    "windowlog/spark/test_batches.py": [],
-    "windowlog/spark/test_versions.py": [],
-    "windowlog/rows/test_conversion.py": [
+    "windowed_base/rows/test_schema.py": ["test_ddl_means_what_it_means_to_spark"],
+    "windowed_base/spark/test_batches.py": [],
+    "windowed_base/spark/test_versions.py": [],
+    "windowed_base/rows/test_conversion.py": [
         "test_a_spark_frame_is_respelled_and_converted_in_a_folder"
     ],
     "windowed/spark/test_frames.py": [],
@@ -85,14 +85,14 @@ _CORE = {
         "test_outputs_of_one_frame_share_its_values",
         "test_jobs_warn_too",
     ],
-    "windowed/writers/test_programs.py": ["test_programs_that_write_tables[4]"],
+    "windowed/jobs/writers/test_programs.py": ["test_programs_that_write_tables[4]"],
     "windowed/jobs/test_fingerprints.py": [
         "test_write_once_compares_the_rows_of_each_kind_of_sink"
     ],
-    "windowed/writers/test_stream.py": [
+    "windowed/jobs/writers/test_stream.py": [
         "test_sparks_file_stream_is_taken_over_without_a_stop[committed]"
     ],
-    "file_sink/once/test_against_spark.py": ["test_once_and_sparks_writer_can_take_turns"],
+    "file_sink/jobs/test_against_spark.py": ["test_once_and_sparks_writer_can_take_turns"],
     "windowed/test_dimensions.py": ["test_spark_gets_the_types_and_values_of_the_plain_input"],
     "windowed/jobs/test_batch_spark.py": [],
     "windowed/jobs/test_functions_spark.py": [

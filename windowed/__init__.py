@@ -1,6 +1,6 @@
 """Run pipelines one window at a time, so that each input record takes effect exactly once.
 
-This package knows inputs, sinks and state stores only through `windowlog.contracts`. It also
+This package knows inputs, sinks and state stores only through `windowed_base.contracts`. It also
 offers the names from `windowlog` that an input or sink of your own needs.
 """
 
@@ -16,15 +16,16 @@ from windowed.errors import Refused
 from windowed.jobs.batch import RunResult, write_once
 from windowed.jobs.checking import check
 from windowed.jobs.stream import exactly_once
+from windowed.jobs.writers.entry import OnceWriter, once
 from windowed.notebooks import run_command
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, WindowMetrics
 from windowed.spark.session import local_session
 from windowed.state import State
 from windowed.version import __version__ as __version__
-from windowed.writers.entry import OnceWriter, once
-from windowlog.contracts import Input, InputContext, Sink, SinkContext
-from windowlog.errors import (
+from windowed_base.contracts import Input, InputContext, Sink, SinkContext
+from windowed_base.contracts.protection import Protection
+from windowed_base.messages.errors import (
     PIPELINE,
     BadArgument,
     CommitUnknown,
@@ -35,15 +36,14 @@ from windowlog.errors import (
     PreviousFailure,
     SourceChanged,
 )
-from windowlog.findings import Findings
+from windowed_base.model.findings import Findings
+from windowed_base.model.sink_place import SinkPlace
+from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import Held, InputIdentity, SinkIdentity, TargetColumns, TargetState
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.spark.versions import to_arrow, to_dataframe
 from windowlog.log import WindowLog
-from windowlog.ownership.protection import Protection
-from windowlog.retry import RetryPolicy
-from windowlog.sink_place import SinkPlace
-from windowlog.spark.versions import to_arrow, to_dataframe
-from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
-from windowlog.window import Window
-from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetColumns, TargetState
 
 logging.getLogger(__name__).addHandler(logging.NullHandler())
 

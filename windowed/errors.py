@@ -72,22 +72,8 @@ from windowed.jobs.refusals import (
 )
 from windowed.jobs.runs import JobNameTaken, JobSinkChanged, RedoUnsupported
 from windowed.jobs.stream import TemporaryCheckpoint
-from windowed.recovery.refusals import (
-    InputChanged,
-    LedgerLost,
-    LogCorrupted,
-    LogMismatch,
-    MemoryLost,
-    NewSink,
-    PlansPurged,
-    PositionLost,
-    Refused,
-    SinkRenamed,
-    StateLost,
-    TargetChanged,
-    TargetLost,
-)
-from windowed.run_errors import (
+from windowed.jobs.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, TargetExists
+from windowed.model.run_errors import (
     CannotListen,
     CannotStartOver,
     ChangesDropped,
@@ -124,9 +110,23 @@ from windowed.run_errors import (
     WrongCheckpoint,
     WrongOutputs,
 )
+from windowed.recovery.refusals import (
+    InputChanged,
+    LedgerLost,
+    LogCorrupted,
+    LogMismatch,
+    MemoryLost,
+    NewSink,
+    PlansPurged,
+    PositionLost,
+    Refused,
+    SinkRenamed,
+    StateLost,
+    TargetChanged,
+    TargetLost,
+)
 from windowed.spark.version import SparkTooOld
-from windowed.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, TargetExists
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     ColumnBecomesText,
     KitError,
     NothingExcluded,

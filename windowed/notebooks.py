@@ -5,8 +5,8 @@ from __future__ import annotations
 import shlex
 
 from windowed.pipeline import Pipeline
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import BadArgument
 
 
 @known_arguments

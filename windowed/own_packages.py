@@ -17,7 +17,8 @@ from contextlib import contextmanager
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
 
-PACKAGES = ("windowlog", "windowed_copy", "connectors", "jdbc_sink", "file_sink", "lake_sink")
+from windowed_base.packages import PACKAGES
+
 # The first line of a job that `copy` has saved, which has no code of the user's either.
 SAVED_JOB_HEADER = (
     "# Each `windowed copy` replaces this file. For one that you can edit, use --print.\n"

@@ -14,16 +14,18 @@ from uuid import uuid4
 
 import pyarrow
 
-from windowed import validation
-from windowed.checking import PipelineCheck
-from windowed.components import Parts, close_quietly
-from windowed.copying import Copy
-from windowed.engine import lifecycle, starting_over
+from windowed.checks import validation
+from windowed.checks.checking import PipelineCheck
+from windowed.copies import starting_over
+from windowed.copies.copying import Copy
+from windowed.engine import lifecycle
 from windowed.engine.background import start_in_place_of_earlier
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
 from windowed.engine.run import OwnRun, Run, Until, drained
-from windowed.engine.whole_sources import warn_of_whole_sources
+from windowed.joins.whole_sources import warn_of_whole_sources
+from windowed.model.components import Parts, close_quietly
+from windowed.model.stopping import Clock, SystemClock
 from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Listener, Listeners, Summary, reporter
 from windowed.recovery.table import decide
@@ -37,23 +39,22 @@ from windowed.spark.frames import (
 )
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made, NextState, State, split_result
-from windowed.stopping import Clock, SystemClock
-from windowlog.access.urls import naming_argument
-from windowlog.arguments import check_flag, known_arguments
-from windowlog.contracts import STATE, Sink
-from windowlog.errors import PIPELINE, BadArgument, RecordNotFound
-from windowlog.findings import Findings
+from windowed_addons.routing.sink import route_template
+from windowed_base.arguments import check_flag, known_arguments
+from windowed_base.clients.urls import naming_argument
+from windowed_base.contracts import STATE, Sink
+from windowed_base.contracts.protection import Protection
+from windowed_base.messages.errors import PIPELINE, BadArgument, RecordNotFound
+from windowed_base.messages.suggestions import IN_THIS_PROCESS
+from windowed_base.model.findings import Findings
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import DEFAULT_POLICY, RetryPolicy
 from windowlog.log import WindowLog
-from windowlog.ownership.protection import Protection
-from windowlog.retry import DEFAULT_POLICY, RetryPolicy
-from windowlog.routing.sink import route_template
-from windowlog.suggestions import IN_THIS_PROCESS
-from windowlog.window import Window
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Frame, Input, Output, StateStore
+    from windowed_base.contracts import Frame, Input, Output, StateStore
     from windowlog.storage import Place
 
 

@@ -13,13 +13,14 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, TextIO
 
-from windowed.accounts import total
-from windowed.stopping import CutShort, where_stopped
-from windowlog.arguments import known_arguments
-from windowlog.errors import KitWarning
-from windowlog.values import Lag
-from windowlog.window import Window
-from windowlog.wiring import RowCounts
+from windowed.model.accounts import total
+from windowed.model.stopping import CutShort, where_stopped
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import KitWarning
+from windowed_base.model.values import Lag
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import RowCounts
+from windowed_base.packages import PACKAGES
 
 if TYPE_CHECKING:
     from rich.console import Console
@@ -398,7 +399,7 @@ LINE_EVERY_S = 10.0
 # How long the end of a run waits for another thread's line. Afterwards the stream may be closed.
 PRINT_WAIT_S = 1.0
 # The root logger and the kit's own.
-_LOGGERS = ("", "windowed", "windowlog", "connectors", "jdbc_sink", "file_sink", "lake_sink")
+_LOGGERS = ("", *PACKAGES)
 
 
 def reporter(pipeline: str, progress: bool | None) -> list[ProgressLines | ProgressBar]:

@@ -12,19 +12,19 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.run_errors import WrongOutputs
+from windowed.jobs.serverless import shared_copies, with_copies
+from windowed.model.run_errors import WrongOutputs
 from windowed.spark.frames import frame_kind, is_frame, type_name
-from windowed.spark.serverless import shared_copies, with_copies
-from windowlog.arguments import known_arguments
-from windowlog.spark.casts import quoted
-from windowlog.spark.versions import RAISED
-from windowlog.state.keys import TEMP, repeated_key, selected, with_keys, without_keys
-from windowlog.state.layers import Shape, overlaid
+from windowed_base.arguments import known_arguments
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.versions import RAISED
+from windowed_base.state.keys import TEMP, repeated_key, selected, with_keys, without_keys
+from windowed_base.state.layers import Shape, overlaid
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from windowlog.contracts import Frame, Output
+    from windowed_base.contracts import Frame, Output
 
 
 # ----------------------------------------------------------------------------

@@ -9,14 +9,14 @@ from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
 from windowed.monitoring.monitor import HealthMonitor
+from windowed_addons.copies.declarations import CommandLine
+from windowed_addons.copies.declarations.command_line import SourceEmpty
+from windowed_base.messages.errors import KitError, Outage, tell
+from windowed_base.messages.redaction import redacted
+from windowed_base.messages.waits import Stopped
+from windowed_base.retries.waiting import pause
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
-from windowlog.declarations import CommandLine
-from windowlog.declarations.command_line import SourceEmpty
-from windowlog.errors import KitError, Outage, tell
-from windowlog.redaction import redacted
-from windowlog.waiting import pause
-from windowlog.waits import Stopped
 
 logger = logging.getLogger(__name__)
 

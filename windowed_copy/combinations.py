@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from windowed_copy.corrections import apply_fix
-from windowed_copy.job_file import check_call_options
-from windowed_copy.request import reads_several_topics, writes_many_tables
-from windowlog.declarations import (
+from windowed_addons.copies.declarations import (
     Call,
     CommandLine,
     CopyRequest,
@@ -15,11 +12,23 @@ from windowlog.declarations import (
     UsageError,
     WritesManyTables,
 )
-from windowlog.declarations.abilities import FillsTemplate
-from windowlog.declarations.command_line import FLAG_DEFAULTS, INPUT_ARGUMENT_FIELDS, flag_of
-from windowlog.declarations.names import EACH_TOPIC, has_pattern, is_pattern, make_identifier
-from windowlog.templates import is_template
-from windowlog.words import Fix
+from windowed_addons.copies.declarations.abilities import FillsTemplate
+from windowed_addons.copies.declarations.command_line import (
+    FLAG_DEFAULTS,
+    INPUT_ARGUMENT_FIELDS,
+    flag_of,
+)
+from windowed_addons.copies.declarations.names import (
+    EACH_TOPIC,
+    has_pattern,
+    is_pattern,
+    make_identifier,
+)
+from windowed_base.messages.words import Fix
+from windowed_base.model.templates import is_template
+from windowed_copy.corrections import apply_fix
+from windowed_copy.job_file import check_call_options
+from windowed_copy.request import reads_several_topics, writes_many_tables
 
 _KEY_FIELDS = ("key", "order_by", "deletes")
 

@@ -20,10 +20,14 @@ from windowed.commands._service import (
     watching,
 )
 from windowed.commands.run import report
+from windowed.copies.saved_copies import copy_name
 from windowed.engine.run import forever
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary
-from windowed.saved_copies import copy_name
+from windowed_addons.copies.declarations import CommandLine, WritesManyTables
+from windowed_addons.copies.declarations.names import EACH_TOPIC, has_pattern
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import BadArgument, tell
 from windowed_copy.awaiting import await_job
 from windowed_copy.corrections import remove_start_over
 from windowed_copy.job import build_job, find_report_place
@@ -33,10 +37,6 @@ from windowed_copy.stops.advisor import Advisor
 from windowed_copy.stops.shell import Shell
 from windowed_copy.stops.words import FlagWords
 from windowed_copy.take_over import list_deletions
-from windowlog.caller import calling
-from windowlog.declarations import CommandLine, WritesManyTables
-from windowlog.declarations.names import EACH_TOPIC, has_pattern
-from windowlog.errors import BadArgument, tell
 
 Repeated = list[str] | None
 _Result = TypeVar("_Result")

@@ -6,11 +6,20 @@ import json
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from windowlog.declarations import CommandLine
-from windowlog.declarations.command_line import FLAG_DEFAULTS, INPUT_ARGUMENT_FIELDS, OPTION_FIELDS
-from windowlog.declarations.names import EACH_TOPIC
-from windowlog.declarations.options import argument_of, parse_value, path_of, split_commas
-from windowlog.words import Fix
+from windowed_addons.copies.declarations import CommandLine
+from windowed_addons.copies.declarations.command_line import (
+    FLAG_DEFAULTS,
+    INPUT_ARGUMENT_FIELDS,
+    OPTION_FIELDS,
+)
+from windowed_addons.copies.declarations.names import EACH_TOPIC
+from windowed_addons.copies.declarations.options import (
+    argument_of,
+    parse_value,
+    path_of,
+    split_commas,
+)
+from windowed_base.messages.words import Fix
 
 # For -s and for -t, the connector's arguments that also have a flag of their own.
 _ARGUMENTS_WITH_FLAG = {

@@ -12,13 +12,18 @@ from contextlib import closing
 from dataclasses import replace
 from uuid import uuid4
 
+from windowed_addons.copies.declarations import CopyRequest, UsageError
+from windowed_addons.copies.declarations.names import (
+    has_pattern,
+    schema_of,
+    strip_default_schema,
+    strip_schema,
+)
+from windowed_base.contracts import SinkContext, has_ability
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.messages.errors import tell
+from windowed_base.model.templates import plain_name
 from windowed_copy.job_file import JobFile, read_saved_tables
-from windowlog.contracts import SinkContext, has_ability
-from windowlog.contracts.sink_abilities import KnowsOwners
-from windowlog.declarations import CopyRequest, UsageError
-from windowlog.declarations.names import has_pattern, schema_of, strip_default_schema, strip_schema
-from windowlog.errors import tell
-from windowlog.templates import plain_name
 
 
 def separate_equal_names(

@@ -7,10 +7,23 @@ from dataclasses import replace
 from functools import partial
 from uuid import uuid4
 
+from windowed.copies.anew import bound_inputs
+from windowed.copies.saved_copies import JOB_FILE
 from windowed.monitoring.health_file import ReportPlace
 from windowed.monitoring.json_lines import local_folder
-from windowed.recovery.anew import bound_inputs
-from windowed.saved_copies import JOB_FILE
+from windowed_addons.copies.declarations import (
+    Call,
+    CommandLine,
+    CopyRequest,
+    DetectsFormat,
+    EarlierRuns,
+    Frames,
+    UsageError,
+)
+from windowed_addons.copies.declarations.names import has_pattern, strip_default_schema
+from windowed_addons.copies.declarations.options import drop_empty
+from windowed_base.messages.errors import KitError
+from windowed_base.rows.column_choice import ColumnChoice
 from windowed_copy.combinations import check_flags, check_input_flags
 from windowed_copy.equal_names import separate_equal_names
 from windowed_copy.job_file import JobFile
@@ -21,20 +34,7 @@ from windowed_copy.request import (
     writes_many_tables,
     writes_own_source,
 )
-from windowlog.declarations import (
-    Call,
-    CommandLine,
-    CopyRequest,
-    DetectsFormat,
-    EarlierRuns,
-    Frames,
-    UsageError,
-)
-from windowlog.declarations.names import has_pattern, strip_default_schema
-from windowlog.declarations.options import drop_empty
-from windowlog.errors import KitError
 from windowlog.log import WindowLog
-from windowlog.rows.column_choice import ColumnChoice
 
 
 def build_job(line: CommandLine) -> JobFile:

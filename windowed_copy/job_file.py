@@ -20,12 +20,16 @@ from typing import Any
 
 from windowed.own_packages import SAVED_JOB_HEADER
 from windowed.pipeline import LOCATED, Pipeline
-from windowlog.arguments import check_keywords
-from windowlog.declarations import Call
-from windowlog.declarations.names import strip_default_schema
-from windowlog.declarations.options import VariableText, contains_secret, is_secret_name
-from windowlog.errors import KitError
-from windowlog.redaction import as_argument
+from windowed_addons.copies.declarations import Call
+from windowed_addons.copies.declarations.names import strip_default_schema
+from windowed_addons.copies.declarations.options import (
+    VariableText,
+    contains_secret,
+    is_secret_name,
+)
+from windowed_base.arguments import check_keywords
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.redaction import as_argument
 
 _WIDTH = 80  # This leaves room for the name in front of a value.
 

@@ -12,14 +12,14 @@ import os
 import re
 from pathlib import Path
 
-from windowed.saved_copies import COPIES_FOLDER, JOB_FILE, list_saved_jobs
+from windowed.copies.saved_copies import COPIES_FOLDER, JOB_FILE, list_saved_jobs
+from windowed_addons.copies.declarations import CopyRequest, LocalPath, NamesTopics
+from windowed_addons.copies.declarations.names import make_identifier, strip_schema
+from windowed_base.clients.local_paths import HOME
+from windowed_base.model.templates import filled
 from windowed_copy.job_file import read_saved_target
 from windowed_copy.paths import is_same_place
 from windowed_copy.request import is_mirror
-from windowlog.access.local_paths import HOME
-from windowlog.declarations import CopyRequest, LocalPath, NamesTopics
-from windowlog.declarations.names import make_identifier, strip_schema
-from windowlog.templates import filled
 
 LOG_FOLDER = "log"
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 import os
 import re
 
-from windowed.saved_copies import list_saved_jobs
-from windowlog.access.hdfs.paths import is_hdfs
-from windowlog.access.local_paths import HOME, expand_path, is_file_url
-from windowlog.declarations import CommandLine, Declaration, UsageError
-from windowlog.declarations.places import decode_database_path
-from windowlog.errors import BadArgument
-from windowlog.redaction import is_connection_string
+from windowed.copies.saved_copies import list_saved_jobs
+from windowed_addons.copies.declarations import CommandLine, Declaration, UsageError
+from windowed_addons.copies.declarations.places import decode_database_path
+from windowed_base.clients.hdfs.paths import is_hdfs
+from windowed_base.clients.local_paths import HOME, expand_path, is_file_url
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.redaction import is_connection_string
 
 _DIALECT_BY_SUFFIX = {
     ".duckdb": "duckdb",

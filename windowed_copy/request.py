@@ -5,9 +5,7 @@ from __future__ import annotations
 import os
 from dataclasses import replace
 
-from windowed_copy.paths import is_same_place
-from windowed_copy.schemes import SOURCES, TARGETS, find_connector
-from windowlog.declarations import (
+from windowed_addons.copies.declarations import (
     CommandLine,
     CopyRequest,
     Location,
@@ -16,8 +14,8 @@ from windowlog.declarations import (
     UsageError,
     WritesManyTables,
 )
-from windowlog.declarations.abilities import FillsTemplate
-from windowlog.declarations.names import (
+from windowed_addons.copies.declarations.abilities import FillsTemplate
+from windowed_addons.copies.declarations.names import (
     EACH_TABLE,
     EACH_TOPIC,
     has_pattern,
@@ -26,8 +24,10 @@ from windowlog.declarations.names import (
     strip_default_schema,
     strip_schema,
 )
-from windowlog.declarations.places import DATA_FILE_SUFFIX
-from windowlog.templates import is_template
+from windowed_addons.copies.declarations.places import DATA_FILE_SUFFIX
+from windowed_base.model.templates import is_template
+from windowed_copy.paths import is_same_place
+from windowed_copy.schemes import SOURCES, TARGETS, find_connector
 
 
 def parse_request(line: CommandLine) -> CopyRequest:

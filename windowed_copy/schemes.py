@@ -13,20 +13,20 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from windowed_copy.paths import check_file_location, detect_database_url
-from windowlog.access.buckets.object_store import is_object_url
-from windowlog.access.hdfs.paths import is_hdfs
-from windowlog.declarations import (
+from windowed_addons.copies.declarations import (
     CommandLine,
     Declaration,
     SourceDeclaration,
     TargetDeclaration,
     UsageError,
 )
-from windowlog.declarations.command_line import FLAG_DEFAULTS, flag_of
-from windowlog.declarations.places import DATABASE_SCHEMES, FILE_SCHEMES
-from windowlog.discovery import entry_point_names, load_entry_point
-from windowlog.errors import BadArgument
+from windowed_addons.copies.declarations.command_line import FLAG_DEFAULTS, flag_of
+from windowed_addons.copies.declarations.places import DATABASE_SCHEMES, FILE_SCHEMES
+from windowed_base.clients.buckets.object_store import is_object_url
+from windowed_base.clients.hdfs.paths import is_hdfs
+from windowed_base.discovery import entry_point_names, load_entry_point
+from windowed_base.messages.errors import BadArgument
+from windowed_copy.paths import check_file_location, detect_database_url
 
 _Connector = TypeVar("_Connector", bound=Declaration)
 _SCHEME = re.compile(r"[A-Za-z][\w+.-]*(?=:)")
@@ -57,22 +57,22 @@ SOURCES = Side(
     name="source",
     group="windowed.sources",
     base_class=SourceDeclaration,  # type: ignore[type-abstract]
-    files="connectors.files.declaration:FileSource",
-    databases="connectors.table.declaration:DatabaseSource",
+    files="connectors.files.copies.declaration:FileSource",
+    databases="connectors.table.copies.declaration:DatabaseSource",
     by_scheme={
-        "kafka": "connectors.kafka.declaration:KafkaSource",
-        "delta": "connectors.lake.declaration:DeltaSource",
-        "iceberg": "connectors.lake.declaration:IcebergSource",
+        "kafka": "connectors.kafka.copies.declaration:KafkaSource",
+        "delta": "connectors.lakes.declaration:DeltaSource",
+        "iceberg": "connectors.lakes.declaration:IcebergSource",
     },
 )
 TARGETS = Side(
     name="target",
     group="windowed.targets",
     base_class=TargetDeclaration,  # type: ignore[type-abstract]
-    files="file_sink.declaration:FileTarget",
-    databases="jdbc_sink.declaration:DatabaseTarget",
+    files="file_sink.copies.declaration:FileTarget",
+    databases="jdbc_sink.copies.declaration:DatabaseTarget",
     by_scheme={
-        "kafka": "connectors.kafka.declaration:KafkaTarget",
+        "kafka": "connectors.kafka.copies.declaration:KafkaTarget",
         "delta": "lake_sink.delta.declaration:DeltaTarget",
         "iceberg": "lake_sink.iceberg.declaration:IcebergTarget",
     },
@@ -158,7 +158,7 @@ def _refuse_scheme_of_other_side(side: Side[_Connector], scheme: str) -> None:
 
 def _check_dialect_exists(side: Side[_Connector], scheme: str, url: str) -> None:
     """Refuse a URL for which SQLAlchemy has no dialect either, and name the known schemes."""
-    from windowlog.access.sql.databases.description import ENTRY_POINT_GROUP
+    from windowed_base.clients.sql.databases.description import ENTRY_POINT_GROUP
 
     registered_databases = entry_point_names(ENTRY_POINT_GROUP)
     if scheme.partition("+")[0] in registered_databases or not _lacks_dialect(url):
@@ -180,7 +180,7 @@ def _check_dialect_exists(side: Side[_Connector], scheme: str, url: str) -> None
 def _lacks_dialect(url: str) -> bool:
     from sqlalchemy.exc import NoSuchModuleError
 
-    from windowlog.access.sql.server_urls import server_url
+    from windowed_base.clients.sql.server_urls import server_url
 
     try:
         server_url(url).get_dialect()

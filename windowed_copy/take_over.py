@@ -6,16 +6,17 @@ from dataclasses import replace
 from typing import Any
 from uuid import uuid4
 
-from windowed.checking import collecting
-from windowed.components import close_quietly
-from windowed.engine import lifecycle, owners
+from windowed.checks.checking import collecting
+from windowed.engine import lifecycle
 from windowed.errors import WouldDelete
+from windowed.model.components import close_quietly
+from windowed.ownership import owners
 from windowed.pipeline import Pipeline
+from windowed_addons.copies.declarations import CommandLine
+from windowed_addons.ownership.rulings import Ruling, refuse_losses, rows_text
+from windowed_base.contracts.targets import Target
+from windowed_base.model.findings import Findings
 from windowed_copy.job import build_job
-from windowlog.declarations import CommandLine
-from windowlog.findings import Findings
-from windowlog.ownership.rulings import Ruling, refuse_losses, rows_text
-from windowlog.ownership.targets import Target
 
 
 def list_deletions(line: CommandLine, confirmed: Pipeline) -> list[str]:

@@ -21,10 +21,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from windowlog import codec, records
-from windowlog.arguments import known_arguments
-from windowlog.contracts import Storage
-from windowlog.errors import (
+from windowed_addons.mirrors.seen_keys import still_needed
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import (
     Fenced,
     LogUnusable,
     PlanTooLarge,
@@ -33,7 +33,11 @@ from windowlog.errors import (
     RecordTorn,
     WrongPipeline,
 )
-from windowlog.mirrors.seen_keys import still_needed
+from windowed_base.model import codec
+from windowed_base.model.values import Json, Plan
+from windowed_base.model.window import Draft, Window, from_json, to_json
+from windowed_base.model.wiring import Header
+from windowlog import records
 from windowlog.recordings import LogRecorder, Recordings
 from windowlog.records import (
     NO_HEADER,
@@ -48,9 +52,6 @@ from windowlog.redos import Redos
 from windowlog.storage import Place, open_sides
 from windowlog.storage.memory import MemoryStorage
 from windowlog.storage.mirror_sides import check_alone
-from windowlog.values import Json, Plan
-from windowlog.window import Draft, Window, from_json, to_json
-from windowlog.wiring import Header
 
 logger = logging.getLogger(__name__)
 

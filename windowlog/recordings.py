@@ -17,12 +17,13 @@ from typing import Any
 
 import pyarrow
 
-from windowlog import codec, records
-from windowlog.contracts import Recorder, Storage
-from windowlog.errors import Fenced, RecordingLost, RecordNotFound, RecordTorn
-from windowlog.rows.pieces import slices
-from windowlog.rows.spill import Spill
-from windowlog.values import Json
+from windowed_base.contracts import Recorder, Storage
+from windowed_base.messages.errors import Fenced, RecordingLost, RecordNotFound, RecordTorn
+from windowed_base.model import codec
+from windowed_base.model.values import Json
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.spill import Spill
+from windowlog import records
 
 # A piece must fit into one statement of a log in MariaDB, whose default limit is 16 MiB and whose
 # driver may send each byte as two.

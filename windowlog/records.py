@@ -13,10 +13,8 @@ from datetime import UTC, datetime
 from typing import Any
 from uuid import uuid4
 
-from windowlog import codec
-from windowlog.codec import format_time
-from windowlog.contracts import Checkpoint, Memory, Storage
-from windowlog.errors import (
+from windowed_base.contracts import Checkpoint, Memory, Storage
+from windowed_base.messages.errors import (
     BadArgument,
     Fenced,
     LogUnusable,
@@ -24,9 +22,11 @@ from windowlog.errors import (
     RecordNotFound,
     RecordTorn,
 )
-from windowlog.expiry import StateClock
-from windowlog.values import Json, Skip
-from windowlog.wiring import Adoption, Header, InputIdentity
+from windowed_base.model import codec
+from windowed_base.model.codec import format_time
+from windowed_base.model.expiry import StateClock
+from windowed_base.model.values import Json, Skip
+from windowed_base.model.wiring import Adoption, Header, InputIdentity
 
 # ----------------------------------------------------------------------------
 # Record names
@@ -463,7 +463,7 @@ class SavedFile:
 
 @dataclass(frozen=True, slots=True)
 class SavedLayer:
-    """One folder of a saved state. `windowlog.state.layers.Layer` explains the fields."""
+    """One folder of a saved state. `windowed_base.state.layers.Layer` explains the fields."""
 
     folder: str
     origin: str

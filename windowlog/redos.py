@@ -12,12 +12,13 @@ from __future__ import annotations
 from dataclasses import asdict, dataclass, replace
 from typing import Any
 
-from windowlog import codec, records
-from windowlog.contracts import Storage
-from windowlog.errors import LogUnusable, RecordTorn
-from windowlog.values import Json, Skip
-from windowlog.window import Draft, Window, from_json, to_json
-from windowlog.wiring import SinkIdentity
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import LogUnusable, RecordTorn
+from windowed_base.model import codec
+from windowed_base.model.values import Json, Skip
+from windowed_base.model.window import Draft, Window, from_json, to_json
+from windowed_base.model.wiring import SinkIdentity
+from windowlog import records
 
 REDO_KIND = "redo"
 _END = 1

@@ -1,21 +1,3 @@
-"""The location of a sink, for messages."""
+"""Keeps a released import path working."""
 
-from __future__ import annotations
-
-from dataclasses import dataclass
-
-from windowlog.arguments import known_arguments
-
-
-@known_arguments
-@dataclass(frozen=True, slots=True)
-class SinkPlace:
-    """Where a user finds a sink's data, in full and without secrets.
-
-    Attributes:
-        target: Where the rows are, such as "folder /data/out".
-        memory: Where the ledger is, such as "the ledger table window_ledger in counts.duckdb".
-    """
-
-    target: str
-    memory: str
+from windowed_base.model.sink_place import *  # noqa: F403

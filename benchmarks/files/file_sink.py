@@ -19,8 +19,8 @@ from windowed.testing import RowsInput
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Frame
-    from windowlog.values import Plan, Skip
+    from windowed_base.contracts import Frame
+    from windowed_base.model.values import Plan, Skip
 
 _SCHEMA = "number bigint, word string, amount double"
 

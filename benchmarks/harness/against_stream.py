@@ -20,7 +20,7 @@ from windowed import Pipeline, Run, windows
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Input, StateStore
+    from windowed_base.contracts import Input, StateStore
 
 _UNIT = "x baseline"
 

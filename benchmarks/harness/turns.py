@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 from windowed import Listener
-from windowlog.window import Window
+from windowed_base.model.window import Window
 
 
 @dataclass

@@ -15,6 +15,7 @@ NOW = "now"
 RELEASE_0_4 = "138fa889"
 AGAINST = {"metavar": "COMMIT", "help": "the commit to compare with; the default is release 0.4.0"}
 _PACKAGES = ("windowlog", "connectors", "jdbc_sink", "file_sink", "lake_sink", "windowed")
+_LATER_PACKAGES = ("windowed_base", "windowed_addons")
 
 
 def prepare_kits(commit: str, folder: Path) -> dict[str, Path]:
@@ -30,7 +31,7 @@ def prepare_kits(commit: str, folder: Path) -> dict[str, Path]:
     with zipfile.ZipFile(BytesIO(packed.stdout)) as archive:
         archive.extractall(kits[commit])
     for kit in kits.values():
-        for package in _PACKAGES:
+        for package in (*_PACKAGES, *_LATER_PACKAGES):
             compileall.compile_dir(kit / package, quiet=2)
     return kits
 

@@ -22,7 +22,7 @@ import jdbc_sink
 from benchmarks.harness.memory import watched
 from jdbc_sink.databases.duckdb import memory
 from windowed import local_session, write_once
-from windowlog.access.sql.servers import server_engine
+from windowed_base.clients.sql.servers import server_engine
 
 # Totals have no text, so their rows are 800 bytes of numbers, whatever size is asked for.
 _TERMS = [f"n{number}" for number in range(98)]

@@ -36,13 +36,13 @@ from connectors import FileInput
 from lake_sink import DeltaSink, IcebergSink
 from windowed import Pipeline
 from windowed.testing import RowsInput
-from windowlog.spark.versions import to_arrow
+from windowed_base.spark.versions import to_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowlog.contracts import Frame, Input, Sink
-    from windowlog.values import Plan, Skip
+    from windowed_base.contracts import Frame, Input, Sink
+    from windowed_base.model.values import Plan, Skip
 
 FORMATS = ("delta", "iceberg")
 PARTS = tuple(f"{name}_{kind}" for name in FORMATS for kind in ("large", "small", "history"))

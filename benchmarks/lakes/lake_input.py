@@ -30,7 +30,7 @@ from benchmarks.sql.servers import DURABLE, TABLE, ask, check_table, create_tabl
 from connectors import DeltaInput, IcebergInput
 from jdbc_sink import JdbcSink
 from windowed import Pipeline, windows
-from windowlog.contracts import Input
+from windowed_base.contracts import Input
 
 PARTS = ("load", "commit", "memory")
 _WARM_UP = 3

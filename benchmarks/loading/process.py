@@ -23,7 +23,7 @@ from benchmarks.sql.server_race import jdbc_jars
 from windowed.testing.services import PostgresService
 from windowed.testing.services.daemon import fetch_jars
 from windowed.testing.services.kafka import jars_of_spark_kafka
-from windowlog.spark.versions import (
+from windowed_base.spark.versions import (
     scala_module,
 )
 

@@ -18,7 +18,15 @@ from benchmarks.loading.sources import FORMATS, TOPICS, Sources
 from windowed.testing.services import PostgresService
 
 PARTS = ("backlog", "latency", "scale")
-_IMPORTED = ("benchmarks", "connectors", "jdbc_sink", "windowed", "windowlog")
+_IMPORTED = (
+    "benchmarks",
+    "connectors",
+    "jdbc_sink",
+    "windowed",
+    "windowlog",
+    "windowed_base",
+    "windowed_addons",
+)
 
 
 @dataclass(frozen=True, slots=True)

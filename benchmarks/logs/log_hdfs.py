@@ -14,10 +14,10 @@ from benchmarks.harness.command import alone
 from benchmarks.harness.result import Figure, Grid, Result
 from benchmarks.harness.stats import median, percentile
 from windowed.testing.services import HdfsService
+from windowed_base.model.values import Part, Plan
+from windowed_base.model.window import Draft
+from windowed_base.model.wiring import InputIdentity, SinkIdentity
 from windowlog import WindowLog
-from windowlog.values import Part, Plan
-from windowlog.window import Draft
-from windowlog.wiring import InputIdentity, SinkIdentity
 
 
 @dataclass(frozen=True, slots=True)

@@ -44,7 +44,15 @@ _TUNED = {
 _WARM_UP = 20
 _URL_OPTIONS = "reWriteBatchedInserts=true"
 _JAVA_OPTIONS = ("-Xms2g", "-Xmx2g", "-XX:+UseParallelGC")
-_IMPORTED = ("connectors", "jdbc_sink", "windowed", "windowed_copy", "windowlog")
+_IMPORTED = (
+    "connectors",
+    "jdbc_sink",
+    "windowed",
+    "windowed_copy",
+    "windowlog",
+    "windowed_base",
+    "windowed_addons",
+)
 
 
 def measure(sizes: Sizes, folder: Path) -> Result:

@@ -18,7 +18,7 @@ from samples.session import local_session
 from samples.wordcount import count_words
 from windowed.testing.services import KafkaService
 from windowed.testing.services.kafka import jars_of_spark_kafka
-from windowlog.spark.versions import (
+from windowed_base.spark.versions import (
     to_dataframe,
 )
 

@@ -25,7 +25,7 @@ from tests.debezium.engine import VERSION, Debezium
 from windowed import Pipeline, forever
 from windowed.testing import ListSink
 from windowed.testing.services import PostgresService
-from windowlog.contracts import Input, Sink
+from windowed_base.contracts import Input, Sink
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,8 +18,8 @@ from benchmarks.sql.servers import TABLE, ask, check_table, create_table, is_pos
 from jdbc_sink import JdbcSink, append
 from windowed import Pipeline
 from windowed.testing.services.daemon import fetch_jars
-from windowlog.access.sql.servers import server_url
-from windowlog.rows.modes import WriteMode
+from windowed_base.clients.sql.servers import server_url
+from windowed_base.rows.modes import WriteMode
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

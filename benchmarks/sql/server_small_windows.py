@@ -15,7 +15,7 @@ from benchmarks.harness.stats import differences, median, percentile
 from benchmarks.sql.servers import DURABLE, ask, is_postgresql, mariadb, postgresql
 from jdbc_sink import JdbcSink, accumulate, append, upsert
 from windowed.testing.sink_story import Story
-from windowlog.access.sql.servers import server_engine
+from windowed_base.clients.sql.servers import server_engine
 
 ROWS = 100
 _WARM_UP = 10

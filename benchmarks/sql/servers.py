@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from windowed.testing.services import MariaDbService, PostgresService
-from windowlog.access.sql.servers import server_engine
+from windowed_base.clients.sql.servers import server_engine
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

@@ -61,7 +61,15 @@ _BACKLOG_FILE_MB = 10
 _SMALL_FILE_LINES = 1000
 # The first arrivals wait for the JVM to start, which has its own row.
 _WARM_UP_FILES = 3
-_IMPORTED = ("benchmarks", "connectors", "jdbc_sink", "windowed", "windowlog")
+_IMPORTED = (
+    "benchmarks",
+    "connectors",
+    "jdbc_sink",
+    "windowed",
+    "windowlog",
+    "windowed_base",
+    "windowed_addons",
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pyarrow
 from pyarrow import types
 
-from windowlog.rows.schema import DECIMAL_DIGITS_MAX, LISTS, WIDER, is_uuid
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, LISTS, WIDER, is_uuid
 
 _TEXT = pyarrow.string()
 

@@ -24,7 +24,7 @@ from connectors.decoding.json_values import (
     scalar_of,
 )
 from connectors.decoding.reasons import Flaw, Reason
-from windowlog.rows.schema import DECIMAL_DIGITS_MAX
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX
 
 DECIMAL = "org.apache.kafka.connect.data.Decimal"
 VARIABLE_SCALE_DECIMAL = "io.debezium.data.VariableScaleDecimal"
@@ -87,7 +87,7 @@ def schema_below(schema: Any, keys: tuple[str, ...]) -> Any:
 
 
 # ----------------------------------------------------------------------------
-# Columns, in the form of `windowlog.rows.schema`
+# Columns, in the form of `windowed_base.rows.schema`
 
 
 def kind_of_schema(schema: Any) -> Any:

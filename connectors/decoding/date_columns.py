@@ -11,8 +11,8 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from windowlog.errors import KitWarning, warn
-from windowlog.wiring import TargetColumns
+from windowed_base.messages.errors import KitWarning, warn
+from windowed_base.model.wiring import TargetColumns
 
 DATE_COLUMNS = "date_columns"
 

@@ -46,7 +46,7 @@ from connectors.decoding.json_values import (
     WholeNumber,
 )
 from connectors.decoding.survey import Path, Survey
-from windowlog.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
 
 _START = b'{"schema"'
 _PAYLOAD = re.compile(rb',\s*"payload"\s*:')

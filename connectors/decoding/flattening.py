@@ -9,12 +9,12 @@ import pyarrow
 
 from connectors.decoding.reason_arrays import add_reason
 from connectors.decoding.reasons import Flaw, Reason
-from windowlog.arguments import check_flag
-from windowlog.errors import BadArgument
-from windowlog.rows.declared import Declared, with_declared
-from windowlog.rows.schema import arrow_type
+from windowed_base.arguments import check_flag
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.declared import Declared, with_declared
+from windowed_base.rows.schema import arrow_type
 
-# Columns in the form of `windowlog.rows.schema`, each with its "name", "type" and "nullable".
+# Columns in the form of `windowed_base.rows.schema`, each with its "name", "type" and "nullable".
 Fields: TypeAlias = list[dict[str, Any]]
 # In the metadata of a column whose JSON text stands for nested values.
 IS_JSON = "is_json"

@@ -23,7 +23,7 @@ from connectors.decoding.text.converter import (
 )
 from connectors.decoding.text.numbers import rounded_rows, with_scale
 from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
-from windowlog.rows.conversion import inner_types, is_number
+from windowed_base.rows.conversion import inner_types, is_number
 
 # An object with more keys has data as its keys, and is inferred as JSON text.
 FIELDS_MAX = 1000

@@ -33,7 +33,7 @@ from connectors.decoding.json_values import (
 )
 from connectors.decoding.survey import Path, Survey
 from connectors.decoding.text.parser import without as without_texts
-from windowlog.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
 
 # ----------------------------------------------------------------------------
 # Scalar values. All patterns match bytes, and mean the same to Python and to Arrow's RE2.

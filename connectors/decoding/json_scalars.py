@@ -40,7 +40,7 @@ from connectors.decoding.text.numbers import NumberParser, rounded_rows
 from connectors.decoding.text.parser import BLANKS
 from connectors.decoding.text.times import OTHER_THAN_DATE, TimeParser
 from connectors.decoding.times import zone_named
-from windowlog.rows.schema import arrow_type
+from windowed_base.rows.schema import arrow_type
 
 _NUMBERS = (WholeNumber, OtherNumber)
 # The year 9999 ends before this day since 1970.

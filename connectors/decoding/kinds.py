@@ -1,6 +1,6 @@
 """Converts between Arrow's types, which are learned, and the kinds that decoders of messages take.
 
-A kind is a type in the form of `windowlog.rows.schema`. None stands for one that is not known yet.
+A kind is a type in the form of `windowed_base.rows.schema`. None stands for an unknown one.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from pyarrow import types
 from connectors.decoding.flattening import IS_JSON
 from connectors.decoding.learner import JSON, NO_VALUE, untyped_as_text
 from connectors.decoding.survey import fields_in
-from windowlog.rows.schema import VOID, arrow_type, parse_ddl, to_ddl
+from windowed_base.rows.schema import VOID, arrow_type, parse_ddl, to_ddl
 
 
 def to_type(kind: Any, *, not_null: bool = True) -> pyarrow.DataType:

@@ -2,8 +2,8 @@
 
 The values of the first window in which a field has any decide its type together, and text holds
 those that have nothing in common. Later windows only widen that type, by the rule of
-`windowlog.rows.widening`, so a word among numbers is then a bad record. Until its first value, a
-field has Arrow's null type. This also runs in Spark's tasks.
+`windowed_base.rows.widening`, so a word among numbers is then a bad record. Until its first value,
+a field has Arrow's null type. This also runs in Spark's tasks.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ from connectors.decoding.text.converter import DECIMAL, AmbiguousValue, Converte
 from connectors.decoding.text.numbers import CURRENCY_SIGN, IDENTIFIER, rounded_rows
 from connectors.decoding.text.parser import any_matches, matches
 from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
-from windowlog.rows.conversion import is_number, is_text, shape_of
-from windowlog.rows.widening import common_type, merge_nested
+from windowed_base.rows.conversion import is_number, is_text, shape_of
+from windowed_base.rows.widening import common_type, merge_nested
 
 TEXT = pyarrow.string()
 NO_VALUE = pyarrow.null()

@@ -44,8 +44,15 @@ from connectors.decoding.learner import (
 from connectors.decoding.shaping import Shape
 from connectors.decoding.survey import ANY_OBJECT
 from connectors.decoding.text.converter import DECIMAL, Converter, Notation
-from windowlog.rows.conversion import inner_types, is_number, is_text, lacks_type, leaves, shape_of
-from windowlog.wiring import TargetColumns
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.conversion import (
+    inner_types,
+    is_number,
+    is_text,
+    lacks_type,
+    leaves,
+    shape_of,
+)
 
 # The type that records have declared, and the guessed one.
 Evidence = tuple[pyarrow.DataType, pyarrow.DataType]

@@ -24,11 +24,11 @@ from connectors.decoding.reason_arrays import no_reasons, reason_array
 from connectors.decoding.reasons import Flaw
 from connectors.decoding.survey import fields_in
 from connectors.decoding.text.notation import OPTION_PARSERS
-from windowlog.arguments import check_choice, check_count
-from windowlog.caller import words
-from windowlog.errors import BadArgument, KitWarning, warn
-from windowlog.rows.schema import schema_of
-from windowlog.words import Fix
+from windowed_base.arguments import check_choice, check_count
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, KitWarning, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.schema import schema_of
 
 BYTES, UTF8, JSON, AVRO = "bytes", "utf8", "json", "avro"
 # The same reason that `json_values` gives.
@@ -56,7 +56,7 @@ class ValueDecoding:
 
     @property
     def value_kind(self) -> Any:
-        """The type of the decoded value, in the form of `windowlog.rows.schema`."""
+        """The type of the decoded value, in the form of `windowed_base.rows.schema`."""
         return kind_of(self.value, self.schema)
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from connectors.decoding.json_values import EPOCH_UNITS
 from connectors.decoding.text.notation import OptionParser
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 # The arguments that every input with a format takes, and the options that they stand for.
 OPTION_OF = {"epoch_unit": "epochUnit", "time_zone": "timeZone", "truncate_nanos": "truncateNanos"}

@@ -15,10 +15,10 @@ import pyarrow
 
 from connectors.decoding.inference import name_key
 from connectors.decoding.json_values import DELETED
-from windowlog.errors import BadArgument
-from windowlog.rows.column_choice import ColumnChoice, checked_renames
-from windowlog.rows.schema import arrow_type
-from windowlog.words import Fix
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.words import Fix
+from windowed_base.rows.column_choice import ColumnChoice, checked_renames
+from windowed_base.rows.schema import arrow_type
 
 # A column: the names and the numbers of the fields that lead to it, and its own description.
 _Column = tuple[tuple[str, ...], tuple[int, ...], dict[str, Any]]

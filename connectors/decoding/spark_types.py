@@ -1,4 +1,4 @@
-"""Converts a schema in the form of `windowlog.rows.schema` to the StructType of decoded rows."""
+"""Converts a schema of `windowed_base.rows.schema` to the StructType of decoded rows."""
 
 from __future__ import annotations
 

@@ -19,13 +19,13 @@ from connectors.files.settings import (
     plan_fields,
     reject_fields,
 )
-from windowlog.errors import BadArgument
-from windowlog.rows.column_choice import ColumnChoice
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.column_choice import ColumnChoice
 
 if TYPE_CHECKING:
     import pyarrow
 
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,10 +13,10 @@ from connectors.files.formats._columns import ALLOWS_MISSING, nearest_name
 from connectors.files.formats._flat import FlatNames, whole_columns
 from connectors.files.formats._typed import TypedFormat, WrongColumns
 from connectors.files.read_errors import ColumnsMismatch
-from windowlog.arguments import check_flag
-from windowlog.caller import words
-from windowlog.errors import BadArgument, KitError
-from windowlog.words import Fix
+from windowed_base.arguments import check_flag
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, KitError
+from windowed_base.messages.words import Fix
 
 _NAMES_SHOWN = 12
 

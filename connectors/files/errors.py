@@ -25,9 +25,16 @@ from __future__ import annotations
 import logging
 from collections import Counter
 
-from windowlog.caller import words
-from windowlog.errors import KitError, KitWarning, Outage, SourceChanged, pipeline_command, warn
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
+    KitError,
+    KitWarning,
+    Outage,
+    SourceChanged,
+    pipeline_command,
+    warn,
+)
+from windowed_base.messages.words import Fix
 
 logger = logging.getLogger("connectors.files.input")
 

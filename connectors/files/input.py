@@ -26,9 +26,9 @@ from connectors.files.settings import (
     MAX_REJECTS,
     utc_now,
 )
-from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.arguments import check_dimension, known_arguments
-from windowlog.contracts import (
+from windowed_base.arguments import check_dimension, known_arguments
+from windowed_base.clients.hdfs.paths import HdfsPlace
+from windowed_base.contracts import (
     ChecksReplays,
     ExecutorNeeds,
     ExplainsErrors,
@@ -45,18 +45,18 @@ from windowlog.contracts import (
     UsesExecutors,
     WatchesSource,
 )
-from windowlog.contracts.past_data import PastData, ShowsPastData
-from windowlog.findings import Findings
-from windowlog.rows.column_choice import ColumnChoice
-from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
-from windowlog.waiting import current_waits
-from windowlog.wiring import InputIdentity
+from windowed_base.contracts.past_data import PastData, ShowsPastData
+from windowed_base.model.findings import Findings
+from windowed_base.model.values import Bounds, Json, Lag, Plan, Seek, Skip
+from windowed_base.model.wiring import InputIdentity
+from windowed_base.retries.waiting import current_waits
+from windowed_base.rows.column_choice import ColumnChoice
 
 if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import Frame, InputContext
+    from windowed_base.contracts import Frame, InputContext
 
 
 @known_arguments
@@ -110,7 +110,7 @@ class FileInput(
             chooses by the size of the window and the kind of session.
         clock: Returns the time as an aware datetime. Default: the system clock.
         storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
-            result of `windowlog.access.hdfs.paths.name_nodes`. See docs/operating/hdfs.md.
+            result of `windowed_base.clients.hdfs.paths.name_nodes`. See docs/operating/hdfs.md.
         encoding: The encoding of files without a byte order mark. Default: UTF-8.
         schema: The columns, as DDL, a StructType or a pyarrow.Schema. Default: inferred, kept in
             the log, and widened when later values need it.

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from windowlog.errors import KitError, KitWarning
+from windowed_base.messages.errors import KitError, KitWarning
 
 if TYPE_CHECKING:
     from connectors.files.formats._rows import Problem

@@ -28,9 +28,9 @@ from connectors.files.reading.verification import verify_ranges
 from connectors.files.reading.windows import WindowReader
 from connectors.files.reading.zones import logged_zone, with_zone
 from connectors.files.settings import Settings
-from windowlog.contracts.past_data import PastData
-from windowlog.errors import SourceChanged
-from windowlog.values import Json, Plan, Seek
+from windowed_base.contracts.past_data import PastData
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.model.values import Json, Plan, Seek
 
 # Counting records means reading the files, and a refusal should not wait for more than this.
 _COUNTED_BYTES_MAX = 256 * 2**20

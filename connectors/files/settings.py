@@ -24,8 +24,9 @@ from connectors.files.formats._columns import EVOLVE
 from connectors.files.formats._encodings import check_encoding
 from connectors.files.formats._rows import METADATA
 from connectors.files.formats._typed import TypedFormat, text
-from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
-from windowlog.access.hdfs.paths import (
+from windowed_base.arguments import check_choice, check_count, check_number
+from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
+from windowed_base.clients.hdfs.paths import (
     WITH_STORAGE,
     HdfsPlace,
     hdfs_path,
@@ -33,16 +34,15 @@ from windowlog.access.hdfs.paths import (
     name_nodes,
     webhdfs_of,
 )
-from windowlog.access.local_paths import HOME, check_local_path
-from windowlog.access.urls import (
+from windowed_base.clients.local_paths import HOME, check_local_path
+from windowed_base.clients.urls import (
     naming_argument,
     refuse_bare_address,
     shown_place,
 )
-from windowlog.arguments import check_choice, check_count, check_number
-from windowlog.errors import BadArgument
-from windowlog.rows.schema import arrow_schema
-from windowlog.width import WindowLimits
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.width import WindowLimits
+from windowed_base.rows.schema import arrow_schema
 
 READERS = ("auto", "driver", "executors")
 ON_BAD_RECORD = ("fail", "set_aside")

@@ -32,7 +32,7 @@ The other classes are warnings.
 from __future__ import annotations
 
 from connectors.decoding.messages import NoKeyMatches as NoKeyMatches
-from windowlog.errors import KitError, KitWarning
+from windowed_base.messages.errors import KitError, KitWarning
 
 
 class ClientMissing(KitError):

@@ -50,15 +50,15 @@ from connectors.kafka.cluster.settings import (
     milliseconds,
 )
 from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
-from connectors.kafka.debezium.settings import Tables, checked_tables
-from connectors.kafka.debezium.windows import ChangeWindows, with_columns_of
+from connectors.kafka.copies.handover import warn_of_new_table
 from connectors.kafka.errors import (
     AccessDenied,
     TableUnknown,
     TopicMissing,
 )
-from connectors.kafka.handover import warn_of_new_table
 from connectors.kafka.input_warnings import InputWarnings
+from connectors.kafka.keyed.debezium.settings import Tables, checked_tables
+from connectors.kafka.keyed.debezium.windows import ChangeWindows, with_columns_of
 from connectors.kafka.keyed.settings import Keyed, adapt_to_changes, checked_keyed, value_formats
 from connectors.kafka.keyed.windows import TopicWindows, frames_at, rewind_unready_ranges
 from connectors.kafka.reading.columns import TopicColumns
@@ -80,9 +80,8 @@ from connectors.kafka.reading.widths import (
     usual_limits,
     widest_limits,
 )
-from windowlog.arguments import known_arguments
-from windowlog.caller import words
-from windowlog.contracts import (
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import (
     REJECTS,
     ChecksOtherInputs,
     ChecksReplays,
@@ -100,14 +99,15 @@ from windowlog.contracts import (
     UsesExecutors,
     WatchesSource,
 )
-from windowlog.contracts.past_data import PastData, ShowsPastData
-from windowlog.errors import BadArgument, tell
-from windowlog.rows.column_choice import ColumnChoice, fits_column
-from windowlog.spark.tasks import is_cluster
-from windowlog.values import Bounds, Json, Lag, Plan, Seek, Skip
-from windowlog.waiting import pause
-from windowlog.wiring import InputIdentity, TargetColumns
-from windowlog.words import Fix
+from windowed_base.contracts.past_data import PastData, ShowsPastData
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, tell
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Bounds, Json, Lag, Plan, Seek, Skip
+from windowed_base.model.wiring import InputIdentity, TargetColumns
+from windowed_base.retries.waiting import pause
+from windowed_base.rows.column_choice import ColumnChoice, fits_column
+from windowed_base.spark.tasks import is_cluster
 
 if TYPE_CHECKING:
     import pyarrow
@@ -116,7 +116,7 @@ if TYPE_CHECKING:
 
     from connectors.kafka.cluster.offsets import OffsetRange
     from connectors.kafka.reading.learning import InTasks
-    from windowlog.contracts import Batches, Frame, InputContext
+    from windowed_base.contracts import Batches, Frame, InputContext
 
 logger = logging.getLogger(__name__)
 

@@ -10,9 +10,9 @@ from connectors.kafka.cluster.offsets import OpenTransaction, Position, Snapshot
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import GroupUnknown, NothingMatches, PartitionsAdded, TransactionOpen
 from connectors.notices import given_notices
-from windowlog.caller import words
-from windowlog.errors import warn
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import warn
+from windowed_base.messages.words import Fix
 
 _GROUPS_SHOWN = 10
 

@@ -35,10 +35,10 @@ from connectors.kafka.writing.producers import (
 from connectors.kafka.writing.transaction import Move, Transactions
 from connectors.kafka.writing.widths import widest_input_bytes
 from connectors.notices import given_notices
-from windowlog.arguments import check_choice, check_number, known_arguments
-from windowlog.caller import words
-from windowlog.contracts import Sink, SinkContext, TakesWideWindows
-from windowlog.errors import (
+from windowed_base.arguments import check_choice, check_number, known_arguments
+from windowed_base.contracts import Sink, SinkContext, TakesWideWindows
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
     BadArgument,
     KitError,
     NotHeld,
@@ -48,17 +48,17 @@ from windowlog.errors import (
     tell,
     warn,
 )
-from windowlog.findings import Findings
-from windowlog.retry import RetryPolicy
-from windowlog.rows.modes import WriteMode, check_supported, column_names
-from windowlog.sink_place import SinkPlace
-from windowlog.spark.batches import consume_batches
-from windowlog.waiting import pause
-from windowlog.wiring import Held, SinkIdentity, TargetState
+from windowed_base.model.findings import Findings
+from windowed_base.model.sink_place import SinkPlace
+from windowed_base.model.wiring import Held, SinkIdentity, TargetState
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.retries.waiting import pause
+from windowed_base.rows.modes import WriteMode, check_supported, column_names
+from windowed_base.spark.batches import consume_batches
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

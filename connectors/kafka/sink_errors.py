@@ -11,7 +11,7 @@ The other classes are warnings.
 
 from __future__ import annotations
 
-from windowlog.errors import KitError, KitWarning
+from windowed_base.messages.errors import KitError, KitWarning
 
 
 class SinkUnavailable(KitError):

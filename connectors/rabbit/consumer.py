@@ -17,10 +17,10 @@ from connectors.broker_waits import await_answer
 from connectors.rabbit.errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
 from connectors.rabbit.messages import UNREADABLE, Message
 from connectors.rabbit.traits import Request, Traits, find_traits
-from windowlog.errors import BadArgument, KitError, Outage
-from windowlog.redaction import redacted
-from windowlog.waiting import current_waits, waiting_for
-from windowlog.waits import CLOSING_GRACE_S, ConnectionSilent, Stopped, Wait
+from windowed_base.messages.errors import BadArgument, KitError, Outage
+from windowed_base.messages.redaction import redacted
+from windowed_base.messages.waits import CLOSING_GRACE_S, ConnectionSilent, Stopped, Wait
+from windowed_base.retries.waiting import current_waits, waiting_for
 
 # ----------------------------------------------------------------------------
 # Where the queue is

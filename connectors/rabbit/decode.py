@@ -37,15 +37,15 @@ from connectors.decoding.reason_arrays import (
 )
 from connectors.rabbit.errors import BadMessage, TooManyBadMessages
 from connectors.rabbit.messages import RECORDED, SECONDS_MAX
-from windowlog.contracts import RecordCounts
-from windowlog.errors import pipeline_command
-from windowlog.rows.schema import arrow_type
+from windowed_base.contracts import RecordCounts
+from windowed_base.messages.errors import pipeline_command
+from windowed_base.rows.schema import arrow_type
 
 # The id of a plan's only part.
 PART = "messages"
 _ONE_MESSAGE = re.compile(rf"{PART}@([1-9][0-9]{{0,8}})")
 _HEADERS = {"type": "map", "keyType": "string", "valueType": "string", "valueContainsNull": True}
-# The types of the columns before decoding, in the form of `windowlog.rows.schema`.
+# The types of the columns before decoding, in the form of `windowed_base.rows.schema`.
 _COLUMNS: dict[str, Any] = {name: "string" for name in RECORDED.names if name != "why_no_id"}
 _COLUMNS |= {"value": "binary", "timestamp": "timestamp", "headers": _HEADERS}
 REJECTS = fields_of(_COLUMNS | {"reason": "string"})

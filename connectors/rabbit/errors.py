@@ -12,7 +12,7 @@ KitError
 
 from __future__ import annotations
 
-from windowlog.errors import KitError, KitWarning
+from windowed_base.messages.errors import KitError, KitWarning
 
 
 class PikaMissing(KitError):

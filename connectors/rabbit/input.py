@@ -33,14 +33,14 @@ from connectors.rabbit.seen import SeenIds, checksum, id_hash
 from connectors.rabbit.stops import STOP, stop_table, stopped_messages
 from connectors.rabbit.traits import STREAM
 from connectors.tasks import Handover, as_dataframe
-from windowlog.arguments import (
+from windowed_base.arguments import (
     check_choice,
     check_count,
     check_number,
     check_window_records,
     known_arguments,
 )
-from windowlog.contracts import (
+from windowed_base.contracts import (
     ChecksOtherInputs,
     ChecksReplays,
     DropsDuplicates,
@@ -51,18 +51,18 @@ from windowlog.contracts import (
     SkipsPieces,
     WatchesSource,
 )
-from windowlog.errors import BadArgument, pipeline_command, tell
-from windowlog.findings import Findings
-from windowlog.retry import RetryPolicy
-from windowlog.rows.column_choice import ColumnChoice
-from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
-from windowlog.wiring import InputIdentity
+from windowed_base.messages.errors import BadArgument, pipeline_command, tell
+from windowed_base.model.findings import Findings
+from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowed_base.model.wiring import InputIdentity
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.rows.column_choice import ColumnChoice
 
 if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import Frame, InputContext
+    from windowed_base.contracts import Frame, InputContext
 
 logger = logging.getLogger(__name__)
 

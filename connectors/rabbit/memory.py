@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from connectors.rabbit.seen import SeenIds, checksum, id_hash
 from connectors.rabbit.stops import STOP
-from windowlog.errors import RecordingLost
+from windowed_base.messages.errors import RecordingLost
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
-    from windowlog.values import Part, Plan
+    from windowed_base.contracts import InputContext
+    from windowed_base.model.values import Part, Plan
 
 # The key that marks the position after a `reset`.
 RESET = "reset"

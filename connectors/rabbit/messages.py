@@ -13,8 +13,8 @@ from uuid import UUID
 import pyarrow
 
 from connectors.decoding.json_values import JsonParser, Unfit
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import BadArgument
 
 
 @known_arguments

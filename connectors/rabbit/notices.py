@@ -16,7 +16,7 @@ from connectors.rabbit.errors import (
 )
 from connectors.rabbit.messages import SECONDS_MAX, UNREADABLE, Message
 from connectors.rabbit.traits import Traits
-from windowlog.errors import KitWarning, warn
+from windowed_base.messages.errors import KitWarning, warn
 
 _PERSISTENT = 2
 _REMOVE_LIMIT = "To remove the limit on RabbitMQ 4, set delivery-limit to -1 in a policy."

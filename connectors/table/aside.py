@@ -20,23 +20,30 @@ import pyarrow.types as arrow
 
 from connectors.table.errors import InfinityAsNumber, ValueUnsupported
 from connectors.tasks import as_dataframe
-from windowlog.arguments import check_choice
-from windowlog.errors import warn
-from windowlog.rows.changes import KEY, OPERATION, POSITION, UNCHANGED, key_of, with_current_key
-from windowlog.rows.conversion import is_bytes, is_text
-from windowlog.rows.declared import Declared, declared_type, with_declared
-from windowlog.rows.pieces import ROW_BYTES, slices
-from windowlog.rows.postgresql_texts import decoded
-from windowlog.rows.row_numbers import positions
-from windowlog.rows.special import PRINTED, marked, may_have, printed
-from windowlog.rows.spill import Spill
-from windowlog.rows.unfit import is_mixed, own_field, unmixed
-from windowlog.spark.versions import spark_schema
-from windowlog.special_kinds import NOT_IN_PYTHON, Special
-from windowlog.words import Fix
+from windowed_addons.mirrors.changes import (
+    KEY,
+    OPERATION,
+    POSITION,
+    UNCHANGED,
+    key_of,
+    with_current_key,
+)
+from windowed_base.arguments import check_choice
+from windowed_base.messages.errors import warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
+from windowed_base.rows.conversion import is_bytes, is_text
+from windowed_base.rows.declared import Declared, declared_type, with_declared
+from windowed_base.rows.pieces import ROW_BYTES, slices
+from windowed_base.rows.postgresql_texts import decoded
+from windowed_base.rows.row_numbers import positions
+from windowed_base.rows.special import PRINTED, marked, may_have, printed
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.unfit import is_mixed, own_field, unmixed
+from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, InputContext, Original
+    from windowed_base.contracts import Frame, InputContext, Original
 
 REJECTED = pyarrow.schema(
     (name, pyarrow.string())

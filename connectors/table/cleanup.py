@@ -10,8 +10,8 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from connectors.table.settings import Position
-from windowlog.contracts import InputContext
-from windowlog.values import Plan
+from windowed_base.contracts import InputContext
+from windowed_base.model.values import Plan
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source

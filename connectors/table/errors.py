@@ -14,8 +14,8 @@ The other classes are warnings.
 
 from __future__ import annotations
 
-from windowlog.errors import KitError, KitWarning
-from windowlog.errors import NothingExcluded as NothingExcluded
+from windowed_base.messages.errors import KitError, KitWarning
+from windowed_base.messages.errors import NothingExcluded as NothingExcluded
 
 
 class TableUnavailable(KitError):

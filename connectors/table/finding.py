@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Any
 
 from connectors.table.errors import NothingExcluded, TableUnreadable
 from connectors.table.settings import Settings, frame_name
-from windowlog.arguments import known_arguments
-from windowlog.caller import words
-from windowlog.errors import BadArgument, tell, warn
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, tell, warn
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
     from connectors.table.databases.base import Source
-    from windowlog.access.sql.databases.catalog import Listed
-    from windowlog.access.sql.servers import Password
+    from windowed_base.clients.sql.databases.catalog import Listed
+    from windowed_base.clients.sql.servers import Password
 
 logger = logging.getLogger(__name__)
 

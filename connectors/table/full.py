@@ -15,23 +15,23 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.meaning.step import Converter, Meanings, converted
+from connectors.table.copies.meaning.step import Converter, Meanings, converted
 from connectors.tasks import Handover, as_dataframe
-from windowlog.arguments import check_count
-from windowlog.contracts import NeedsWhole
-from windowlog.errors import BadArgument
-from windowlog.retry import check_seconds
-from windowlog.rows.declared import declared_key
-from windowlog.spark.tasks import is_cluster
-from windowlog.spark.versions import spark_schema
-from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
+from windowed_base.arguments import check_count
+from windowed_base.contracts import NeedsWhole
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Bounds, Json, Part, Plan, Seek, Skip
+from windowed_base.retries.retry import check_seconds
+from windowed_base.rows.declared import declared_key
+from windowed_base.spark.tasks import is_cluster
+from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
     from connectors.table.aside import Aside
     from connectors.table.databases.base import Source
     from connectors.table.in_tasks.loads import TaskLoads
     from connectors.table.in_tasks.pieces import StoredRows
-    from windowlog.contracts import Batches, ExecutorNeeds, Frame, InputContext
+    from windowed_base.contracts import Batches, ExecutorNeeds, Frame, InputContext
 
 # The part of a single table or query.
 _ONLY = "rows"

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from connectors.table.errors import ReaderPassed
 from connectors.table.settings import ASSUMED_LAG_S, Limit, Value
-from windowlog.errors import warn
+from windowed_base.messages.errors import warn
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source

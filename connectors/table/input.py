@@ -18,13 +18,13 @@ from connectors.decoding.json_values import EPOCH_UNITS
 from connectors.notices import given_notices
 from connectors.table.aside import Aside
 from connectors.table.cleanup import Cleanup
+from connectors.table.copies.meaning.by_type import MEANINGS
+from connectors.table.copies.meaning.sqlite import sqlite_meanings
+from connectors.table.copies.meaning.step import Meanings, converted
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.full import FullLoads, refuse_arguments
 from connectors.table.holdback import HoldBack, Top
 from connectors.table.lag import CAUGHT_UP, LagMeter
-from connectors.table.meaning.by_type import MEANINGS
-from connectors.table.meaning.sqlite import sqlite_meanings
-from connectors.table.meaning.step import Meanings, converted
 from connectors.table.read_ahead import ReadAhead
 from connectors.table.recent import RecentRows
 from connectors.table.settings import (
@@ -40,9 +40,13 @@ from connectors.table.settings import (
     checked_zone,
 )
 from connectors.tasks import Handover, as_dataframe
-from windowlog.arguments import check_choice, check_dimension, check_window_records, known_arguments
-from windowlog.caller import words
-from windowlog.contracts import (
+from windowed_base.arguments import (
+    check_choice,
+    check_dimension,
+    check_window_records,
+    known_arguments,
+)
+from windowed_base.contracts import (
     REJECTS,
     ChecksOtherInputs,
     ChecksReplays,
@@ -59,31 +63,32 @@ from windowlog.contracts import (
     UsesExecutors,
     WindowLimits,
 )
-from windowlog.contracts.input_abilities import Trace, TracesTables
-from windowlog.errors import BadArgument, pipeline_command, tell, warn
-from windowlog.findings import Findings
-from windowlog.location import ResolvedLocation
-from windowlog.rows.column_choice import ColumnChoice
-from windowlog.rows.declared import (
+from windowed_base.contracts.input_abilities import Trace, TracesTables
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, pipeline_command, tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.findings import Findings
+from windowed_base.model.location import ResolvedLocation
+from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
+from windowed_base.model.wiring import InputIdentity
+from windowed_base.retries.waiting import current_waits
+from windowed_base.rows.column_choice import ColumnChoice
+from windowed_base.rows.declared import (
     has_declarations,
     with_declarations,
     without_declarations,
 )
-from windowlog.rows.unfit import own_field
-from windowlog.spark.batches import fits_heap
-from windowlog.spark.tasks import is_cluster
-from windowlog.spark.versions import spark_schema
-from windowlog.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
-from windowlog.waiting import current_waits
-from windowlog.wiring import InputIdentity
-from windowlog.words import Fix
+from windowed_base.rows.unfit import own_field
+from windowed_base.spark.batches import fits_heap
+from windowed_base.spark.tasks import is_cluster
+from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from sqlalchemy import Engine
 
-    from windowlog.access.sql.servers import Password
-    from windowlog.contracts import Batches, Frame, InputContext
+    from windowed_base.clients.sql.servers import Password
+    from windowed_base.contracts import Batches, Frame, InputContext
 
 logger = logging.getLogger(__name__)
 
@@ -313,7 +318,7 @@ class TableInput(
 
     def locate_tables(self) -> Mapping[str, ResolvedLocation]:
         """Return each frame's table, or the database with the words of the query."""
-        from windowlog.access.sql.locating import find_words
+        from windowed_base.clients.sql.locating import find_words
 
         database = self._source.link.locate()
         if query := self._settings.query:
@@ -323,7 +328,7 @@ class TableInput(
 
     def trace_tables(self) -> Mapping[str, Trace]:
         """Also list the tables of a query, and read the source's own ledger if it has one."""
-        from connectors.table.tracing import trace_tables
+        from connectors.table.ownership.tracing import trace_tables
 
         return trace_tables(self._source, self.locate_tables())
 
@@ -404,7 +409,7 @@ class TableInput(
 
     def preflight(self, findings: Findings, after: Json, bounds: Bounds) -> bool:
         """Check the right that `on_committed="delete"` needs."""
-        from windowlog.access.sql.rights import need_rights
+        from windowed_base.clients.sql.rights import need_rights
 
         if self._settings.deletes and (table := self._settings.table):
             with self._in_use():

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from connectors.table.holdback import HoldBack, Top
 from connectors.table.settings import Limit
-from windowlog.values import Lag
+from windowed_base.model.values import Lag
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source

@@ -15,19 +15,19 @@ from typing import TypeVar
 import sqlalchemy as sql
 
 from connectors.table.errors import TableUnavailable, TableUnreadable
-from windowlog.access.sql.locating import KnownDatabase, locate_by_asking, locate_by_url
-from windowlog.access.sql.server_errors import (
+from windowed_base.clients.sql.locating import KnownDatabase, locate_by_asking, locate_by_url
+from windowed_base.clients.sql.server_errors import (
     STILL_RUNNING,
     UNREACHABLE,
     Trouble,
     diagnose,
     outage_of_unknown,
 )
-from windowlog.access.sql.servers import describe_engine, discard_connection, open_connection
-from windowlog.access.urls import redacted
-from windowlog.errors import KitError, Outage
-from windowlog.retry import Backoff
-from windowlog.waiting import current_waits
+from windowed_base.clients.sql.servers import describe_engine, discard_connection, open_connection
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.errors import KitError, Outage
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.waiting import current_waits
 
 logger = logging.getLogger(__name__)
 

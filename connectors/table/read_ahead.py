@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from connectors.table.settings import Limit
-from windowlog.access.threads import ThreadPool
-from windowlog.width import WindowLimits
+from windowed_base.model.width import WindowLimits
+from windowed_base.retries.threads import ThreadPool
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source

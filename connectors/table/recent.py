@@ -13,7 +13,7 @@ import pyarrow
 
 from connectors.table.errors import ColumnAdded, LateRows
 from connectors.table.settings import Limit, Position, Recent
-from windowlog.errors import pipeline_command, warn
+from windowed_base.messages.errors import pipeline_command, warn
 
 if TYPE_CHECKING:
     from connectors.table.databases.base import Source

@@ -13,12 +13,12 @@ from typing import Any, Literal, TypeAlias
 import pyarrow
 
 from connectors.decoding.times import zone_named
-from windowlog.arguments import check_count
-from windowlog.declarations.names import strip_default_schema
-from windowlog.errors import BadArgument
-from windowlog.retry import check_seconds
-from windowlog.rows.column_choice import ColumnChoice
-from windowlog.values import Json
+from windowed_addons.copies.declarations.names import strip_default_schema
+from windowed_base.arguments import check_count
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Json
+from windowed_base.retries.retry import check_seconds
+from windowed_base.rows.column_choice import ColumnChoice
 
 # A value of the cursor or the key. Anything but a plain number is written as text.
 Value: TypeAlias = int | float | str

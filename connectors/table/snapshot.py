@@ -10,11 +10,11 @@ import pyarrow
 
 from connectors.table.databases.base import Source
 from connectors.table.databases.parts.columns import schema_of, with_types
-from windowlog.access.sql.databases.types import ResultColumn
-from windowlog.errors import warn
-from windowlog.rows.declared import with_key_position
-from windowlog.rows.spill import Spill
-from windowlog.rows.unfit import joined, table_of
+from windowed_base.clients.sql.databases.types import ResultColumn
+from windowed_base.messages.errors import warn
+from windowed_base.rows.declared import with_key_position
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.unfit import joined, table_of
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

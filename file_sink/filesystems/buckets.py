@@ -11,8 +11,8 @@ from typing import Any, BinaryIO, TypeVar, cast
 from file_sink.filesystems.hdfs import PIECE_BYTES, Reading, Writing
 from file_sink.filesystems.tree import Entry, FlatTree, Kind
 from file_sink.layout import parent_of
-from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.errors import RecordExists, RecordNotFound, StorageFailed
+from windowed_base.clients.buckets.object_store import ObjectPlace
+from windowed_base.messages.errors import RecordExists, RecordNotFound, StorageFailed
 from windowlog.storage.objects import ObjectStorage
 
 _Answer = TypeVar("_Answer")

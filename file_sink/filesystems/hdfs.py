@@ -15,8 +15,8 @@ from urllib.parse import quote
 
 from file_sink.filesystems.tree import Entry, Kind
 from file_sink.layout import parent_of
-from windowlog.access.hdfs.paths import hdfs_path, inside, name_nodes
-from windowlog.access.hdfs.webhdfs import (
+from windowed_base.clients.hdfs.paths import hdfs_path, inside, name_nodes
+from windowed_base.clients.hdfs.webhdfs import (
     TAKEN,
     Refusal,
     Unanswered,
@@ -24,7 +24,7 @@ from windowlog.access.hdfs.webhdfs import (
     WebHdfs,
     move_surely,
 )
-from windowlog.errors import RecordExists, RecordNotFound
+from windowed_base.messages.errors import RecordExists, RecordNotFound
 from windowlog.storage import HdfsStorage
 from windowlog.storage.hdfs import explain_hdfs_error
 

@@ -15,8 +15,8 @@ from typing import BinaryIO
 from uuid import uuid4
 
 from file_sink.filesystems.tree import Entry, Kind
-from windowlog.access.folders import check_folders, forget_folder
-from windowlog.errors import (
+from windowed_base.clients.folders import check_folders, forget_folder
+from windowed_base.messages.errors import (
     KitError,
     PreviousFailure,
     RecordExists,

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import BinaryIO, Literal, Protocol, TypeAlias, runtime_checkable
 
 from file_sink.layout import join_path
-from windowlog.contracts import Storage
+from windowed_base.contracts import Storage
 
 Kind: TypeAlias = Literal["file", "folder"]
 

@@ -20,16 +20,16 @@ from file_sink.layout import (
 )
 from file_sink.manifests import Manifest
 from file_sink.publishing.existing_files import files_from
-from windowlog.access.threads import ThreadPool
-from windowlog.caller import words
-from windowlog.errors import KitError, RecordExists, RecordNotFound
-from windowlog.retry import Backoff
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.threads import ThreadPool
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Tree
     from file_sink.layout import Places
     from file_sink.manifests import StagedFile
-    from windowlog.contracts import SinkContext
+    from windowed_base.contracts import SinkContext
 
 logger = logging.getLogger(__name__)
 

@@ -30,20 +30,20 @@ from file_sink.writing.spark_types import (
     readable_type,
 )
 from file_sink.writing.writers import TIMESTAMP_TYPE, misread_in_orc
-from windowlog.caller import words
-from windowlog.errors import KitError, RecordNotFound, tell, warn
-from windowlog.rows.conversion import cast_array, completed, lacks_type, leaves, normalized
-from windowlog.rows.pieces import map_slices
-from windowlog.rows.widening import widened_type
-from windowlog.spark.casts import cast_frame
-from windowlog.spark.versions import RAISED
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, RecordNotFound, tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import cast_array, completed, lacks_type, leaves, normalized
+from windowed_base.rows.pieces import map_slices
+from windowed_base.rows.widening import widened_type
+from windowed_base.spark.casts import cast_frame
+from windowed_base.spark.versions import RAISED
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Tree
     from file_sink.settings import Settings
-    from windowlog.contracts import Frame
-    from windowlog.values import Json
+    from windowed_base.contracts import Frame
+    from windowed_base.model.values import Json
 
 
 @dataclass(frozen=True, slots=True)

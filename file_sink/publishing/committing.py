@@ -10,8 +10,8 @@ from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from file_sink.manifests import Manifest
-from windowlog.errors import Fenced
-from windowlog.retry import Backoff
+from windowed_base.messages.errors import Fenced
+from windowed_base.retries.retry import Backoff
 
 if TYPE_CHECKING:
     from file_sink.manifests import Manifests, Rolled

@@ -23,14 +23,14 @@ from file_sink.layout import (
     published_file,
 )
 from file_sink.settings import LINES, row_counter
-from windowlog.caller import words
-from windowlog.errors import KitError, pipeline_command, warn
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, pipeline_command, warn
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Entry, Tree
     from file_sink.layout import Places
     from file_sink.settings import Settings
-    from windowlog.errors import Choice
+    from windowed_base.messages.errors import Choice
 
 # Counting another job's rows only serves a warning, so it must not delay a start for long.
 _COUNTED_FILES_MAX = 10_000

@@ -22,14 +22,14 @@ from file_sink.filesystems.tree import ExchangingTree
 from file_sink.layout import STREAM_LOG, as_read, folders_of, join_path, overwrite_window, parent_of
 from file_sink.publishing.appending import CLAIM_TIMEOUT_S
 from file_sink.publishing.existing_files import is_data, is_read
-from windowlog import records
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     RecordExists,
     RecordNotFound,
     StorageFailed,
     StorageUnsuitable,
 )
-from windowlog.retry import Backoff
+from windowed_base.retries.retry import Backoff
+from windowlog import records
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Tree

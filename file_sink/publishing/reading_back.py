@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, BinaryIO
 import pyarrow
 
 from file_sink.settings import row_counter
-from windowlog.rows import parquet
-from windowlog.rows.pieces import piece_bytes
+from windowed_base.rows import parquet
+from windowed_base.rows.pieces import piece_bytes
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Tree

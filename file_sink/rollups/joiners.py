@@ -16,9 +16,9 @@ from typing import TYPE_CHECKING, Any, BinaryIO, Protocol
 from file_sink.filesystems.tree import ExchangingTree
 from file_sink.settings import FORMATS, LINES, SPARK_ONLY, other_lines
 from file_sink.writing.writers import misread_in_orc
-from windowlog.errors import BadArgument
-from windowlog.rows import parquet
-from windowlog.rows.conversion import leaves
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows import parquet
+from windowed_base.rows.conversion import leaves
 
 if TYPE_CHECKING:
     import pyarrow

@@ -20,17 +20,17 @@ from file_sink.manifests import Rolled
 from file_sink.rollups.sweeping import Sweeping
 from file_sink.rollups.switching import Switching
 from file_sink.rollups.twin import Built, RollUp, RollUpPlan
-from windowlog.caller import with_caller
-from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
+from windowed_base.messages.caller import with_caller
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound, warn
+from windowed_base.retries.waiting import pause
 from windowlog.records import staged_name
-from windowlog.waiting import pause
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import ExchangingTree
     from file_sink.layout import Places
     from file_sink.manifests import Manifest
     from file_sink.settings import Settings
-    from windowlog.contracts import SinkContext
+    from windowed_base.contracts import SinkContext
 
 _AGAIN = "Run `rollup --apply` again."
 

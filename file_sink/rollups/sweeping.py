@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from file_sink.filesystems.tree import ExchangingTree, walk
 from file_sink.layout import folders_of, join_path, parent_of, published_file
 from file_sink.rollups.switching import TWIN, VOID
-from windowlog.errors import KitError, RecordExists, RecordNotFound
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound
 
 if TYPE_CHECKING:
     from file_sink.layout import Places

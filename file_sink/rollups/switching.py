@@ -20,7 +20,7 @@ from uuid import uuid4
 
 from file_sink.filesystems.tree import ExchangingTree, walk
 from file_sink.layout import join_path, parent_of
-from windowlog.errors import KitError, RecordExists, RecordNotFound, StorageFailed
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound, StorageFailed
 
 if TYPE_CHECKING:
     from file_sink.layout import Places

@@ -24,7 +24,7 @@ from file_sink.rollups import joiners
 from file_sink.rollups.choosing import Join, Limits, Unit, group_units, plan_joins, sort_published
 from file_sink.rollups.joiners import NotJoinable
 from file_sink.rollups.switching import TWIN
-from windowlog.errors import KitError, RecordNotFound
+from windowed_base.messages.errors import KitError, RecordNotFound
 from windowlog.records import staged_name
 
 if TYPE_CHECKING:

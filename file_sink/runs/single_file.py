@@ -19,30 +19,30 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 import pyarrow
 
+from file_sink.copies.clearing import delete_files
 from file_sink.errors import FolderTaken, FolderUnsuitable, RollUpRefused, RowsLost
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.layout import join_path, parent_of
 from file_sink.manifests import Manifest, Overwrite, Rolled, Staged, StagedFile, WholeFile
-from file_sink.publishing.clearing import delete_files
 from file_sink.publishing.columns import Conforming, FolderColumns, inspect_file
 from file_sink.publishing.committing import Proposed
 from file_sink.runs.windows import SinkRun
 from file_sink.settings import ADD_COLUMNS, FAIL
 from file_sink.writing.concatenating import join
 from file_sink.writing.writers import nested_as_json
-from windowlog.caller import words
-from windowlog.errors import Fenced, KitError, RecordNotFound, tell
-from windowlog.findings import Findings
-from windowlog.spark.batches import collected
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import Fenced, KitError, RecordNotFound, tell
+from windowed_base.messages.words import Fix
+from windowed_base.model.findings import Findings
+from windowed_base.model.wiring import Held, SinkIdentity, TargetState
+from windowed_base.spark.batches import collected
 from windowlog.storage.local import explain_os_error
-from windowlog.wiring import Held, SinkIdentity, TargetState
-from windowlog.words import Fix
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame
-    from windowlog.values import Json
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame
+    from windowed_base.model.values import Json
+    from windowed_base.model.window import Window
 
 # From this size on, a backlog's windows wait until they add half to the file, or the run pauses.
 # Rewriting it for each window would take quadratic time.

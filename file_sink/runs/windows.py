@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from uuid import uuid4
 
 from file_sink import layout
+from file_sink.copies.clearing import delete_empty_partitions, delete_files, own_files
 from file_sink.errors import (
     FolderNotReplaced,
     FolderTaken,
@@ -24,8 +25,8 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.tree import ExchangingTree, walk
 from file_sink.layout import Places
 from file_sink.manifests import Manifest, Manifests, Overwrite, RunCommit, Staged
+from file_sink.ownership.owners import Owners
 from file_sink.publishing.appending import Publishing
-from file_sink.publishing.clearing import delete_empty_partitions, delete_files, own_files
 from file_sink.publishing.columns import Conforming, FolderColumns, find_columns
 from file_sink.publishing.committing import Committing, Proposed
 from file_sink.publishing.existing_files import (
@@ -48,7 +49,6 @@ from file_sink.publishing.overwriting import (
     other_spellings,
     replaced_folders,
 )
-from file_sink.publishing.owners import Owners
 from file_sink.rollups import joiners
 from file_sink.rollups.rolling import Rolling
 from file_sink.settings import (
@@ -62,9 +62,10 @@ from file_sink.settings import (
     schema_fixes,
 )
 from file_sink.writing.staging import Staging
-from windowlog.caller import words
-from windowlog.contracts import SinkContext
-from windowlog.errors import (
+from windowed_base.contracts import SinkContext
+from windowed_base.contracts.targets import Target
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
     CommitUnknown,
     Fenced,
     NotHeld,
@@ -73,23 +74,22 @@ from windowlog.errors import (
     tell,
     warn,
 )
-from windowlog.findings import Findings
-from windowlog.ownership.targets import Target
-from windowlog.rows.conversion import lacks_type, normalized
-from windowlog.rows.declared import tell_of_decimals_as_text, without_declarations
-from windowlog.spark.sessions import session_setting
-from windowlog.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
+from windowed_base.model.findings import Findings
+from windowed_base.model.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
+from windowed_base.rows.conversion import lacks_type, normalized
+from windowed_base.rows.declared import tell_of_decimals_as_text, without_declarations
+from windowed_base.spark.sessions import session_setting
 
 if TYPE_CHECKING:
     import pyarrow
 
     from file_sink.filesystems.tree import Tree
-    from file_sink.runs.own_reads import OwnReads
+    from file_sink.jobs.own_reads import OwnReads
     from file_sink.settings import Settings
-    from windowlog.contracts import Frame
-    from windowlog.values import Json
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame
+    from windowed_base.model.values import Json
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -24,17 +24,17 @@ from file_sink.settings import Settings
 from file_sink.state.schema import SINK_NAME, Columns, key_of
 from file_sink.writing.staging import Staging, StatePlaces
 from file_sink.writing.writers import arrow_codec
-from windowlog.access.threads import ThreadPool
-from windowlog.contracts import Checkpoint, Staged
-from windowlog.errors import Fenced, RecordNotFound, tell
+from windowed_base.contracts import Checkpoint, Staged
+from windowed_base.messages.errors import Fenced, RecordNotFound, tell
+from windowed_base.retries.threads import ThreadPool
+from windowed_base.rows import parquet
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.batches import collected
+from windowed_base.state.layers import STAMP, Layer, Layers, Shape, with_state
 from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, SavedLayer, staged_window
-from windowlog.rows import parquet
-from windowlog.rows.spill import Spill
-from windowlog.spark.batches import collected
-from windowlog.state.layers import STAMP, Layer, Layers, Shape, with_state
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, StateContext
+    from windowed_base.contracts import Frame, StateContext
 
 logger = logging.getLogger(__name__)
 

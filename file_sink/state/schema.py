@@ -12,11 +12,11 @@ import pyarrow
 from file_sink.errors import FrameUnsuitable
 from file_sink.layout import FILES
 from file_sink.settings import Settings, checked_settings, schema_findings
-from windowlog.errors import BadArgument
-from windowlog.rows.schema import as_arrow
-from windowlog.spark.sessions import session_setting
-from windowlog.spark.versions import parse_with_spark, to_arrow, to_dataframe
-from windowlog.state.layers import without_added_columns
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.schema import as_arrow
+from windowed_base.spark.sessions import session_setting
+from windowed_base.spark.versions import parse_with_spark, to_arrow, to_dataframe
+from windowed_base.state.layers import without_added_columns
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

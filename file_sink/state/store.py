@@ -15,14 +15,14 @@ from file_sink.filesystems.tree import Tree
 from file_sink.settings import tree_of
 from file_sink.state.checkpoints import StateFiles
 from file_sink.state.schema import Columns, key_of
-from windowlog.arguments import known_arguments
-from windowlog.contracts import Checkpoint, Staged, StateStore
-from windowlog.expiry import check_expiry, check_hold
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import Checkpoint, Staged, StateStore
+from windowed_base.model.expiry import check_expiry, check_hold
 
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import Frame, StateContext
+    from windowed_base.contracts import Frame, StateContext
 
 # An object is sent in one request, which has 30 seconds by default.
 OBJECT_ROWS_MAX = 250_000

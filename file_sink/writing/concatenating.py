@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 import pyarrow
 
 from file_sink.writing.writers import arrow_codec
-from windowlog.rows import parquet
-from windowlog.rows.conversion import convert, nulls
-from windowlog.rows.pieces import gathered
+from windowed_base.rows import parquet
+from windowed_base.rows.conversion import convert, nulls
+from windowed_base.rows.pieces import gathered
 
 if TYPE_CHECKING:
     from file_sink.settings import Settings

@@ -11,7 +11,7 @@ from typing import Any, BinaryIO, NamedTuple
 from file_sink.layout import join_path
 from file_sink.manifests import StagedFile
 from file_sink.settings import Settings, row_counter
-from windowlog.spark.tasks import count_tasks, is_cancelled, is_cluster, run_in_tasks
+from windowed_base.spark.tasks import count_tasks, is_cancelled, is_cluster, run_in_tasks
 
 logger = logging.getLogger(__name__)
 

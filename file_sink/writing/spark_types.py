@@ -7,9 +7,9 @@ from uuid import UUID
 import pyarrow
 from pyarrow import compute, types
 
-from windowlog.rows.conversion import Changed, convert, inner_types, shape_of, unchanged
-from windowlog.rows.pieces import map_slices
-from windowlog.rows.schema import is_uuid
+from windowed_base.rows.conversion import Changed, convert, inner_types, shape_of, unchanged
+from windowed_base.rows.pieces import map_slices
+from windowed_base.rows.schema import is_uuid
 
 # The precision of Spark's widest decimal.
 _DIGITS_MAX = 38

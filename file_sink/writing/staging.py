@@ -21,19 +21,19 @@ from file_sink.settings import COUNTED, can_hold, row_counter
 from file_sink.writing import writers
 from file_sink.writing.measuring import Measurer
 from file_sink.writing.uploading import Upload
+from windowed_base.messages.errors import KitError, RecordNotFound
+from windowed_base.model.width import DRIVER_WINDOW_BYTES
+from windowed_base.retries.threads import ThreadPool
 from windowlog import records
-from windowlog.access.threads import ThreadPool
-from windowlog.errors import KitError, RecordNotFound
 from windowlog.records import STATES
 from windowlog.storage.local import explain_os_error
-from windowlog.width import DRIVER_WINDOW_BYTES
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
     from file_sink.filesystems.tree import Tree
     from file_sink.settings import Settings
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

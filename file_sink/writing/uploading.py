@@ -30,12 +30,12 @@ from file_sink.manifests import StagedFile
 from file_sink.settings import LINES, SPARK_ONLY
 from file_sink.writing import writers
 from file_sink.writing.writers import GROUP_BYTES, TIMESTAMP_TYPE, ValuesLost, is_misread
-from windowlog.access.buckets.in_tasks import open_store, reason_of, try_listing
-from windowlog.contracts import ExecutorNeeds
-from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import session_setting
-from windowlog.spark.shipping import shipped
-from windowlog.spark.versions import (
+from windowed_base.clients.buckets.in_tasks import open_store, reason_of, try_listing
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.sessions import session_setting
+from windowed_base.spark.shipping import shipped
+from windowed_base.spark.versions import (
     empty_like,
     for_python_tasks,
     map_in_arrow,

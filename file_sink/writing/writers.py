@@ -21,16 +21,16 @@ from file_sink.errors import FolderUnsuitable, FormatUnavailable, FrameUnsuitabl
 from file_sink.filesystems.local import LocalTree
 from file_sink.layout import file_name, join_path, parent_of
 from file_sink.settings import SPARK_ONLY
-from windowlog.caller import words
-from windowlog.errors import KitError, StorageFailed
-from windowlog.rows.conversion import as_list, is_bytes
-from windowlog.rows.pieces import map_slices, slices
-from windowlog.rows.row_numbers import sorted_by
-from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import session_setting
-from windowlog.spark.tasks import is_cluster
-from windowlog.spark.versions import for_file_writer, is_classic, scala_module, try_cast
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, StorageFailed
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import as_list, is_bytes
+from windowed_base.rows.pieces import map_slices, slices
+from windowed_base.rows.row_numbers import sorted_by
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.sessions import session_setting
+from windowed_base.spark.tasks import is_cluster
+from windowed_base.spark.versions import for_file_writer, is_classic, scala_module, try_cast
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame

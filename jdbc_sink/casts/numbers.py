@@ -11,7 +11,7 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Rounded, Rules, mapped, refuse
-from windowlog.rows.conversion import Changed, first_failing, first_value, unchanged
+from windowed_base.rows.conversion import Changed, first_failing, first_value, unchanged
 
 _DOUBLE = pyarrow.float64()
 _SINGLE = pyarrow.float32()

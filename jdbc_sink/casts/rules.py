@@ -9,7 +9,7 @@ from typing import Any, Literal
 import pyarrow
 import pyarrow.compute as compute
 
-from windowlog.rows.conversion import Changed, first_value
+from windowed_base.rows.conversion import Changed, first_value
 
 # What may be rounded away. Each level includes those before it:
 #   last_digits  A float's error that is tiny beside the float itself, as in 0.1 + 0.2.

@@ -10,7 +10,7 @@ import pyarrow.types as arrow
 
 from jdbc_sink.casts import numbers, texts, times
 from jdbc_sink.casts.rules import Form, Rules, mapped, refuse
-from windowlog.rows.conversion import (
+from windowed_base.rows.conversion import (
     Changed,
     first_failing,
     first_value,
@@ -19,7 +19,7 @@ from windowlog.rows.conversion import (
     is_text,
     unchanged,
 )
-from windowlog.rows.special import (
+from windowed_base.rows.special import (
     has_infinity,
     is_infinite,
     printed,

@@ -14,7 +14,7 @@ import pyarrow.types as arrow
 
 from jdbc_sink.casts import times
 from jdbc_sink.casts.rules import Form, Rounded, Rules, mapped, refuse
-from windowlog.rows.conversion import is_bytes, is_number, is_text, unchanged
+from windowed_base.rows.conversion import is_bytes, is_number, is_text, unchanged
 
 SERVERS = ("postgresql", "mysql")
 _TEXT = pyarrow.string()

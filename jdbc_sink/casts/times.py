@@ -13,8 +13,8 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Merged, Rounded, Rules, mapped, refuse
-from jdbc_sink.values import per_second
-from windowlog.rows.conversion import unchanged
+from jdbc_sink.casts.values import per_second
+from windowed_base.rows.conversion import unchanged
 
 LOCAL = pyarrow.timestamp("us")
 INSTANT = pyarrow.timestamp("us", "UTC")

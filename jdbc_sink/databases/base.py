@@ -10,7 +10,7 @@ from jdbc_sink.databases.parts.sessions import Sessions
 from jdbc_sink.databases.parts.statements import Statements
 from jdbc_sink.databases.parts.transactions import Transactions
 from jdbc_sink.databases.parts.values import Values
-from windowlog.access.sql.databases.description import Description
+from windowed_base.clients.sql.databases.description import Description
 
 
 class Database(Description):

@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from windowlog.access.sql.databases.names import fold
+from windowed_base.clients.sql.databases.names import fold
 
 _TOKEN = re.compile(
     r"""(?sx) (?P<gap> (?:\s|--[^\n]*|/\*.*?\*/)*+ )

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.create_text import CreateTable, is_unique_index
 from jdbc_sink.databases.parts.ddl import Ddl, key_sql
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.names import TableName, quote
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.names import TableName, quote
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

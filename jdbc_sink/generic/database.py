@@ -30,11 +30,11 @@ from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.modes import Target
 from jdbc_sink.generic.precision import read_second_digits
 from jdbc_sink.generic.types import DialectTypes, form_of
-from windowlog.access.sql.databases.catalog import Catalog, Column
-from windowlog.access.sql.databases.names import TableName, fold
-from windowlog.access.sql.databases.types import Types
-from windowlog.access.sql.servers import describe_engine, server_engine
-from windowlog.errors import BadArgument
+from windowed_base.clients.sql.databases.catalog import Catalog, Column
+from windowed_base.clients.sql.databases.names import TableName, fold
+from windowed_base.clients.sql.databases.types import Types
+from windowed_base.clients.sql.servers import describe_engine, server_engine
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sql
 
-from windowlog.access.sql.databases.names import TableName, fold
+from windowed_base.clients.sql.databases.names import TableName, fold
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -15,8 +15,8 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.casts.rules import Form
-from jdbc_sink.values import first_beyond, per_second
-from windowlog.rows.conversion import is_bytes, is_text, shown_value
+from jdbc_sink.casts.values import first_beyond, per_second
+from windowed_base.rows.conversion import is_bytes, is_text, shown_value
 
 if TYPE_CHECKING:
     from sqlalchemy import Dialect

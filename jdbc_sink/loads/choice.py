@@ -26,13 +26,13 @@ from jdbc_sink.loads.spools import (
     folder_beside,
 )
 from jdbc_sink.modes import Derived, Mode, OwnFunction
-from jdbc_sink.rows import Incomplete, Rows
-from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.access.sql.server_errors import FULL, KILLED, TOO_SLOW, diagnose
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import KitError, NotHeld
-from windowlog.spark.batches import consume_batches
-from windowlog.spark.tasks import is_cluster
+from jdbc_sink.writing.rows import Incomplete, Rows
+from windowed_base.clients.hdfs.paths import HdfsPlace
+from windowed_base.clients.sql.server_errors import FULL, KILLED, TOO_SLOW, diagnose
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import KitError, NotHeld
+from windowed_base.spark.batches import consume_batches
+from windowed_base.spark.tasks import is_cluster
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     from jdbc_sink.loads.staging_tables import StagingTables
     from jdbc_sink.writing.server_rows import ServerRows
     from jdbc_sink.writing.writer import Writer
-    from windowlog.contracts import Frame
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

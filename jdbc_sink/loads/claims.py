@@ -11,12 +11,12 @@ import hashlib
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from windowlog.access.sql.databases.names import execute
+from windowed_base.clients.sql.databases.names import execute
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from windowlog.access.sql.login import Login
+    from windowed_base.clients.sql.login import Login
 
 # The server must not end the idle session, but must notice if the driver's machine is gone.
 _KEEP_POSTGRESQL = """

@@ -19,17 +19,17 @@ from typing import TYPE_CHECKING, Protocol
 import pyarrow
 import sqlalchemy as sql
 
-from windowlog.caller import with_caller, words
-from windowlog.errors import KitError
-from windowlog.retry import Backoff
-from windowlog.rows.pieces import piece_bytes
-from windowlog.rows.spill import Spill
+from windowed_base.messages.caller import with_caller, words
+from windowed_base.messages.errors import KitError
+from windowed_base.retries.retry import Backoff
+from windowed_base.rows.pieces import piece_bytes
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
     from jdbc_sink.connections import Begun, Connections
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.rows import Rows
-    from windowlog.window import Window
+    from jdbc_sink.writing.rows import Rows
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

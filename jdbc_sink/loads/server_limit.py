@@ -6,7 +6,7 @@ import time
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 if TYPE_CHECKING:
     from jdbc_sink.connections import Connections

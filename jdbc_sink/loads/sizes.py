@@ -9,13 +9,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from windowlog.spark.batches import estimated_bytes, is_summary
-from windowlog.width import DRIVER_WINDOW_BYTES
+from windowed_base.model.width import DRIVER_WINDOW_BYTES
+from windowed_base.spark.batches import estimated_bytes, is_summary
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 # A local session's tasks use the driver's own cores, so they gain little.
 EXECUTORS_FROM_BYTES = 256 * 2**20

@@ -20,9 +20,9 @@ from itertools import islice
 from typing import IO, TYPE_CHECKING, Any
 from uuid import uuid4
 
-from windowlog.access.hdfs.in_tasks import task_client
-from windowlog.rows.conversion import cast_table
-from windowlog.spark.versions import data_source_classes, with_offsets
+from windowed_base.clients.hdfs.in_tasks import task_client
+from windowed_base.rows.conversion import cast_table
+from windowed_base.spark.versions import data_source_classes, with_offsets
 
 if TYPE_CHECKING:
     import pyarrow

@@ -18,13 +18,13 @@ from uuid import uuid4
 import pyarrow
 import pyarrow.parquet as parquet
 
-from jdbc_sink.rows import Incomplete, Spool, SpoolFile
-from windowlog.access.hdfs.in_tasks import login_of, task_client
-from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
-from windowlog.caller import words
-from windowlog.contracts import ExecutorNeeds
-from windowlog.spark.versions import save_to_source
+from jdbc_sink.writing.rows import Incomplete, Spool, SpoolFile
+from windowed_base.clients.hdfs.in_tasks import login_of, task_client
+from windowed_base.clients.hdfs.paths import HdfsPlace
+from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.caller import words
+from windowed_base.spark.versions import save_to_source
 from windowlog.storage.hdfs import explain_hdfs_error
 
 if TYPE_CHECKING:

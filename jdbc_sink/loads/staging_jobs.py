@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.connections import one_line
 from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, task_function, try_job
-from windowlog.access.urls import redacted
-from windowlog.spark.batches import NOT_REPEATABLE, PartitionLost, repeat_after_loss
-from windowlog.spark.tasks import is_cancelled, run_in_tasks
-from windowlog.spark.versions import for_python_tasks, map_in_arrow
+from windowed_base.clients.urls import redacted
+from windowed_base.spark.batches import NOT_REPEATABLE, PartitionLost, repeat_after_loss
+from windowed_base.spark.tasks import is_cancelled, run_in_tasks
+from windowed_base.spark.versions import for_python_tasks, map_in_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

@@ -20,14 +20,14 @@ import pyarrow.compute as compute
 
 from jdbc_sink.writing.conversions import rounded_values
 from jdbc_sink.writing.server_rows import RowRules, packed, unpacked
-from windowlog.ownership.groups import count_by_group
-from windowlog.ownership.targets import GROUPS_MAX
-from windowlog.rows.conversion import cast_table
-from windowlog.spark.shipping import shipped
-from windowlog.spark.versions import with_offsets
+from windowed_addons.ownership.groups import count_by_group
+from windowed_base.contracts.targets import GROUPS_MAX
+from windowed_base.rows.conversion import cast_table
+from windowed_base.spark.shipping import shipped
+from windowed_base.spark.versions import with_offsets
 
 if TYPE_CHECKING:
-    from windowlog.access.sql.login import Login
+    from windowed_base.clients.sql.login import Login
 
 # What each successful attempt returns to the driver. `notes` has its `Notes` as JSON.
 RECEIPT = "attempt string, stored long, size_bytes long, refused binary, notes string"

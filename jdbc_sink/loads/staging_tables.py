@@ -30,11 +30,11 @@ from jdbc_sink.loads.staging_jobs import TaskFailed, run_job, try_executors
 from jdbc_sink.loads.staging_table_tasks import Job, Notes, staging_schema
 from jdbc_sink.writing.conversions import converted_schema
 from jdbc_sink.writing.server_rows import ServerRows, unpacked
-from windowlog.access.sql.databases.names import TableName, execute
-from windowlog.access.sql.servers import task_login
-from windowlog.access.urls import redacted
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import KitError, NotHeld
+from windowed_base.clients.sql.databases.names import TableName, execute
+from windowed_base.clients.sql.servers import task_login
+from windowed_base.clients.urls import redacted
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import KitError, NotHeld
 
 if TYPE_CHECKING:
     import pyarrow
@@ -43,8 +43,8 @@ if TYPE_CHECKING:
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.writing.writer import Writer
-    from windowlog.access.sql.login import Login
-    from windowlog.window import Window
+    from windowed_base.clients.sql.login import Login
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

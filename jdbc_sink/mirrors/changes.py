@@ -13,30 +13,37 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
+from jdbc_sink.casts.values import per_second
 from jdbc_sink.errors import MirrorHasTrigger, TargetUnsuitable
 from jdbc_sink.mirrors.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from jdbc_sink.mirrors.stored_json import parse_stored_json
+from jdbc_sink.mirrors.stored_rows import StoredRows
 from jdbc_sink.modes import Mode, Upsert
-from jdbc_sink.values import per_second
-from jdbc_sink.writing.stored_rows import StoredRows
-from windowlog.access.sql.databases.names import fold
-from windowlog.caller import words
-from windowlog.errors import HistoryInDoubt, warn
-from windowlog.ownership.sharing import Risk
-from windowlog.rows import changes, history, keyless
-from windowlog.rows.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
-from windowlog.rows.history import CONFIRMED_AT, DIGEST, ORIGIN, TIMES, VALID_FROM, VALID_TO
-from windowlog.rows.pieces import by_key, in_key_order, map_slices
-from windowlog.rows.row_numbers import filtered, numbered, positions, taken
-from windowlog.rows.spill import Spill
+from windowed_addons.mirrors import changes, history, keyless
+from windowed_addons.mirrors.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
+from windowed_addons.mirrors.history import (
+    CONFIRMED_AT,
+    DIGEST,
+    ORIGIN,
+    TIMES,
+    VALID_FROM,
+    VALID_TO,
+)
+from windowed_addons.ownership.sharing import Risk
+from windowed_base.clients.sql.databases.names import fold
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import HistoryInDoubt, warn
+from windowed_base.rows.pieces import by_key, in_key_order, map_slices
+from windowed_base.rows.row_numbers import filtered, numbered, positions, taken
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
-    from windowlog.rows.modes import WriteMode
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
+    from windowed_base.rows.modes import WriteMode
 
 # Does repeatable work in a transaction.
 Transact = Callable[[Callable[["Connection"], Any]], Any]

@@ -14,18 +14,18 @@ import pyarrow.types as arrow
 from jdbc_sink.casts.times import instants_of, local
 from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.writing.conversions import stored_type
-from windowlog.access.sql.databases.names import execute, fold, quote
-from windowlog.rows.conversion import is_bytes, is_number, is_text
-from windowlog.rows.postgresql_texts import decoded
-from windowlog.rows.special import has_infinity, signs_of, with_infinities, without_infinities
-from windowlog.rows.spill import Spill
+from windowed_base.clients.sql.databases.names import execute, fold, quote
+from windowed_base.rows.conversion import is_bytes, is_number, is_text
+from windowed_base.rows.postgresql_texts import decoded
+from windowed_base.rows.special import has_infinity, signs_of, with_infinities, without_infinities
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
-    from windowlog.access.sql.databases.catalog import Column
-    from windowlog.access.sql.databases.names import TableName
+    from windowed_base.clients.sql.databases.catalog import Column
+    from windowed_base.clients.sql.databases.names import TableName
 
 _PRINTING = "SELECT set_config('DateStyle', 'ISO', true), set_config('bytea_output', 'hex', true)"
 

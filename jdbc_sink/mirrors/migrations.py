@@ -17,13 +17,13 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.ledger import Ledger
+    from jdbc_sink.ledgers.ledger import Ledger
+    from jdbc_sink.mirrors.migrating import MigratingTable
     from jdbc_sink.mirrors.sharing import SharedTables
-    from jdbc_sink.writing.migrating import MigratingTable
-    from windowlog.errors import Fenced
-    from windowlog.rows.news import FrameNews
-    from windowlog.window import Window
-    from windowlog.wiring import SinkIdentity
+    from windowed_base.contracts.news import FrameNews
+    from windowed_base.messages.errors import Fenced
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import SinkIdentity
 
 
 class Migrations:

@@ -11,17 +11,17 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from windowlog.access.sql.databases.names import TableName, execute, quote
-from windowlog.errors import NotHeld, tell
-from windowlog.ownership.protection import Protection
-from windowlog.ownership.sharing import Sharing, choose_answer
-from windowlog.rows.history import VALID_TO
+from windowed_addons.mirrors.history import VALID_TO
+from windowed_addons.ownership.sharing import Sharing, choose_answer
+from windowed_base.clients.sql.databases.names import TableName, execute, quote
+from windowed_base.contracts.protection import Protection
+from windowed_base.messages.errors import NotHeld, tell
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.writing.table import TargetTable
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -9,8 +9,8 @@ from typing import Any
 import pyarrow
 import pyarrow.types as arrow
 
-from windowlog.rows.changes import BadChanges
-from windowlog.rows.conversion import inner_types, is_bytes
+from windowed_addons.mirrors.changes import BadChanges
+from windowed_base.rows.conversion import inner_types, is_bytes
 
 
 def parse_stored_json(texts: pyarrow.Table, field: pyarrow.Field) -> pyarrow.Table:

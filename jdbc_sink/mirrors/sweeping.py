@@ -17,15 +17,15 @@ from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.mirrors.changes import History, Transact
 from jdbc_sink.mirrors.sharing import count_current_rows, refuse_old_snapshot
-from jdbc_sink.rows import ONLY
+from jdbc_sink.mirrors.stored_rows import StoredRows
 from jdbc_sink.writing.rejects import sift_values
-from jdbc_sink.writing.stored_rows import StoredRows
-from windowlog.access.sql.databases.names import execute, fold
-from windowlog.errors import warn
-from windowlog.mirrors.sweeps import Sweeps, without_keys
-from windowlog.rows.history import VALID_TO
-from windowlog.rows.pieces import map_slices
-from windowlog.spark.batches import collected
+from jdbc_sink.writing.rows import ONLY
+from windowed_addons.mirrors.history import VALID_TO
+from windowed_addons.mirrors.sweeps import Sweeps, without_keys
+from windowed_base.clients.sql.databases.names import execute, fold
+from windowed_base.messages.errors import warn
+from windowed_base.rows.pieces import map_slices
+from windowed_base.spark.batches import collected
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
@@ -34,10 +34,10 @@ if TYPE_CHECKING:
     from jdbc_sink.mirrors.sharing import SharedTables
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
-    from windowlog.contracts import Output, SinkContext
-    from windowlog.mirrors.sweeps import Sweep
-    from windowlog.rows.news import SinkNews
-    from windowlog.window import Window
+    from windowed_addons.mirrors.sweeps import Sweep
+    from windowed_base.contracts import Output, SinkContext
+    from windowed_base.contracts.news import SinkNews
+    from windowed_base.model.window import Window
 
 
 class SweptTables(Protocol):

@@ -27,14 +27,14 @@ from jdbc_sink.writing.widening import (
     text_type,
     wider_type,
 )
-from windowlog.access.sql.databases.catalog import Column, Origin
-from windowlog.access.sql.databases.names import fold, quote
-from windowlog.caller import words
-from windowlog.errors import ColumnBecomesText, warn
-from windowlog.ownership.guesses import Fit, Preview, is_needless, may_retype
-from windowlog.rows.conversion import is_number, is_text, shape_of
-from windowlog.rows.pieces import slices
-from windowlog.rows.widening import makes_text, widened_type
+from windowed_base.clients.sql.databases.catalog import Column, Origin
+from windowed_base.clients.sql.databases.names import fold, quote
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import ColumnBecomesText, warn
+from windowed_base.rows.conversion import is_number, is_text, shape_of
+from windowed_base.rows.guesses import Fit, Preview, is_needless, may_retype
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.widening import makes_text, widened_type
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

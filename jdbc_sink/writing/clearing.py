@@ -15,23 +15,23 @@ from jdbc_sink.databases.parts.checks import RowSecurity
 from jdbc_sink.databases.parts.statements import Deletion
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt, ForeignRows
 from jdbc_sink.generic.database import Generic
-from jdbc_sink.statements import Terms, group_deletion, in_groups_sql, null_columns_sql
 from jdbc_sink.writing.dividing import Divider
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import Work
-from windowlog.access.sql.databases.names import execute, fold, quote
-from windowlog.errors import warn
-from windowlog.ownership import guard
-from windowlog.ownership.guard import Loss, Owner, Request
-from windowlog.rows.pieces import distinct
-from windowlog.wiring import StoredRows
+from jdbc_sink.writing.statements import Terms, group_deletion, in_groups_sql, null_columns_sql
+from windowed_base.clients.sql.databases.names import execute, fold, quote
+from windowed_base.messages.errors import warn
+from windowed_base.model import guard
+from windowed_base.model.guard import Loss, Owner, Request
+from windowed_base.model.wiring import StoredRows
+from windowed_base.rows.pieces import distinct
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
     from jdbc_sink.writing.table import TargetTable
-    from windowlog.access.sql.databases.names import TableName
+    from windowed_base.clients.sql.databases.names import TableName
 
 # The number of a run's rows, and hashes of the smallest and greatest value of some columns. The
 # ledger stores it, so that a redo can tell these rows from others with the same window id.

@@ -17,19 +17,20 @@ import pyarrow.types as arrow
 from jdbc_sink.casts.rules import Form, Merged, Rounded, Rounding, Rules
 from jdbc_sink.casts.scalars import cast, cast_between, uses_zone
 from jdbc_sink.casts.times import LOCAL, is_instant
+from jdbc_sink.casts.values import VALUE_BYTES, findings_by_column
 from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.databases.postgresql.database import PostgreSql
 from jdbc_sink.errors import BytesAsHex, OrderRounded
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, OwnFunction, OwnStatements
-from jdbc_sink.values import VALUE_BYTES, findings_by_column
 from jdbc_sink.writing.stored_columns import has_wider_sizes, held_type, is_exact_number
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.mysql import types as mysql_types
-from windowlog.access.sql.databases.names import fold
-from windowlog.caller import words
-from windowlog.errors import warn
-from windowlog.rows.conversion import (
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.mysql import types as mysql_types
+from windowed_base.clients.sql.databases.names import fold
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import (
     Changed,
     coarser,
     convert,
@@ -39,18 +40,17 @@ from windowlog.rows.conversion import (
     is_text,
     leaves,
 )
-from windowlog.rows.declared import declared_type
-from windowlog.rows.pieces import slices
-from windowlog.rows.special import PRINTED
-from windowlog.rows.spill import Spill
-from windowlog.rows.widening import widened_type
-from windowlog.words import Fix
+from windowed_base.rows.declared import declared_type
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.special import PRINTED
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.widening import widened_type
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
+    from jdbc_sink.casts.policy import ValuePolicy
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.policy import ValuePolicy
 
 _EXACT = Fix("", target={"exact": True})
 _INEXACT = Fix("", target={"exact": False})

@@ -14,13 +14,13 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
 from jdbc_sink.databases.parts.loader import FromItem
-from jdbc_sink.statements import RANK
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import Work
-from windowlog.access.sql.databases.names import execute, fold
-from windowlog.rows.pieces import by_key, distinct, piece_bytes
-from windowlog.rows.row_numbers import numbered
-from windowlog.rows.spill import Spill
+from jdbc_sink.writing.statements import RANK
+from windowed_base.clients.sql.databases.names import execute, fold
+from windowed_base.rows.pieces import by_key, distinct, piece_bytes
+from windowed_base.rows.row_numbers import numbered
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

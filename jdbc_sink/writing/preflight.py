@@ -12,22 +12,22 @@ from typing import TYPE_CHECKING
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink import statements
 from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.connections import Connections, one_line
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
+from jdbc_sink.writing import statements
 from jdbc_sink.writing.conversions import converted_column
 from jdbc_sink.writing.rejects import sift
-from windowlog.access.sql.databases.names import execute, fold
-from windowlog.access.urls import redacted
-from windowlog.rows.conversion import Changed
-from windowlog.rows.history import DIGEST
+from windowed_addons.mirrors.history import DIGEST
+from windowed_base.clients.sql.databases.names import execute, fold
+from windowed_base.clients.urls import redacted
+from windowed_base.rows.conversion import Changed
 
 if TYPE_CHECKING:
     from jdbc_sink.writing.writer import Writer
-    from windowlog.findings import Findings
-    from windowlog.window import Window
+    from windowed_base.model.findings import Findings
+    from windowed_base.model.window import Window
 
 _FOR_VALUES = "Correct or filter such rows, change the column, or pass dead_letters= to the sink."
 _FOR_ROUNDING = "Change the column, or pass the sink exact=True to refuse or False to accept this."

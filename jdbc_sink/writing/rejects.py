@@ -13,22 +13,22 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
+from jdbc_sink.casts.values import json_values, sqlite_values, to_json
 from jdbc_sink.errors import DeadLetterCut, DeadLettersUnsuitable, TooManyRejects
-from jdbc_sink.rows import as_table
-from jdbc_sink.values import json_values, sqlite_values, to_json
-from windowlog.access.sql.databases.names import execute
-from windowlog.errors import warn
-from windowlog.rows.conversion import is_text
-from windowlog.rows.pieces import slices
-from windowlog.words import Fix
+from jdbc_sink.writing.rows import as_table
+from windowed_base.clients.sql.databases.names import execute
+from windowed_base.messages.errors import warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import is_text
+from windowed_base.rows.pieces import slices
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.rows import Rows
-    from windowlog.access.sql.databases.names import TableName
-    from windowlog.contracts import SinkContext
+    from jdbc_sink.writing.rows import Rows
+    from windowed_base.clients.sql.databases.names import TableName
+    from windowed_base.contracts import SinkContext
 
 
 # ----------------------------------------------------------------------------
@@ -166,7 +166,7 @@ def _together(first: pyarrow.Table, second: pyarrow.Table) -> pyarrow.Table:
 
 
 def row_json(row: pyarrow.Table) -> str:
-    """Return one row as a JSON object, in the format of `jdbc_sink.values`.
+    """Return one row as a JSON object, in the format of `jdbc_sink.casts.values`.
 
     NaN becomes "nan", invalid UTF-8 is escaped, and times out of range become numbers.
     """

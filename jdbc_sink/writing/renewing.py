@@ -19,17 +19,17 @@ import sqlalchemy as sql
 
 from jdbc_sink.writing.table import WIDEN, TargetTable
 from jdbc_sink.writing.widening import column_type
-from windowlog.access.sql.databases.catalog import Column, Origin
-from windowlog.access.sql.databases.names import TableName, execute, fold
-from windowlog.rows.conversion import completed, lacks_type
+from windowed_base.clients.sql.databases.catalog import Column, Origin
+from windowed_base.clients.sql.databases.names import TableName, execute, fold
+from windowed_base.rows.conversion import completed, lacks_type
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.connections import Connections
-    from jdbc_sink.rows import Rows
+    from jdbc_sink.writing.rows import Rows
     from jdbc_sink.writing.writer import Writer
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 _SPARE_TABLES = sql.text(
     "SELECT table_name FROM information_schema.tables"

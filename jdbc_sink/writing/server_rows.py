@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
+from jdbc_sink.casts.values import has_null
 from jdbc_sink.connections import Connections
-from jdbc_sink.rows import Incomplete
-from jdbc_sink.values import has_null
-from windowlog.access.sql.databases.names import execute, quote
-from windowlog.errors import NotHeld
-from windowlog.rows.conversion import Changed
-from windowlog.rows.spill import Spill
+from jdbc_sink.writing.rows import Incomplete
+from windowed_base.clients.sql.databases.names import execute, quote
+from windowed_base.messages.errors import NotHeld
+from windowed_base.rows.conversion import Changed
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -12,11 +12,11 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from windowlog.caller import words
-from windowlog.errors import tell
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell
 
 if TYPE_CHECKING:
-    from windowlog.access.sql.databases.names import TableName
+    from windowed_base.clients.sql.databases.names import TableName
 
 logger = logging.getLogger(__name__)
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import pyarrow.types as arrow
 
-from windowlog.access.sql.databases.names import execute, quote
-from windowlog.rows.conversion import Changed, lacks_type, leaves, normalized, shape_of
-from windowlog.rows.migrations import holds_type
-from windowlog.rows.widening import DIGITS_MAX, DOUBLE_DIGITS, digits_of, widen_values
+from windowed_addons.mirrors.migrations import holds_type
+from windowed_base.clients.sql.databases.names import execute, quote
+from windowed_base.rows.conversion import Changed, lacks_type, leaves, normalized, shape_of
+from windowed_base.rows.widening import DIGITS_MAX, DOUBLE_DIGITS, digits_of, widen_values
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
-    from windowlog.access.sql.databases.catalog import Column
-    from windowlog.access.sql.databases.names import TableName
+    from windowed_base.clients.sql.databases.catalog import Column
+    from windowed_base.clients.sql.databases.names import TableName
 
 _DECIMAL = re.compile(r"(?:NUMERIC|DECIMAL)\((\d+),(\d+)\)")
 _SIZES = re.compile(r"\(([\d,]+)\)")

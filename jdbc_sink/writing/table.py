@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
+from jdbc_sink.casts.policy import ValuePolicy
 from jdbc_sink.databases.parts.ddl import key_sql
 from jdbc_sink.errors import DecimalsAsText, KeyFormDiffers, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import Mode, Overwrite, OwnStatements, ReplaceWindow
-from jdbc_sink.policy import ValuePolicy
-from jdbc_sink.statements import RANK, Terms
 from jdbc_sink.writing.conversions import (
     Conversion,
     converted_schema,
@@ -25,17 +24,18 @@ from jdbc_sink.writing.conversions import (
     for_database,
 )
 from jdbc_sink.writing.statement_sizes import StatementSizes
+from jdbc_sink.writing.statements import RANK, Terms
 from jdbc_sink.writing.stored_columns import has_values
-from windowlog.access.sql.databases.catalog import Column, Origin
-from windowlog.access.sql.databases.names import TableName, execute, fold, quote
-from windowlog.access.sql.databases.sqlite.types import AS_TEXT
-from windowlog.access.urls import redacted
-from windowlog.caller import words
-from windowlog.errors import tell, warn
-from windowlog.rows.conversion import lacks_type, normalized
-from windowlog.rows.declared import Declared, declared_key, declared_type
-from windowlog.wiring import TargetColumns
-from windowlog.words import Fix
+from windowed_base.clients.sql.databases.catalog import Column, Origin
+from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
+from windowed_base.clients.sql.databases.sqlite.types import AS_TEXT
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.conversion import lacks_type, normalized
+from windowed_base.rows.declared import Declared, declared_key, declared_type
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -1,4 +1,4 @@
-"""Gives the answers of the rule in windowlog/rows/widening.py as a database's column types."""
+"""Gives the answers of the rule in windowed_base/rows/widening.py as a database's column types."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ import pyarrow.types as arrow
 
 from jdbc_sink.writing.conversions import ordered_columns
 from jdbc_sink.writing.stored_columns import has_wider_sizes, held_type, is_exact_number
-from windowlog.rows.conversion import coarser, completed, is_text, leaves
-from windowlog.rows.declared import JSON_TYPES, Declared
-from windowlog.rows.widening import widened_type
+from windowed_base.rows.conversion import coarser, completed, is_text, leaves
+from windowed_base.rows.declared import JSON_TYPES, Declared
+from windowed_base.rows.widening import widened_type
 
 if TYPE_CHECKING:
     from jdbc_sink.writing.table import TargetTable
-    from windowlog.access.sql.databases.catalog import Column
+    from windowed_base.clients.sql.databases.catalog import Column
 
 _TEXT = pyarrow.string()
 

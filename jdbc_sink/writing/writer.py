@@ -13,6 +13,7 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Rounded
+from jdbc_sink.casts.values import findings_by_column, has_null
 from jdbc_sink.databases.guard import Aborted, Ended
 from jdbc_sink.errors import (
     AmbiguousKey,
@@ -24,29 +25,33 @@ from jdbc_sink.errors import (
 )
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.modes import OwnFunction, OwnStatements, check_done
-from jdbc_sink.rows import as_table
-from jdbc_sink.statements import Terms, insert_first_sql, insert_unknown_sql, repeated_key_sql
-from jdbc_sink.values import findings_by_column, has_null
 from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.conversions import Conversion, converted_column
 from jdbc_sink.writing.dividing import Divider, Part, are_compared_alike
+from jdbc_sink.writing.rows import as_table
 from jdbc_sink.writing.server_rows import RowRules, ServerRows
 from jdbc_sink.writing.statement_sizes import Work
+from jdbc_sink.writing.statements import (
+    Terms,
+    insert_first_sql,
+    insert_unknown_sql,
+    repeated_key_sql,
+)
 from jdbc_sink.writing.table import WIDEN, TargetTable
-from windowlog.access.sql.databases.names import execute, fold
-from windowlog.caller import words
-from windowlog.errors import Choice, pipeline_command, warn
-from windowlog.rows.conversion import Changed, Unrelated
-from windowlog.rows.pieces import by_key, piece_bytes, slices
-from windowlog.rows.spill import Spill
-from windowlog.words import Fix
+from windowed_base.clients.sql.databases.names import execute, fold
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import Choice, pipeline_command, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import Changed, Unrelated
+from windowed_base.rows.pieces import by_key, piece_bytes, slices
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.parts.values import ValueCheck
-    from windowlog.access.sql.databases.catalog import Column
-    from windowlog.window import Window
+    from windowed_base.clients.sql.databases.catalog import Column
+    from windowed_base.model.window import Window
 
 SET_ASIDE = Fix("set such rows aside in a table of their own", target={"dead_letters": "rejected"})
 _Change = tuple[Conversion, Changed]

@@ -7,10 +7,10 @@ from collections.abc import Callable
 from typing import Any
 
 from lake_sink.errors import WrittenByDriver
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import warn
-from windowlog.executors import find_problem
-from windowlog.redaction import redacted
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import warn
+from windowed_base.messages.redaction import redacted
+from windowed_base.spark.trying_executors import find_problem
 
 # An outage must not leave a long run to the driver for good.
 _ASK_AGAIN_S = 600.0

@@ -35,11 +35,11 @@ from lake_sink.rows.modes import Mode, refuse_nulls
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, ReplacedGroups
 from lake_sink.tasks import FileAccess, TaskFile, write_files
-from windowlog.ownership.groups import count_by_group
-from windowlog.ownership.targets import GROUPS_MAX
-from windowlog.rows.pieces import distinct, gathered, slices
-from windowlog.rows.row_numbers import positions, sorted_by
-from windowlog.rows.spill import Spill
+from windowed_addons.ownership.groups import count_by_group
+from windowed_base.contracts.targets import GROUPS_MAX
+from windowed_base.rows.pieces import distinct, gathered, slices
+from windowed_base.rows.row_numbers import positions, sorted_by
+from windowed_base.rows.spill import Spill
 
 # A place has the number of its file above these bits, and the row's position in them.
 _ROW_BITS = 40

@@ -21,12 +21,12 @@ from typing import Any, TypeAlias
 import pyarrow
 
 from lake_sink.tasks import OtherCopyError, map_tables, reading_task_errors
-from windowlog.rows.pieces import in_key_order, slices, split_at
-from windowlog.rows.spill import Spill
-from windowlog.spark.batches import collected
-from windowlog.spark.frames import as_frame
-from windowlog.spark.tasks import count_tasks
-from windowlog.spark.versions import stored_on_executors
+from windowed_base.rows.pieces import in_key_order, slices, split_at
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.batches import collected
+from windowed_base.spark.frames import as_frame
+from windowed_base.spark.tasks import count_tasks
+from windowed_base.spark.versions import stored_on_executors
 
 # A task yields tables that stay on its executor, and small named reports for the driver.
 Output: TypeAlias = Iterator["pyarrow.Table | tuple[str, Any]"]

@@ -17,11 +17,11 @@ from lake_sink.ledger import BATCH_JOB
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.table import Change, Table
 from lake_sink.tasks import TaskError, TaskFile, reading_task_errors
-from windowlog.access.lakes.fields import UnreadableError
-from windowlog.spark.batches import collected, estimated_bytes, repeat_after_loss
-from windowlog.spark.sessions import can_persist
-from windowlog.spark.versions import stored_on_executors
-from windowlog.window import Window
+from windowed_addons.lakes.fields import UnreadableError
+from windowed_base.model.window import Window
+from windowed_base.spark.batches import collected, estimated_bytes, repeat_after_loss
+from windowed_base.spark.sessions import can_persist
+from windowed_base.spark.versions import stored_on_executors
 
 # Up to this much input, starting Python in the tasks costs more than it saves, and the driver
 # writes one file instead of one for each task.

@@ -14,13 +14,13 @@ from dataclasses import dataclass
 
 from deltalake import CommitProperties, DeltaTable, PostCommitHookProperties
 
-from lake_sink.cleaner import Cleaner, until_stopped
 from lake_sink.delta.features import unknown_features
 from lake_sink.delta.log import LOG, LogListing, changed_files, file_name, stated_time_s
 from lake_sink.delta.stored import add_actions
-from lake_sink.marks import Mark
-from windowlog.access.threads import ThreadPool
-from windowlog.waiting import current_waits
+from lake_sink.maintenance.cleaner import Cleaner, until_stopped
+from lake_sink.maintenance.marks import Mark
+from windowed_base.retries.threads import ThreadPool
+from windowed_base.retries.waiting import current_waits
 
 # Each commit through deltalake needs this. Otherwise deltalake cleans up the log afterwards.
 KEEP_LOG = PostCommitHookProperties(create_checkpoint=True, cleanup_expired_logs=False)

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from lake_sink.declaration import LakeTarget, select_shared_options
+from lake_sink.copies.declaration import LakeTarget, select_shared_options
 from lake_sink.delta.writes import translate_delta_write
-from windowlog.declarations import Call, CopyRequest, Frames, LocalPath, Location
-from windowlog.declarations.places import name_rejects_folder, parse_local_path
-from windowlog.declarations.table_targets import WRITE_FLAGS, build_write_options
-from windowlog.declarations.writes import WriteRequest, WriteTarget
+from windowed_addons.copies.declarations import Call, CopyRequest, Frames, LocalPath, Location
+from windowed_addons.copies.declarations.places import name_rejects_folder, parse_local_path
+from windowed_addons.copies.declarations.table_targets import WRITE_FLAGS, build_write_options
+from windowed_addons.copies.declarations.writes import WriteRequest, WriteTarget
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -24,9 +24,9 @@ from pyarrow.parquet import ParquetWriter
 
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.text_lengths import fit_lengths
-from windowlog.access.folders import check_folders
-from windowlog.access.lakes.delta import TaskBucket
-from windowlog.rows import parquet, spill
+from windowed_addons.lakes.delta import TaskBucket
+from windowed_base.clients.folders import check_folders
+from windowed_base.rows import parquet, spill
 
 # Delta's own defaults for statistics. They are repeated for every file in each checkpoint.
 _INDEXED_COLUMNS = 32

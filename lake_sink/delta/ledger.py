@@ -20,8 +20,8 @@ from typing import Any, Literal
 from deltalake import CommitProperties, DeltaTable, Transaction
 
 from lake_sink.ledger import ATTEMPTS, FIRST_NUMBER, Entry, file_stem, pointer_key
-from windowlog.contracts import Storage
-from windowlog.errors import KitError, RecordExists, RecordNotFound
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound
 
 # A copy in the commit's metadata tells what a restored version holds.
 _IN_HISTORY = "windowed"

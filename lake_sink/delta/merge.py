@@ -16,7 +16,7 @@ from lake_sink.delta.features import substituted
 from lake_sink.rows.columns import GENERATED, conform
 from lake_sink.rows.modes import Mode
 from lake_sink.rows.text_lengths import is_padded
-from windowlog.spark.casts import quoted
+from windowed_base.spark.casts import quoted
 
 _DELETES = "__windowed_deletes"
 _LISTED_GROUPS_MAX = 1000

@@ -6,9 +6,9 @@ import re
 from typing import Any
 from urllib.parse import unquote
 
-from windowlog.access.buckets.object_store import is_object_url
-from windowlog.access.lakes.arguments import name_parts
-from windowlog.spark.casts import quoted
+from windowed_addons.lakes.arguments import name_parts
+from windowed_base.clients.buckets.object_store import is_object_url
+from windowed_base.spark.casts import quoted
 
 
 def spell_for_spark(place: str) -> list[str]:

@@ -10,7 +10,8 @@ from typing import Any, Self
 from lake_sink.delta.partitions import find_partition_problems
 from lake_sink.delta.paths import spell_for_spark
 from lake_sink.errors import NeedsSpark
-from lake_sink.rehearsal import RehearsedTable
+from lake_sink.jobs.rehearsal import RehearsedTable
+from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
 from lake_sink.sink import (
@@ -21,18 +22,17 @@ from lake_sink.sink import (
     required_session,
 )
 from lake_sink.table import Table, identity_partitions
-from lake_sink.upkeep import UpkeepOptions
-from windowlog.access.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
-from windowlog.access.lakes.arguments import name_parts, text_properties
-from windowlog.access.lakes.delta import table_location
-from windowlog.arguments import known_arguments
-from windowlog.contracts import SinkContext, Storage, WritesFiles
-from windowlog.errors import BadArgument
-from windowlog.routing.ledger import FolderStore, LedgerStore
-from windowlog.routing.template import Template, parse_template
-from windowlog.rows.modes import Columns, WriteMode, column_names
-from windowlog.spark.casts import quoted
-from windowlog.spark_catalogs import qualified
+from windowed_addons.lakes.arguments import name_parts, text_properties
+from windowed_addons.lakes.delta import table_location
+from windowed_addons.lakes.spark_catalogs import qualified
+from windowed_addons.routing.ledger import FolderStore, LedgerStore
+from windowed_addons.routing.template import Template, parse_template
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.buckets.object_store import PATIENCE_S, ObjectPlace, is_object_url
+from windowed_base.contracts import SinkContext, Storage, WritesFiles
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.modes import Columns, WriteMode, column_names
+from windowed_base.spark.casts import quoted
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.objects import ObjectStorage
 

@@ -24,11 +24,11 @@ from lake_sink.ledger import FIRST_NUMBER, Entry
 from lake_sink.rows.modes import Mode
 from lake_sink.spark.table import SparkPlace, SparkTable
 from lake_sink.table import Change, Commit, Partition, identity_partitions
-from windowlog.access.lakes.arguments import name_parts
-from windowlog.contracts import SinkContext
-from windowlog.rows.widening import digits_of
-from windowlog.spark.casts import quoted
-from windowlog.wiring import Held
+from windowed_addons.lakes.arguments import name_parts
+from windowed_base.contracts import SinkContext
+from windowed_base.model.wiring import Held
+from windowed_base.rows.widening import digits_of
+from windowed_base.spark.casts import quoted
 
 logger = logging.getLogger(__name__)
 

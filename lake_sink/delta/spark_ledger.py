@@ -23,7 +23,7 @@ from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import ATTEMPTS, FIRST_NUMBER, FOLDER, Entry, file_stem, pointer_key
 from lake_sink.spark.rows import text_literal
 from lake_sink.table import Commit
-from windowlog.spark.sessions import uncached_reader
+from windowed_base.spark.sessions import uncached_reader
 
 _FIRST_PAGE, _PAGE_GROWTH = 4, 16
 _MICROS = "unix_micros(timestamp) AS micros"

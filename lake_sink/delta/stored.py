@@ -22,10 +22,10 @@ from pyarrow.parquet import ParquetFile
 from lake_sink.delta.files import partition_texts
 from lake_sink.rows.merge import DataFiles
 from lake_sink.rows.text_lengths import is_padded
-from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.access.lakes.delta import ObjectStream, TaskBucket
-from windowlog.access.lakes.fields import ByName, UnreadableError
-from windowlog.rows import parquet
+from windowed_addons.lakes.delta import ObjectStream, TaskBucket
+from windowed_addons.lakes.fields import ByName, UnreadableError
+from windowed_base.clients.buckets.object_store import ObjectPlace
+from windowed_base.rows import parquet
 
 # Files below this size are joined, into files of at most twice this size.
 _SMALL_BYTES = 16 * 2**20

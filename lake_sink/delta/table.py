@@ -28,7 +28,6 @@ from deltalake import (
 from deltalake.exceptions import CommitFailedError, TableNotFoundError
 from deltalake.transaction import AddAction, RemoveAction
 
-from lake_sink.cleaner import until_stopped
 from lake_sink.delta import merge as delta_merge
 from lake_sink.delta import stored as delta_stored
 from lake_sink.delta.cleaner import KEEP_LOG, DeltaCleaner, TableFiles
@@ -58,7 +57,9 @@ from lake_sink.errors import (
     TableUnsuitable,
 )
 from lake_sink.ledger import BY_COPY, FOLDER, UPKEEP_BY, Entry
-from lake_sink.marks import Mark
+from lake_sink.maintenance.cleaner import until_stopped
+from lake_sink.maintenance.marks import Mark
+from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, find_field
 from lake_sink.rows.evolving import changed_fields, typed_paths
 from lake_sink.rows.merge import merged
@@ -66,22 +67,21 @@ from lake_sink.rows.modes import Mode
 from lake_sink.rows.text_lengths import fit_lengths, has_lengths, is_padded
 from lake_sink.table import Change, Commit, Partition, Table, identity_partitions
 from lake_sink.tasks import FileAccess, FileWriter
-from lake_sink.upkeep import UpkeepOptions
-from windowlog.access.buckets.in_tasks import reason_of, try_listing
-from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.access.folders import check_folders, forget_folder, remember_folder
-from windowlog.access.lakes.delta import TaskBucket
-from windowlog.contracts import ExecutorNeeds, SinkContext, Storage
-from windowlog.errors import KitError, RecordExists, RecordNotFound, warn
-from windowlog.rows import parquet
-from windowlog.rows.conversion import leaves
-from windowlog.rows.pieces import map_slices, piece_bytes, slices
-from windowlog.rows.spill import Spill
-from windowlog.spark.casts import quoted
+from windowed_addons.lakes.delta import TaskBucket
+from windowed_base.clients.buckets.in_tasks import reason_of, try_listing
+from windowed_base.clients.buckets.object_store import ObjectPlace
+from windowed_base.clients.folders import check_folders, forget_folder, remember_folder
+from windowed_base.contracts import ExecutorNeeds, SinkContext, Storage
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound, warn
+from windowed_base.messages.waits import ConnectionSilent
+from windowed_base.model.wiring import Held
+from windowed_base.retries.waiting import current_waits
+from windowed_base.rows import parquet
+from windowed_base.rows.conversion import leaves
+from windowed_base.rows.pieces import map_slices, piece_bytes, slices
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.casts import quoted
 from windowlog.storage.local import Disk, explain_os_error
-from windowlog.waiting import current_waits
-from windowlog.waits import ConnectionSilent
-from windowlog.wiring import Held
 
 # Every commit replays the log since the last checkpoint, and deltalake's default interval is 100.
 _NEW_PROPERTIES = {"delta.checkpointInterval": "20"}

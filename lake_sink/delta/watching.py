@@ -9,9 +9,9 @@ from typing import Any
 import pyarrow
 from deltalake import DeltaTable
 
-from windowlog.access.buckets.in_tasks import watch_bucket
-from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.access.transfers import Transfers
+from windowed_base.clients.buckets.in_tasks import watch_bucket
+from windowed_base.clients.buckets.object_store import ObjectPlace
+from windowed_base.retries.transfers import Transfers
 
 
 def watch_deltalake(bucket: ObjectPlace) -> Transfers:

@@ -13,21 +13,21 @@ from typing import TYPE_CHECKING, Any
 
 from lake_sink.delta.paths import find_database_folder
 from lake_sink.delta.sink import DeltaSink
-from lake_sink.sink import with_writer_settings
-from lake_sink.writer_settings import WriterSettings
-from lake_sink.writes import (
+from lake_sink.jobs.writer_settings import WriterSettings
+from lake_sink.jobs.writes import (
     LakeWrite,
     build_sink_arguments,
     is_dynamic,
     refuse_options,
     select_other_options,
 )
-from windowlog.declarations.writes import NotHonoured, WriteRequest
-from windowlog.errors import BadArgument
-from windowlog.redaction import redacted
-from windowlog.rows.modes import WriteMode
-from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import find_working_folder, hadoop_setting_reader, session_setting
+from lake_sink.sink import with_writer_settings
+from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.redaction import redacted
+from windowed_base.rows.modes import WriteMode
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.sessions import find_working_folder, hadoop_setting_reader, session_setting
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -15,13 +15,13 @@ from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table, update
 from pyiceberg.table.snapshots import Snapshot
 
-from lake_sink.cleaner import Cleaner
 from lake_sink.iceberg import history
 from lake_sink.iceberg.listing import list_files
 from lake_sink.iceberg.ownership import find_other_owner
 from lake_sink.iceberg.snapshots import FILES_FROM
-from lake_sink.marks import Mark, read_mark
-from windowlog.waiting import current_waits
+from lake_sink.maintenance.cleaner import Cleaner
+from lake_sink.maintenance.marks import Mark, read_mark
+from windowed_base.retries.waiting import current_waits
 
 
 class IcebergCleaner(Cleaner):

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from lake_sink.declaration import LakeTarget, select_shared_options
+from lake_sink.copies.declaration import LakeTarget, select_shared_options
 from lake_sink.iceberg.writes import translate_iceberg_write
-from windowlog.declarations import Call, CopyRequest, Frames, Location
-from windowlog.declarations.table_targets import (
+from windowed_addons.copies.declarations import Call, CopyRequest, Frames, Location
+from windowed_addons.copies.declarations.table_targets import (
     WRITE_FLAGS,
     build_write_options,
     name_rejects_table,
 )
-from windowlog.declarations.writes import WriteRequest, WriteTarget
+from windowed_addons.copies.declarations.writes import WriteRequest, WriteTarget
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -22,11 +22,11 @@ from pyarrow import types
 
 from lake_sink.rows.columns import stored_type
 from lake_sink.tasks import FILE_BYTES
-from windowlog.access.lakes.fields import ById
-from windowlog.access.lakes.iceberg.file_io import open_io
-from windowlog.caller import with_caller
-from windowlog.rows import parquet
-from windowlog.rows.pieces import map_slices, slices
+from windowed_addons.lakes.fields import ById
+from windowed_addons.lakes.iceberg.file_io import open_io
+from windowed_base.messages.caller import with_caller
+from windowed_base.rows import parquet
+from windowed_base.rows.pieces import map_slices, slices
 
 # The end of the name of a file that joining with others would only split again.
 FULL = "-full.parquet"

@@ -8,7 +8,7 @@ from typing import Any
 from pyarrow.fs import FileSelector
 from pyiceberg.io.pyarrow import PyArrowFileIO
 
-from windowlog.access.lakes.iceberg.watching import call_storage
+from windowed_addons.lakes.iceberg.watching import call_storage
 
 
 def list_files(io: Any, folder: str) -> Iterator[str]:

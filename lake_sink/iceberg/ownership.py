@@ -16,7 +16,7 @@ from pyiceberg.catalog import Catalog
 from pyiceberg.table import Table
 
 from lake_sink.iceberg.listing import list_files
-from windowlog.access.lakes.iceberg.watching import local_path
+from windowed_addons.lakes.iceberg.watching import local_path
 
 # This property has the address of the catalog entry.
 OWNER = "windowed.owner"

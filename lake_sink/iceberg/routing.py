@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from lake_sink.errors import TableUnsuitable
+from lake_sink.maintenance.upkeep import Upkeep, UpkeepOptions
 from lake_sink.run import Run
 from lake_sink.table import Change
-from lake_sink.upkeep import Upkeep, UpkeepOptions
-from windowlog.errors import Fenced
-from windowlog.routing.ledger import LEDGER_NAME, LedgerStore
-from windowlog.wiring import Held, SinkIdentity
+from windowed_addons.routing.ledger import LEDGER_NAME, LedgerStore
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog

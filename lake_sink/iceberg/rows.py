@@ -23,8 +23,8 @@ from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.rows.columns import conform
 from lake_sink.rows.merge import DataFiles, merged
 from lake_sink.rows.modes import Mode, without
-from windowlog.access.lakes.fields import UnreadableError, id_of
-from windowlog.access.lakes.iceberg.reading import Decoder, StoredFile
+from windowed_addons.lakes.fields import UnreadableError, id_of
+from windowed_addons.lakes.iceberg.reading import Decoder, StoredFile
 
 # From this size on, opening a file takes little time compared with reading it.
 _SMALL_BYTES = 16 * 2**20

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any, Self
 from lake_sink.errors import NeedsSpark
 from lake_sink.iceberg.partitions import find_partition_problems
 from lake_sink.iceberg.routing import SharedCatalog, TableStore
-from lake_sink.rehearsal import RehearsedTable
+from lake_sink.jobs.rehearsal import RehearsedTable
+from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options
 from lake_sink.sink import (
@@ -23,22 +24,21 @@ from lake_sink.sink import (
     required_session,
 )
 from lake_sink.table import Partition, Table
-from lake_sink.upkeep import UpkeepOptions
-from windowlog.access.buckets.object_store import PATIENCE_S
-from windowlog.access.lakes.arguments import (
+from windowed_addons.lakes.arguments import (
     check_iceberg_name,
     checked_catalog,
     default_folder,
     name_parts,
     text_properties,
 )
-from windowlog.arguments import known_arguments
-from windowlog.contracts import SinkContext, WritesFiles
-from windowlog.errors import BadArgument, SinkNotPicklable
-from windowlog.routing.ledger import LEDGER_NAME, LedgerStore
-from windowlog.routing.template import Template, parse_template
-from windowlog.rows.modes import Columns, WriteMode, column_names
-from windowlog.spark_catalogs import qualified
+from windowed_addons.lakes.spark_catalogs import qualified
+from windowed_addons.routing.ledger import LEDGER_NAME, LedgerStore
+from windowed_addons.routing.template import Template, parse_template
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.buckets.object_store import PATIENCE_S
+from windowed_base.contracts import SinkContext, WritesFiles
+from windowed_base.messages.errors import BadArgument, SinkNotPicklable
+from windowed_base.rows.modes import Columns, WriteMode, column_names
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog
@@ -231,7 +231,7 @@ class IcebergSink(LakeSink, WritesFiles):
             return IcebergInSpark(context, self._mode, place)
         require(self._where, "pyiceberg", extra="iceberg")
         from lake_sink.iceberg.table import Iceberg, Settings
-        from windowlog.access.lakes.iceberg.catalog import open_catalog
+        from windowed_addons.lakes.iceberg.catalog import open_catalog
 
         catalog = self._catalog
         connect = partial(open_catalog, catalog) if isinstance(catalog, dict) else lambda: catalog

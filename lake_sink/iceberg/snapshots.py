@@ -31,7 +31,7 @@ from pyiceberg.table.snapshots import (
 )
 
 from lake_sink.errors import NeedsSpark
-from lake_sink.marks import Mark, read_mark
+from lake_sink.maintenance.marks import Mark, read_mark
 
 # In a snapshot's summary, this is the lowest version in the marks of the files that it adds.
 FILES_FROM = "windowed.files-from"

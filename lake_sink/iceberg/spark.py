@@ -24,12 +24,12 @@ from lake_sink.ledger import BATCH_JOB, KEY, ROWS_IN, Entry, file_stem
 from lake_sink.rows.modes import Mode
 from lake_sink.spark.table import SparkPlace, SparkTable
 from lake_sink.table import Change, Commit, Partition
-from windowlog.contracts import SinkContext
-from windowlog.errors import warn
-from windowlog.spark.casts import quoted
-from windowlog.spark.sessions import is_connect, session_setting, uncached_reader
-from windowlog.spark_catalogs import load_java_table
-from windowlog.wiring import Held
+from windowed_addons.lakes.spark_catalogs import load_java_table
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import warn
+from windowed_base.model.wiring import Held
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.sessions import is_connect, session_setting, uncached_reader
 
 # The sink's next commit drops the branch of a killed driver. Without one, maintenance does.
 _BRANCH_AGE_MAX_MS = 7 * 24 * 3600 * 1000

@@ -27,7 +27,6 @@ from pyiceberg.table import update
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
-from lake_sink.cleaner import until_stopped
 from lake_sink.errors import LongHistory, NeedsSpark, TableUnavailable, TableUnsuitable
 from lake_sink.iceberg import history, ownership
 from lake_sink.iceberg.cleaner import IcebergCleaner
@@ -37,23 +36,24 @@ from lake_sink.iceberg.partitions import find_partition_problems
 from lake_sink.iceberg.rows import StoredRows, columns_with_ids, decoder_for
 from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.ledger import BY_COPY, KEY, Entry
-from lake_sink.marks import Mark
+from lake_sink.maintenance.cleaner import until_stopped
+from lake_sink.maintenance.marks import Mark
+from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.columns import as_in_table, find_field
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Commit, Partition, Table
 from lake_sink.tasks import FileAccess, FileWriter
-from lake_sink.upkeep import UpkeepOptions
-from windowlog.access.folders import forget_folder
-from windowlog.access.lakes.iceberg.catalog import ask_catalog, undoing_failed_commits
-from windowlog.access.lakes.iceberg.connection import UNPARSED, Connection, load_table
-from windowlog.access.lakes.iceberg.reading import StorageProbe, StoredFile, TaskReader
-from windowlog.access.lakes.iceberg.watching import local_path
-from windowlog.contracts import ExecutorNeeds, SinkContext
-from windowlog.errors import KitError, tell, warn
-from windowlog.redaction import redacted
-from windowlog.rows.conversion import inner_types
-from windowlog.wiring import Held
+from windowed_addons.lakes.iceberg.catalog import ask_catalog, undoing_failed_commits
+from windowed_addons.lakes.iceberg.connection import UNPARSED, Connection, load_table
+from windowed_addons.lakes.iceberg.reading import StorageProbe, StoredFile, TaskReader
+from windowed_addons.lakes.iceberg.watching import local_path
+from windowed_base.clients.folders import forget_folder
+from windowed_base.contracts import ExecutorNeeds, SinkContext
+from windowed_base.messages.errors import KitError, tell, warn
+from windowed_base.messages.redaction import redacted
+from windowed_base.model.wiring import Held
+from windowed_base.rows.conversion import inner_types
 
 # Each commit writes the whole metadata into a new file. The table lists so many earlier ones.
 _METADATA_KEPT = "write.metadata.previous-versions-max"

@@ -6,18 +6,18 @@ import re
 from typing import TYPE_CHECKING
 
 from lake_sink.iceberg.sink import IcebergSink
-from lake_sink.sink import with_writer_settings
-from lake_sink.writer_settings import WriterSettings
-from lake_sink.writes import (
+from lake_sink.jobs.writer_settings import WriterSettings
+from lake_sink.jobs.writes import (
     LakeWrite,
     build_sink_arguments,
     is_dynamic,
     refuse_options,
     select_other_options,
 )
-from windowlog.declarations.writes import NotHonoured, WriteRequest
-from windowlog.errors import BadArgument
-from windowlog.spark.sessions import is_connect, session_setting
+from lake_sink.sink import with_writer_settings
+from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.sessions import is_connect, session_setting
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -12,7 +12,7 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from windowlog.rows.conversion import (
+from windowed_base.rows.conversion import (
     Changed,
     Unrelated,
     advice,
@@ -22,7 +22,7 @@ from windowlog.rows.conversion import (
     nulls,
     shape_of,
 )
-from windowlog.rows.pieces import map_slices
+from windowed_base.rows.pieces import map_slices
 
 DECIMAL_DIGITS_MAX = 38
 # The key under which a field of a Delta table has the expression that computes it.

@@ -1,4 +1,4 @@
-"""Translates between the types of windowlog/rows/widening.py and the fields of a lake table.
+"""Translates between the types of windowed_base/rows/widening.py and the fields of a lake table.
 
 Not all readers of these formats know a null type. A field without a value yet is therefore stored
 as text, with a note that tells it from text that someone chose.
@@ -13,8 +13,8 @@ import pyarrow
 from pyarrow import types
 
 from lake_sink.rows.columns import stored_type
-from windowlog.rows.conversion import inner_types, is_text, normalized, shape_of
-from windowlog.rows.widening import merge_nested, widened_type
+from windowed_base.rows.conversion import inner_types, is_text, normalized, shape_of
+from windowed_base.rows.widening import merge_nested, widened_type
 
 # Iceberg keeps no other metadata of a field than this. Tables store the note, so never reword it.
 NOTE_KEY = b"doc"

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from lake_sink.rows.columns import BadRowsError, as_in_table
-from windowlog.rows.conversion import Changed, are_related
-from windowlog.rows.pieces import map_slices
-from windowlog.rows.widening import common_type, widen_values
-from windowlog.spark.casts import quoted
-from windowlog.spark.versions import spark_type, try_cast
+from windowed_base.rows.conversion import Changed, are_related
+from windowed_base.rows.pieces import map_slices
+from windowed_base.rows.widening import common_type, widen_values
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.versions import spark_type, try_cast
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 
 @dataclass(frozen=True, slots=True)

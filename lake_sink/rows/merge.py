@@ -20,9 +20,9 @@ import pyarrow.compute as compute
 
 from lake_sink.rows.columns import conform
 from lake_sink.rows.modes import Mode, matches, without
-from windowlog.rows.pieces import ROW_BYTES, by_key, distinct, gathered, piece_bytes, slices
-from windowlog.rows.row_numbers import positions, sorted_by
-from windowlog.rows.spill import Spill
+from windowed_base.rows.pieces import ROW_BYTES, by_key, distinct, gathered, piece_bytes, slices
+from windowed_base.rows.row_numbers import positions, sorted_by
+from windowed_base.rows.spill import Spill
 
 PLACE = "_windowed_place"
 

@@ -19,12 +19,12 @@ from lake_sink.rows.columns import (
     find_field,
 )
 from lake_sink.rows.evolving import new_field
-from windowlog.caller import words
-from windowlog.errors import BadArgument
-from windowlog.rows.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
-from windowlog.rows.pieces import ROW_BYTES, by_key, distinct, map_slices, slices
-from windowlog.rows.row_numbers import positions
-from windowlog.rows.spill import Spill
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.modes import MODE_NAMES, WriteMode, check_supported, checked_mode
+from windowed_base.rows.pieces import ROW_BYTES, by_key, distinct, map_slices, slices
+from windowed_base.rows.row_numbers import positions
+from windowed_base.rows.spill import Spill
 
 
 @dataclass(frozen=True, slots=True)

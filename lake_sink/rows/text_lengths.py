@@ -10,7 +10,7 @@ import pyarrow
 import pyarrow.compute as compute
 
 from lake_sink.rows.columns import BadRowsError
-from windowlog.rows.pieces import map_slices
+from windowed_base.rows.pieces import map_slices
 
 # Spark stores such a column as a string, and notes the declared type under this key.
 DECLARED = b"__CHAR_VARCHAR_TYPE_STRING"

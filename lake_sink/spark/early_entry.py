@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from lake_sink.ledger import Entry, file_stem
-from windowlog.contracts import SinkContext
+from windowed_base.contracts import SinkContext
 
 
 class EarlyEntry:

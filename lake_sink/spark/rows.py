@@ -18,9 +18,9 @@ from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users ca
 from lake_sink.rows.columns import DECIMAL_DIGITS_MAX, find_field
 from lake_sink.rows.modes import Mode, advise_on_repeated_key
 from lake_sink.tasks import marked
-from windowlog.rows.conversion import advice, normalized
-from windowlog.spark.casts import cast_frame, quoted
-from windowlog.spark.versions import try_cast
+from windowed_base.rows.conversion import advice, normalized
+from windowed_base.spark.casts import cast_frame, quoted
+from windowed_base.spark.versions import try_cast
 
 # These columns exist only while a window is written.
 _KEPT, _IS_GROUP = "_windowed_kept", "_windowed_is_group"

@@ -16,6 +16,7 @@ from pyspark.sql import DataFrame, SparkSession, types
 from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
 from lake_sink.errors import TableUnavailable, TableUnsuitable
+from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.ledger import Entry
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.evolving import has_more_digits
@@ -24,24 +25,23 @@ from lake_sink.spark import rows as spark_rows
 from lake_sink.spark.early_entry import EarlyEntry
 from lake_sink.table import Change, Partition, Table
 from lake_sink.tasks import marked_error
-from lake_sink.writer_settings import WriterSettings
-from windowlog.caller import words
-from windowlog.contracts import SinkContext
-from windowlog.errors import KitError
-from windowlog.redaction import redacted
-from windowlog.rows.pieces import slices
-from windowlog.spark.batches import collected
-from windowlog.spark.casts import quoted
-from windowlog.spark.frames import as_frame
-from windowlog.spark.sessions import is_connect, uncached_reader
-from windowlog.spark.versions import (
+from windowed_addons.lakes.spark_catalogs import CATALOG_AWAY, NO_TABLE
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.redaction import redacted
+from windowed_base.model.wiring import Held
+from windowed_base.rows.pieces import slices
+from windowed_base.spark.batches import collected
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.frames import as_frame
+from windowed_base.spark.sessions import is_connect, uncached_reader
+from windowed_base.spark.versions import (
     spark_schema,
     stored_on_executors,
     to_arrow,
     to_nullable,
 )
-from windowlog.spark_catalogs import CATALOG_AWAY, NO_TABLE
-from windowlog.wiring import Held
 
 # Spark's and the formats' conditions for a row that breaks a rule of the table.
 _BROKEN_RULE = re.compile(

@@ -11,6 +11,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PRODUCT = (
+    "windowed_base",
+    "windowed_addons",
     "windowlog",
     "connectors",
     "jdbc_sink",

@@ -1,4 +1,4 @@
-"""Users' rows reach the driver only through windowlog/spark/batches.py."""
+"""Users' rows reach the driver only through windowed_base/spark/batches.py."""
 
 import ast
 from collections import Counter
@@ -10,13 +10,13 @@ METHODS |= {"_collect_as_arrow", "collectAsArrowToPython", "toArrowBatchRdd"}
 # How many such calls a file may have, by what they fetch.
 ALLOWED = {
     # The one way itself.
-    "windowlog/spark/batches.py": 3,
-    "windowlog/spark/ranges.py": 2,
-    "windowlog/spark/versions.py": 3,
+    "windowed_base/spark/batches.py": 3,
+    "windowed_base/spark/ranges.py": 2,
+    "windowed_base/spark/versions.py": 3,
     # Empty frames for their schema, and probes.
     "file_sink/state/schema.py": 2,
     "lake_sink/spark/table.py": 1,
-    "windowed/engine/keeper.py": 1,
+    "windowed/stateful/keeper.py": 1,
     "windowed/spark/class_archive.py": 3,
     "windowed/spark/frames.py": 2,
     # What tasks report about their work.
@@ -26,19 +26,19 @@ ALLOWED = {
     "file_sink/writing/uploading.py": 3,  # a row for each file, a header, and no rows
     "lake_sink/cluster/scattered.py": 1,
     "lake_sink/tasks.py": 1,
-    "windowlog/spark/tasks.py": 1,
+    "windowed_base/spark/tasks.py": 1,
     "windowed/jobs/fingerprints.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.
     "lake_sink/delta/paths.py": 1,
-    "connectors/lake/delta/catalog.py": 1,
+    "connectors/lakes/delta/catalog.py": 1,
     "lake_sink/delta/sink.py": 1,
     "lake_sink/delta/spark.py": 2,
     "lake_sink/delta/spark_ledger.py": 3,
-    "connectors/lake/iceberg/spark.py": 1,
+    "connectors/lakes/iceberg/spark.py": 1,
     "lake_sink/iceberg/spark.py": 1,
     "windowed/jobs/checkpoint.py": 1,
-    "windowed/writers/formats.py": 1,
-    "windowlog/spark/sessions.py": 1,
+    "windowed/jobs/writers/formats.py": 1,
+    "windowed_base/spark/sessions.py": 1,
 }
 
 

@@ -13,10 +13,12 @@ import pytest
 
 from samples.session import JavaMissing
 from tests.architecture.source import ROOT, none_of, product
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 # What stands before the number says in which package an error is raised.
 PREFIXES = {
+    "windowed_base": "WL",
+    "windowed_addons": "WL",
     "windowlog": "WL",
     "windowed": "WD",
     "jdbc_sink": "JS",
@@ -24,7 +26,7 @@ PREFIXES = {
     "lake_sink": "LS",
     "connectors.files": "FI",
     "connectors.kafka": "KF",
-    "connectors.lake": "LI",
+    "connectors.lakes": "LI",
     "connectors.table": "TI",
     "connectors.rabbit": "RB",
 }
@@ -90,14 +92,14 @@ def test_every_entry_says_something() -> None:
 @pytest.mark.parametrize(
     "module",
     [
-        "windowlog.errors",
+        "windowed_base.messages.errors",
         "windowed.errors",
         "jdbc_sink.errors",
         "file_sink.errors",
         "lake_sink.errors",
         "connectors.kafka.errors",
         "connectors.kafka.sink_errors",
-        "connectors.lake.errors",
+        "connectors.lakes.errors",
         "connectors.table.errors",
         "connectors.rabbit.errors",
     ],

@@ -38,16 +38,16 @@ CLASSIC_ONLY = (
 WITH_FALLBACK = (
     Path("connectors/local_copy.py"),
     Path("lake_sink/iceberg/spark.py"),
-    Path("windowlog/spark_catalogs.py"),
+    Path("windowed_addons/lakes/spark_catalogs.py"),
     Path("lake_sink/spark/table.py"),
-    Path("windowed/spark/classic.py"),
+    Path("windowed/jobs/classic.py"),
     Path("windowed/spark/labels.py"),
     Path("windowed/spark/plans.py"),
     Path("windowed/spark/session.py"),
-    Path("windowlog/spark/sessions.py"),
-    Path("windowlog/spark/batches.py"),
-    Path("windowlog/spark/reads.py"),
-    Path("windowlog/spark/versions.py"),
+    Path("windowed_base/spark/sessions.py"),
+    Path("windowed_base/spark/batches.py"),
+    Path("windowed_base/spark/reads.py"),
+    Path("windowed_base/spark/versions.py"),
 )
 
 # Arrows that no contract allows.

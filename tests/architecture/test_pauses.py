@@ -5,7 +5,7 @@ import ast
 from tests.architecture.source import product
 
 # The pause itself, and the wait for Spark's end after a stop.
-ALLOWED = {"windowlog/waiting.py", "windowed/stopping.py"}
+ALLOWED = {"windowed_base/retries/waiting.py", "windowed/model/stopping.py"}
 
 
 def sleeps(node):
@@ -24,4 +24,4 @@ def test_no_other_code_sleeps():
         for source in product()
         if not source.path.is_relative_to("windowed/testing") and any(map(sleeps, source.nodes))
     }
-    assert found == ALLOWED, "Use windowlog.waiting.pause."
+    assert found == ALLOWED, "Use windowed_base.retries.waiting.pause."

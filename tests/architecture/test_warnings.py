@@ -37,7 +37,7 @@ def test_every_warning_is_a_kit_warning():
 def test_only_warn_issues_warnings():
     direct = {"warnings.warn", "warnings.warn_explicit", *FOREIGN}
     found = [one for one in product() if "warn" in one.text and called(one.tree) & direct]
-    assert [str(one.path) for one in found] == ["windowlog/errors.py"]
+    assert [str(one.path) for one in found] == ["windowed_base/messages/errors.py"]
 
 
 def test_no_function_combines_channels_by_hand():

@@ -65,7 +65,7 @@ def test_a_process_counts_towards_memory_from_its_second_sample():
 
 @pytest.mark.slow
 def test_the_rivals_do_not_pay_for_importing_the_kit():
-    program = "import benchmarks.wordcount.arrivals, sys; assert 'windowlog' not in sys.modules"
+    program = "import benchmarks.wordcount.arrivals, sys; assert 'windowed_base' not in sys.modules"
     subprocess.run([sys.executable, "-c", program], check=True, cwd=result.RESULTS.parents[1])
 
 

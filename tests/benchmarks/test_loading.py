@@ -95,7 +95,7 @@ def test_a_failed_program_leaves_the_other_results(outside, tmp_path, monkeypatc
 
 
 def test_a_program_starts_without_the_imports_of_another():
-    heavy = "{'windowlog', 'pyspark', 'pyarrow'}"
+    heavy = "{'windowed_base', 'pyspark', 'pyarrow'}"
     program = f"import benchmarks.loading.programs, sys; assert not {heavy} & set(sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True, cwd=process.ROOT)
 

@@ -257,8 +257,8 @@ def wide_rows(remote, home, url):
     """Write 4 MB with a budget of 1 MB. Return the size of the largest result of a query."""
     from unittest import mock
 
-    from windowlog.rows import spill
-    from windowlog.spark import ranges as spark_ranges
+    from windowed_base.rows import spill
+    from windowed_base.spark import ranges as spark_ranges
 
     sizes = []
 

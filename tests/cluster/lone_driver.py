@@ -61,8 +61,8 @@ def lose_executors(spark, name, sink=None):
     with (
         patch("connectors.tasks.fits_heap", return_value=False),
         patch("connectors.tasks.CHUNK_BYTES", 2**19),
-        patch("windowlog.spark.frames.fits_heap", return_value=False),
-        patch("windowlog.spark.frames._TASK_BYTES", 2**19),
+        patch("windowed_base.spark.frames.fits_heap", return_value=False),
+        patch("windowed_base.spark.frames._TASK_BYTES", 2**19),
     ):
         return load_table(spark, name, transform, sink)
 

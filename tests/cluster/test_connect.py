@@ -76,7 +76,7 @@ def test_the_driver_and_tasks_flatten_a_topic_alike(run, kafka):
 @pytest.mark.soak
 @pytest.mark.parametrize("reader", ["driver", "executors"])
 def test_a_mirror_gets_the_changes_of_a_delta_table(run, tmp_path, postgresql_url, reader):
-    from tests.connectors.lake.sources import Delta
+    from tests.connectors.lakes.sources import Delta
 
     source = Delta(tmp_path).create()
     source.append([1, 2, 3])

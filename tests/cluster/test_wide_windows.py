@@ -14,7 +14,7 @@ from lake_sink import DeltaSink, IcebergSink
 from tests.connectors.kafka.conftest import broker  # noqa: F401 (a fixture)
 from tests.connectors.table.gear import ask
 from windowed import Pipeline
-from windowlog.contracts import WindowLimits
+from windowed_base.contracts import WindowLimits
 
 pytestmark = pytest.mark.slow
 

@@ -12,6 +12,8 @@ from tests.servers import ask
 
 ROOT = Path(__file__).parents[2]
 KIT = (
+    "windowed_base",
+    "windowed_addons",
     "windowlog",
     "connectors",
     "jdbc_sink",

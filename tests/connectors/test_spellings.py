@@ -14,8 +14,8 @@ from connectors.files import formats
 from file_sink import FileSink
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 
 DDL = "id bigint not null, at timestamp"
 SCHEMAS = {

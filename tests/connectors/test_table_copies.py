@@ -8,7 +8,7 @@ import pyarrow.parquet
 import pytest
 
 from connectors import local_copy, tasks
-from windowlog.spark.versions import (
+from windowed_base.spark.versions import (
     spark_schema,
     to_arrow,
     to_dataframe,
@@ -137,8 +137,8 @@ def test_long_rows_in_one_place_do_not_share_a_row_group(session):
 
 @pytest.mark.slow
 def test_rows_that_fit_neither_a_copy_nor_the_heap_go_to_the_executors(session, monkeypatch):
-    monkeypatch.setattr("windowlog.spark.batches.HEAP_SHARE", 0)
-    monkeypatch.setattr("windowlog.spark.frames._TASK_BYTES", 200)
+    monkeypatch.setattr("windowed_base.spark.batches.HEAP_SHARE", 0)
+    monkeypatch.setattr("windowed_base.spark.frames._TASK_BYTES", 200)
     monkeypatch.setattr(tasks, "CHUNK_BYTES", 80)
     session.conf.set("spark.sql.sources.useV1SourceList", "")
     frame = tasks.as_dataframe(session, pyarrow.table({"n": range(100)}))

@@ -65,7 +65,7 @@ def test_every_slot_transforms_the_drivers_rows(spark, as_cluster, monkeypatch, 
     monkeypatch.setattr(tasks, "CHUNK_BYTES", 800)
     monkeypatch.setattr(tasks, "count_slots", lambda _: slots)
     monkeypatch.setattr(tasks, "fits_heap", lambda *_: fits)
-    monkeypatch.setattr("windowlog.spark.frames._TASK_BYTES", 800)
+    monkeypatch.setattr("windowed_base.spark.frames._TASK_BYTES", 800)
     frame = tasks.as_dataframe(spark, pyarrow.table(chunk(0, 400)))
     kept = frame.where("n * n >= 0")
     assert "Filter" in kept._jdf.queryExecution().optimizedPlan().toString()

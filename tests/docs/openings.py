@@ -8,7 +8,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 from tests.docs.terminal import BLOCK, matches, saving, shell
-from windowed.writers.rules import forget_appends
+from windowed.jobs.writers.rules import forget_appends
 
 
 def opening_of(text):

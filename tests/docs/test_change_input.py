@@ -2,7 +2,7 @@
 
 import sys
 
-from tests.connectors.table.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
+from tests.connectors.table.mirrors.conftest import logical, mirror, source  # noqa: F401 (fixtures)
 from tests.docs.blocks import DOCS, module_of
 from tests.docs.openings import opening_of, run_example
 

@@ -4,8 +4,8 @@ import pytest
 
 from tests.docs.blocks import DOCS, module_of
 from tests.windowlog.storage.s3_world import objects
-from windowlog.access.buckets.object_store import PATIENCE_S
-from windowlog.contracts import StateContext
+from windowed_base.clients.buckets.object_store import PATIENCE_S
+from windowed_base.contracts import StateContext
 
 
 def test_the_options_example_uses_its_own_keys(s3, on_s3, monkeypatch):

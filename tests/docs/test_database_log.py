@@ -20,8 +20,8 @@ from windowed import Pipeline
 from windowed.commands.app import main
 from windowed.errors import Refused
 from windowed.testing import ListSink, RowsInput, crash_everywhere
+from windowed_base.messages.errors import BadArgument, MirrorUnnamed
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, MirrorUnnamed
 from windowlog.storage import DatabaseStorage
 
 

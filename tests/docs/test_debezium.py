@@ -153,7 +153,7 @@ def test_the_example_mirrors_a_table(spark, code, source, postgresql_url):
 
 
 def test_the_repair_leaves_out_only_the_incomplete_changes_of_its_row():
-    """tests/connectors/kafka/debezium runs it in a pipeline, and also that page's opening."""
+    """tests/connectors/kafka/keyed/debezium runs it in a pipeline, and also that page's opening."""
     page = module_of("connectors/debezium.md", with_opening=False)
     orders = pyarrow.table({"id": [7, 7, 8], "_unchanged": [["note"], None, ["note"]]})
     assert page.without_order_7(orders=orders)["copy"]["orders"] == orders.slice(1)

@@ -9,8 +9,8 @@ import pytest
 import sqlalchemy
 import yaml
 
-from tests.connectors.table.changes.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.connectors.table.gear import ask
+from tests.connectors.table.mirrors.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.docs.blocks import DOCS
 from tests.windowed_copy.gear import rows
 from tests.windowed_copy.instances import started

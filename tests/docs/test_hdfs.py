@@ -7,7 +7,7 @@ import inspect
 import pytest
 
 from tests.docs.blocks import DOCS, module_of
-from windowlog.access.hdfs.paths import PATIENCE_S, TIMEOUT_S
+from windowed_base.clients.hdfs.paths import PATIENCE_S, TIMEOUT_S
 from windowlog.storage import HdfsStorage
 
 TEXT = (DOCS / "operating/hdfs.md").read_text()

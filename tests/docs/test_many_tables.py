@@ -1,9 +1,9 @@
 """docs/tasks/many_tables.md: the program after its opening runs."""
 
 from tests.docs.blocks import module_of
+from tests.windowed_addons.routing.places import Deltas
 from tests.windowed_copy.gear import FIRST
 from tests.windowed_copy.test_many_tables import fill
-from tests.windowlog.routing.places import Deltas
 
 
 def test_the_example_fills_both_tables(tmp_path, monkeypatch):

@@ -4,7 +4,7 @@ import duckdb
 import pytest
 
 from tests.docs.blocks import module_of
-from windowed.writers.rules import forget_appends
+from windowed.jobs.writers.rules import forget_appends
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 page = module_of("tasks/once.md", with_opening=False)

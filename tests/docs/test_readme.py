@@ -17,7 +17,7 @@ from tests.docs.blocks import DOCS
 from tests.docs.pictures import CHART, draw_chart, read_races
 from tests.docs.terminal import matches
 from windowed.commands.app import main
-from windowed.writers.rules import forget_appends
+from windowed.jobs.writers.rules import forget_appends
 
 FIRST_SCREEN_LINES = 40
 README = (DOCS.parent / "README.md").read_text()

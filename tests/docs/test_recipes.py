@@ -10,8 +10,8 @@ import pytest
 from pyarrow import parquet
 
 from tests.connectors.kafka.broker import Broker
-from tests.connectors.table.changes.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.connectors.table.gear import ask
+from tests.connectors.table.mirrors.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.docs.blocks import DOCS
 from tests.docs.terminal import follow, shell
 

@@ -13,7 +13,7 @@ from tests.docs.blocks import DOCS
 
 PUBLIC = (
     *PRODUCT, "windowed.monitoring", "windowed.testing", "windowed.testing.services",
-    "windowlog.declarations", "windowlog.storage",
+    "windowed_addons.copies.declarations", "windowlog.storage",
 )  # fmt: skip
 TEXT = "".join(page.read_text() for page in sorted(DOCS.glob("reference/api/*.md")))
 ENTRIES = dict(re.findall(r"^::: (\S+)\n(?:    options: (.*))?", TEXT, re.MULTILINE))

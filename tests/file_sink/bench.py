@@ -11,8 +11,8 @@ import pyarrow
 from file_sink import FileSink
 from tests.file_sink.readers import paths
 from windowed.testing.sink_story import Story, frame
-from windowlog.spark.versions import to_arrow
-from windowlog.window import Window
+from windowed_base.model.window import Window
+from windowed_base.spark.versions import to_arrow
 
 OTHER_RUN = "22222222-2222-2222-2222-222222222222"
 

@@ -13,7 +13,7 @@ from file_sink.errors import FolderTaken, RowsLost
 from tests.file_sink.job import pipeline
 from windowed import errors
 from windowed.commands.app import main
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 
 class Place:

@@ -18,7 +18,7 @@ from windowed.testing import (
     StartsOverContract,
 )
 from windowed.testing.sink_contract import SinkContract, SparkSinkContract
-from windowlog.contracts import Sink
+from windowed_base.contracts import Sink
 
 
 class Windows(SinkContract, StartsOverContract):

@@ -14,8 +14,8 @@ from file_sink.filesystems.tree import Tree
 from file_sink.layout import Places, folders_of, from_spark, newest_published
 from windowed import Pipeline
 from windowed.testing import RowsInput
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 from windowlog.records import staged_name, staged_window
 
 

@@ -17,8 +17,8 @@ from tests.file_sink.readers import paths, rows_by_pyarrow, rows_of_json
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowed.testing.faults import STORAGE_VERBS
+from windowed_base.contracts import SinkContext, Storage
 from windowlog import WindowLog
-from windowlog.contracts import SinkContext, Storage
 from windowlog.storage import MemoryStorage
 
 SCHEMA = "word string, n bigint"

@@ -9,7 +9,7 @@ import pytest
 
 from jdbc_sink.errors import AmbiguousKey
 from tests.jdbc_sink.windows import Bench, ask, everywhere
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 JOB = """
 from jdbc_sink import JdbcSink, upsert

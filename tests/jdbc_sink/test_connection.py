@@ -19,7 +19,7 @@ from tests.jdbc_sink.processes import another_process
 from tests.jdbc_sink.windows import Bench
 from tests.sleeps import instead_of_sleep
 from windowed.testing.sink_story import Story, hold
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 def opened(path: Path) -> str:

@@ -25,8 +25,8 @@ from windowed.testing import (
     StartsOverContract,
 )
 from windowed.testing.sink_contract import SinkContract, SparkSinkContract
-from windowlog.contracts import Sink
-from windowlog.window import Window
+from windowed_base.contracts import Sink
+from windowed_base.model.window import Window
 
 
 def ask(database: Path | duckdb.DuckDBPyConnection) -> list[tuple[str, int]]:

@@ -16,8 +16,8 @@ from jdbc_sink import call, sql
 from jdbc_sink.errors import TargetUnsuitable, TransactionEnded
 from tests.jdbc_sink.windows import SERVERS, Bench, everywhere
 from windowed.testing.sink_story import SCHEMA, frame
-from windowlog.errors import BadArgument, NotHeld
-from windowlog.window import Window
+from windowed_base.messages.errors import BadArgument, NotHeld
+from windowed_base.model.window import Window
 
 TABLE = "CREATE TABLE words (word VARCHAR(50) PRIMARY KEY, n BIGINT)"
 INSERT = "INSERT INTO words SELECT word, n FROM {rows}"

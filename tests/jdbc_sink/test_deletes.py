@@ -14,7 +14,7 @@ from tests.jdbc_sink.generic import conftest as generic
 from tests.jdbc_sink.loads.spool.tasks import MANIFEST
 from tests.jdbc_sink.loads.world import Driver, Tasks
 from tests.jdbc_sink.windows import DATABASES, SERVERS, ask, on_servers, soak, url_of
-from windowlog.errors import BadArgument, NotHeld
+from windowed_base.messages.errors import BadArgument, NotHeld
 
 NEWEST = upsert(["id"], order_by="ts", delete="gone")
 LATEST = upsert(["id"], delete="gone")

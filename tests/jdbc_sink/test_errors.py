@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from jdbc_sink import errors
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 KINDS = [
     kind

@@ -20,9 +20,9 @@ from tests.jdbc_sink.windows import ask, soak
 from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowed.testing.sink_story import SCHEMA, Story, frame
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import RetryPolicy
 from windowlog import KitError, WindowLog
-from windowlog.retry import RetryPolicy
-from windowlog.window import Window
 
 WINDOWS = [[("a", 1), ("b", 2)], [], [("a", 3)]]
 STATEMENTS_MAX = 1_000

@@ -12,7 +12,7 @@ from jdbc_sink import JdbcSink, overwrite
 from jdbc_sink.errors import OverwriteRefused
 from tests.jdbc_sink.windows import Copy, ask, everywhere, home_schema
 from windowed import Pipeline
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 
 @pytest.fixture

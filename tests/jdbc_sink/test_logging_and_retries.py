@@ -13,8 +13,8 @@ from jdbc_sink.errors import DatabaseLocked
 from tests.jdbc_sink.windows import Bench
 from tests.sleeps import instead_of_sleep
 from windowed import write_once
-from windowlog.access.sql.servers import server_engine
-from windowlog.retry import RetryPolicy
+from windowed_base.clients.sql.servers import server_engine
+from windowed_base.retries.retry import RetryPolicy
 
 ANY_THREAD = {"check_same_thread": False}
 
@@ -77,9 +77,9 @@ def write_despite(lock, url, monkeypatch):
     with engine.connect() as other:
         for statement in lock.split(";"):
             other.exec_driver_sql(statement).close()
-        monkeypatch.setattr("windowlog.retry.TOLD_S", 0.2)
+        monkeypatch.setattr("windowed_base.retries.retry.TOLD_S", 0.2)
         monkeypatch.setattr(
-            "windowlog.retry.tell", lambda line, *_: (told.append(line), end(other))
+            "windowed_base.retries.retry.tell", lambda line, *_: (told.append(line), end(other))
         )
         sink = JdbcSink(url, table="t", lock_wait_s=60)
         assert write_once(rows, "job", run=2, sinks={"out": sink}).written == {"out": 1}

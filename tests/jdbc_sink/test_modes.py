@@ -11,7 +11,7 @@ import pytest
 from jdbc_sink import accumulate, append, replace_window, upsert
 from jdbc_sink.errors import BadValue
 from tests.jdbc_sink.windows import Bench, everywhere, with_statement_sizes
-from windowlog.errors import BadArgument, NotHeld
+from windowed_base.messages.errors import BadArgument, NotHeld
 
 ALL = accumulate(["word"], add=["n"], min=["low"], max=["high"])
 ODD = 'x"`; DROP TABLE words; -- %s %% %(a)s :a ?'

@@ -21,8 +21,8 @@ from windowed import Pipeline
 from windowed.errors import RedoUnsupported
 from windowed.testing import RowsInput
 from windowed.testing.sink_contract import SinkContract
-from windowlog.errors import BadArgument, NotHeld
-from windowlog.wiring import RowCounts
+from windowed_base.messages.errors import BadArgument, NotHeld
+from windowed_base.model.wiring import RowCounts
 
 ROWS = "SELECT day, n FROM t ORDER BY n"
 EMPTY = pyarrow.table({"day": ["x"], "n": [0]}).slice(0, 0)

@@ -13,7 +13,7 @@ from tests.jdbc_sink.mirrors.test_changes import budget, happened
 from tests.jdbc_sink.mirrors.test_history import any_job, everywhere, microseconds  # noqa: F401
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.windows import soak
-from tests.windowlog.rows.test_history import model, timed
+from tests.windowed_addons.mirrors.test_history import model, timed
 
 pytestmark = pytest.mark.slow
 

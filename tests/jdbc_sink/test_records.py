@@ -9,7 +9,7 @@ import pytest
 from jdbc_sink import apply_changes, history, upsert
 from jdbc_sink.errors import TargetUnsuitable
 from tests.jdbc_sink.mirrors.test_history import any_job, everywhere  # noqa: F401 (a fixture)
-from windowlog.rows.changes import as_records, with_change_columns
+from windowed_addons.mirrors.changes import as_records, with_change_columns
 
 SCHEMA = pyarrow.schema({"id": "int64", "version": "int64", "body": "string"})
 NOON = datetime(2026, 1, 1, 12, tzinfo=UTC)

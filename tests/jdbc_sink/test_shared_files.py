@@ -12,7 +12,7 @@ import pytest
 from jdbc_sink.databases.duckdb.database import DuckDb
 from jdbc_sink.errors import DatabaseUnusable
 from tests.jdbc_sink.windows import DATABASES, Bench, ask
-from windowlog.access.sql.embedded import descriptors
+from windowed_base.clients.sql.embedded import descriptors
 
 TRY_LOCK = "import fcntl, sys; fcntl.lockf(open(sys.argv[1], 'r+'), fcntl.LOCK_EX | fcntl.LOCK_NB)"
 

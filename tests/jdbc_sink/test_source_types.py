@@ -14,9 +14,9 @@ from jdbc_sink import accumulate
 from jdbc_sink.errors import DecimalsAsText
 from jdbc_sink.mirrors.comparing import all_rows
 from tests.jdbc_sink.windows import Copy, ask, everywhere
-from windowlog.access.sql.databases.names import TableName
-from windowlog.errors import NotHeld
-from windowlog.rows.declared import MARIADB_JSON, Declared, with_declared
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.messages.errors import NotHeld
+from windowed_base.rows.declared import MARIADB_JSON, Declared, with_declared
 
 # Each type with a value as PostgreSQL prints it, and its type in DuckDB, SQLite and MariaDB.
 TYPES = {

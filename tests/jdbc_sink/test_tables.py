@@ -17,9 +17,9 @@ from windowed.errors import TargetLost, WrongOutputs
 from windowed.testing import RowsInput
 from windowed.testing.sink_contract import SinkContract
 from windowed.testing.sink_story import frame
+from windowed_base.contracts import Sink
+from windowed_base.messages.errors import BadArgument, NotHeld
 from windowlog import WindowLog
-from windowlog.contracts import Sink
-from windowlog.errors import BadArgument, NotHeld
 
 TABLES = {"words": accumulate(["word"], add=["n"]), "log": replace_window(column="window")}
 

@@ -13,7 +13,7 @@ from tests.jdbc_sink.windows import SERVERS
 from windowed import Pipeline
 from windowed.errors import JobSinkChanged, TargetChanged
 from windowed.testing import RowsInput
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 TEN = datetime(2026, 7, 1, 10, tzinfo=UTC)
 BERLIN, TOKYO = "Europe/Berlin", "Asia/Tokyo"

@@ -14,8 +14,8 @@ from hypothesis import given as given_any
 from hypothesis import strategies as some
 
 from jdbc_sink import accumulate, upsert
+from jdbc_sink.casts.values import sqlite_values
 from jdbc_sink.errors import BadValue
-from jdbc_sink.values import sqlite_values
 from jdbc_sink.writing.rejects import row_json
 from tests.jdbc_sink.typed import NAIVE, ZONED, Case, Refused, given, instant, naive, storable
 from tests.jdbc_sink.typed_parts import CASES

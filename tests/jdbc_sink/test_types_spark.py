@@ -12,7 +12,7 @@ from jdbc_sink.errors import BadValue, TargetUnsuitable
 from tests.jdbc_sink.typed import given, storable
 from tests.jdbc_sink.typed_parts import CASES
 from tests.jdbc_sink.windows import Bench, everywhere, soak
-from windowlog.spark.versions import to_arrow
+from windowed_base.spark.versions import to_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

@@ -13,12 +13,12 @@ import duckdb
 import pytest
 
 from jdbc_sink.errors import TransactionEnded
-from jdbc_sink.ledger import Verdict, judge_commit
+from jdbc_sink.ledgers.ledger import Verdict, judge_commit
 from tests.jdbc_sink.windows import DATABASES, Bench, ask
 from windowed.testing.sink_story import Story, frame, hold
-from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
-from windowlog.window import Window
-from windowlog.wiring import Held
+from windowed_base.messages.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import Held
 
 GONE = {"duckdb": duckdb.IOException, "sqlite": sqlite3.OperationalError}
 OTHER = "33333333-3333-3333-3333-333333333333"

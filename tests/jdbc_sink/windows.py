@@ -18,9 +18,9 @@ import pytest
 from jdbc_sink import JdbcSink
 from tests import servers
 from windowed.testing.sink_story import Story, hold
-from windowlog.contracts import SinkContext
-from windowlog.values import Part, Plan
-from windowlog.window import Window
+from windowed_base.contracts import SinkContext
+from windowed_base.model.values import Part, Plan
+from windowed_base.model.window import Window
 
 DATABASES = ("duckdb", "sqlite")
 SERVERS = ("postgresql", "mariadb")

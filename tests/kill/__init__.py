@@ -3,7 +3,7 @@ each restart."""
 
 import os
 
-from windowlog.rows import spill
+from windowed_base.rows import spill
 
 # A tiny budget sends every window's rows through temporary files, and cuts them into pieces.
 spill.MEMORY_BYTES = int(os.environ.get("KILL_BUDGET_BYTES", spill.MEMORY_BYTES))

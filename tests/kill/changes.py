@@ -15,8 +15,8 @@ from importlib import import_module
 
 import duckdb
 
-import connectors.table.changes.catalog.reader
-import connectors.table.changes.window.planner  # noqa: F401 (or each driver would import them)
+import connectors.table.mirrors.catalog.reader
+import connectors.table.mirrors.window.planner  # noqa: F401 (or each driver would import them)
 from connectors import ChangeInput, KafkaInput
 from jdbc_sink import JdbcSink, apply_changes, history
 from lake_sink import DeltaSink, IcebergSink

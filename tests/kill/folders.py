@@ -27,7 +27,7 @@ from tests.kill.plain_gear import was_killed
 from tests.kill.source import Violation
 from windowed import local_session, write_once
 from windowed.testing.services import S3Service
-from windowlog.access.buckets.object_store import ObjectPlace
+from windowed_base.clients.buckets.object_store import ObjectPlace
 
 MODES = {
     "append": {"layout": "files"},

@@ -9,8 +9,8 @@ from typing import Any
 from file_sink.filesystems.hdfs import HdfsTree
 from tests.kill.file_moments import Renames, attempt_of
 from tests.kill.moments import CREATED, Trap, after, in_staging, keep
-from windowlog.access.hdfs.paths import inside
-from windowlog.access.hdfs.webhdfs import WebHdfs
+from windowed_base.clients.hdfs.paths import inside
+from windowed_base.clients.hdfs.webhdfs import WebHdfs
 from windowlog.storage import HdfsStorage
 
 _CREATED_BY_THE_SINK = {"manifests": "manifest written", "marks": "published mark written"}

@@ -33,7 +33,7 @@ SETTINGS = servers.QUICK_POSTGRESQL | {"wal_level": "logical"}
 SCHEMA = pyarrow.schema({"id": "int64", "stamp": "int64"})
 # Then all begins anew, so that first copies are killed too.
 KILLS_PER_MIRROR = 12
-_PRELOADED = ("connectors.lake", "connectors.table", "jdbc_sink", "lake_sink", "windowlog")
+_PRELOADED = ("connectors.lakes", "connectors.table", "jdbc_sink", "lake_sink", "windowlog")
 
 
 class Model:

@@ -7,7 +7,7 @@ from deltalake import DeltaTable
 from deltalake.table import TableMerger
 from pyiceberg.catalog.sql import SqlCatalog
 
-import windowlog.access.lakes.iceberg.catalog  # noqa: F401
+import windowed_addons.lakes.iceberg.catalog  # noqa: F401
 from lake_sink.delta.table import Delta
 from lake_sink.iceberg.table import Iceberg
 from lake_sink.sink import LakeSink

@@ -13,7 +13,7 @@ import sqlalchemy
 
 from connectors import FileInput
 from jdbc_sink import JdbcSink
-from jdbc_sink.ledger import Ledger
+from jdbc_sink.ledgers.ledger import Ledger
 from jdbc_sink.tables import Tables
 from windowlog.storage import local
 from windowlog.storage.local import LocalStorage

@@ -25,7 +25,7 @@ from tests.kill.moments import after, before
 from tests.kill.plain_gear import OFTEN, RANDOM
 from windowed import Listener, Pipeline
 from windowed.engine.decisions import TwoPhases
-from windowlog.errors import CommitUnknown, KitError
+from windowed_base.messages.errors import CommitUnknown, KitError
 from windowlog.recordings import LogRecorder, Recordings
 
 INTAKE, RELAY = "intake", "relay"

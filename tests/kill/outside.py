@@ -24,7 +24,7 @@ from tests.kill import outside_reader
 from tests.kill.plain_gear import Tell
 from windowed import Listener, Pipeline
 from windowed.testing import RowsInput
-from windowlog.window import Window
+from windowed_base.model.window import Window
 
 READERS = ("duckdb", "pyarrow")
 ROOT = Path(__file__).parents[2]

@@ -32,9 +32,9 @@ from tests.kill.tally import Tally
 from tests.kill.traps import install_all
 from tests.kill.world import World
 from windowed import Listener
-from windowlog.discovery import module_names
-from windowlog.errors import Fenced, MirrorAway, NotHeld
-from windowlog.window import Window
+from windowed_base.discovery import module_names
+from windowed_base.messages.errors import Fenced, MirrorAway, NotHeld
+from windowed_base.model.window import Window
 
 for _name in module_names(jdbc_sink.databases.__path__):
     import_module(f"jdbc_sink.databases.{_name}")

@@ -26,7 +26,7 @@ from benchmarks.lakes import lake_spark
 from connectors import FileInput
 from lake_sink import DeltaSink, IcebergSink, accumulate
 from windowed import Listener, Pipeline
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 
 COLUMNS = "word string, n bigint"
 MODES = {"log": "append", "sums": accumulate("word", add="n")}

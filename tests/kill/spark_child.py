@@ -15,7 +15,7 @@ from windowed import Listener, local_session
 from windowed.testing.services.kafka import jars_of_spark_kafka
 
 if TYPE_CHECKING:
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 
 class ArchivePlans(Listener):

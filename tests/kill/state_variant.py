@@ -17,10 +17,10 @@ from file_sink import FileState
 from file_sink.state.checkpoints import StateFiles
 from tests.kill.moments import MOMENTS, Trap, after
 from tests.kill.variants import Rows, Variant, Windows
-from windowed.engine import lookups
+from windowed.stateful import lookups
+from windowed_base.spark.versions import to_arrow, to_dataframe
+from windowed_base.state import index
 from windowlog.records import CheckpointRecords
-from windowlog.spark.versions import to_arrow, to_dataframe
-from windowlog.state import index
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("count", pyarrow.int64())])
 OF_A_STATE = (

@@ -20,7 +20,7 @@ MOMENTS = [
     (WRITTEN, 1, 0),
     (WRITTEN, 2, 0),
     ("connectors:KafkaInput.verify", 2, 1),
-    ("jdbc_sink.ledger:Ledger.advance", 1, 1),
+    ("jdbc_sink.ledgers.ledger:Ledger.advance", 1, 1),
     ("jdbc_sink:JdbcSink.hold", 1, 2),
 ]
 KILLS = {

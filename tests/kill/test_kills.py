@@ -39,7 +39,7 @@ def test_every_mode_survives_kills(tmp_path: Path, database: str, mode: str) -> 
 
 @pytest.mark.soak
 def test_rows_that_wait_on_disk_survive_kills_and_leave_no_files(tmp_path, monkeypatch):
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 256)
+    monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", 256)
     monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
     world = World(tmp_path / "world", plain_gear.new_rng(11), Variant("duckdb", "accumulate"))
     assert plain_gear.run(world, rounds=4).interrupted > 0

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from tests import servers
-from tests.connectors.table.changes.conftest import logical, source  # noqa: F401 (fixtures)
+from tests.connectors.table.mirrors.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.kill.any_rows import Writer, check_equal
 from tests.spark_versions import install
 

@@ -14,7 +14,7 @@ from typing import Any, ClassVar
 from jdbc_sink import JdbcSink, accumulate, append, call, replace_window, sql, upsert
 from tests.kill.moments import MOMENTS
 from tests.kill.place import Place
-from windowlog.access.sql.embedded.duckdb_recovery import Doublewrite
+from windowed_base.clients.sql.embedded.duckdb_recovery import Doublewrite
 
 # Window id -> word -> how often it was in that window.
 Windows = Mapping[int, Counter[str]]

@@ -10,7 +10,7 @@ from pyiceberg.catalog import load_catalog
 
 from lake_sink import DeltaSink, IcebergSink
 from windowed import write_once
-from windowlog.contracts import SinkContext
+from windowed_base.contracts import SinkContext
 
 
 def mirrored(sink, *names):

@@ -8,7 +8,7 @@ import pytest
 from connectors import FileInput
 from lake_sink import DeltaSink, IcebergSink
 from windowed import Pipeline
-from windowlog.errors import BadArgument, SinkNotPicklable, SinkUsedAlone
+from windowed_base.messages.errors import BadArgument, SinkNotPicklable, SinkUsedAlone
 
 
 @pytest.mark.parametrize(

@@ -13,7 +13,7 @@ from lake_sink import DeltaSink
 from lake_sink.errors import HistoryExpired, RowsUnsuitable, TableUnsuitable
 from windowed import write_once
 from windowed.testing.sink_story import Story, frame, hold
-from windowlog.errors import Fenced, NewerFormat
+from windowed_base.messages.errors import Fenced, NewerFormat
 
 
 def again(delta, run=0):

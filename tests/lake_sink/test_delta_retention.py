@@ -27,10 +27,10 @@ from benchmarks.lakes.lake_spark import ICEBERG_SPARK
 from lake_sink import DeltaSink
 from lake_sink.delta import cleaner, log
 from lake_sink.delta import table as delta_table
-from lake_sink.upkeep import UpkeepOptions
+from lake_sink.maintenance.upkeep import UpkeepOptions
 from tests.lake_sink import other_engines
 from windowed.testing.sink_story import Story, frame
-from windowlog.contracts import SinkContext
+from windowed_base.contracts import SinkContext
 
 DAY_S = 86_400
 FILES, LOG = "delta.deletedFileRetentionDuration", "delta.logRetentionDuration"
@@ -507,7 +507,7 @@ WITHOUT_ZONE = {"id": [1], "n": [datetime(2026, 1, 1)]}  # noqa: DTZ001
     ],
     ids=["write", "merge", "add a column", "compact", "set properties", "add a feature"],
 )
-@pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.KitWarning")
 def test_no_call_of_deltalake_cleans_up_the_log(delta, monkeypatch, rows, options):
     monkeypatch.setattr(delta_table, "_CLEAN_UP_EVERY", 1)
     properties = {LOG: LONG, "delta.checkpointInterval": "1"}

@@ -13,7 +13,7 @@ from lake_sink.delta.table import Delta
 from lake_sink.errors import NeedsSpark, RowsUnsuitable, TableUnsuitable
 from windowed import write_once
 from windowed.testing.sink_story import SCHEMA, Story, frame, hold
-from windowlog.errors import BadArgument, Fenced
+from windowed_base.messages.errors import BadArgument, Fenced
 
 UPSERT = {"mode": "upsert", "key": "id"}
 BOTH_MODES = pytest.mark.parametrize("options", [{}, UPSERT], ids=["append", "upsert"])

@@ -15,7 +15,7 @@ from tests.lake_sink.lakes import IcebergLake
 from tests.lake_sink.test_iceberg_shared import begun
 from tests.windowlog.storage.test_objects_on_azurite import ACCOUNT, CONTAINER, azurite
 from windowed.testing.sink_story import SCHEMA, frame
-from windowlog.access.lakes.iceberg.catalog import open_catalog
+from windowed_addons.lakes.iceberg.catalog import open_catalog
 
 __all__ = ["azurite"]
 ON_S3 = pytest.mark.parametrize("lake_on_s3", ["iceberg"], indirect=True)

@@ -13,8 +13,8 @@ from lake_sink.iceberg.rows import StoredRows
 from tests.lake_sink.lakes import IcebergLake
 from tests.lake_sink.test_iceberg import hold_windows
 from windowed.testing.sink_story import SCHEMA, Story, frame, hold
-from windowlog.access.lakes.iceberg.catalog import open_catalog
-from windowlog.errors import NotHeld
+from windowed_addons.lakes.iceberg.catalog import open_catalog
+from windowed_base.messages.errors import NotHeld
 
 
 def before_next(monkeypatch, owner, name, action):

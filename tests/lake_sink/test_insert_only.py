@@ -6,7 +6,7 @@ import pytest
 from lake_sink import append, upsert
 from lake_sink.errors import TableUnsuitable
 from windowed import write_once
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 # With this property, deltalake's own merge writes the table.
 FEED = {"delta.enableChangeDataFeed": "true"}

@@ -18,7 +18,7 @@ from windowed import Pipeline, write_once
 from windowed.errors import LedgerLost, TargetNotEmpty
 from windowed.testing import RowsInput
 from windowed.testing.sink_story import SCHEMA, Story, frame, hold
-from windowlog.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
+from windowed_base.messages.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
 
 SUMS = {"mode": "accumulate", "key": ["word"], "add": ["n"]}
 BOTH_MODES = pytest.mark.parametrize("options", [{}, SUMS], ids=["append", "accumulate"])

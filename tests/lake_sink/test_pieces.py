@@ -13,7 +13,7 @@ from pyarrow import parquet
 from lake_sink import accumulate, apply_changes, history, overwrite, upsert
 from lake_sink.errors import MergedInMemory, RowsUnsuitable
 from lake_sink.table import Table
-from windowlog.rows.parquet import opened, read
+from windowed_base.rows.parquet import opened, read
 
 pytestmark = pytest.mark.usefixtures("tiny_budget")
 KEY = ["a", "b"]
@@ -23,7 +23,7 @@ SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 20
 @pytest.fixture(params=SEEDS)
 def draw(request, monkeypatch, tiny_budget):
     chance = random.Random(request.param)
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", chance.randrange(1000, 6000))
+    monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", chance.randrange(1000, 6000))
     monkeypatch.setattr("lake_sink.tasks.FILE_BYTES", chance.randrange(1000, 4000))
     return chance
 
@@ -165,7 +165,7 @@ def test_distant_keys_change_only_their_files_in_one_commit(delta, values):
 
 
 def test_a_file_in_a_bucket_is_read_by_ranges(lake_on_s3, monkeypatch):
-    monkeypatch.setattr("windowlog.rows.parquet._REQUEST_BYTES", 1000)
+    monkeypatch.setattr("windowed_base.rows.parquet._REQUEST_BYTES", 1000)
     for ids in (range(600), [1]):
         write(lake_on_s3, "id n", [(n, 1) for n in ids], accumulate("id", add="n"))
     assert stored(lake_on_s3, "id n") == [(n, 1 + (n == 1)) for n in range(600)]

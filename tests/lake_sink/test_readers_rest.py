@@ -9,7 +9,7 @@ import pytest
 from pyiceberg.catalog import load_catalog
 
 from connectors import IcebergInput
-from connectors.lake.errors import HistoryHidden, OnlyNewestSnapshot
+from connectors.lakes.errors import HistoryHidden, OnlyNewestSnapshot
 from lake_sink import IcebergSink
 from tests.copying import Tables, copy
 from tests.lake_sink.rest_catalog import rest_catalog
@@ -48,7 +48,7 @@ class TestRestCatalog(SinkContract):
 
 @pytest.mark.parametrize("loading", ["all", "refs"])
 def test_the_clean_up_needs_the_whole_history(catalog, tmp_path, monkeypatch, capsys, loading):
-    monkeypatch.setattr("lake_sink.upkeep.ROUND_WINDOWS", 1)
+    monkeypatch.setattr("lake_sink.maintenance.upkeep.ROUND_WINDOWS", 1)
     settings, name = catalog | {"snapshot-loading-mode": loading}, f"shop.loading_{loading}"
     source = Tables()
     for number in range(3):

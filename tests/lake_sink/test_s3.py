@@ -10,12 +10,12 @@ from deltalake import DeltaTable
 
 from lake_sink import DeltaSink
 from lake_sink.errors import SharedWithSpark
-from lake_sink.owners import Owners
+from lake_sink.ownership.owners import Owners
 from tests.lake_sink.lakes import DeltaLake
 from tests.windowlog.storage.s3_proxy import S3Proxy
 from windowed import RetryPolicy, write_once
 from windowed.testing.sink_story import Story, frame, hold
-from windowlog.errors import Fenced, KitError, NoCloudCredentials
+from windowed_base.messages.errors import Fenced, KitError, NoCloudCredentials
 from windowlog.storage.objects import ObjectStorage
 
 SUMS = {"mode": "accumulate", "key": ["word"], "add": ["n"]}
@@ -67,7 +67,7 @@ def test_a_data_file_is_written_again_during_an_outage(tmp_path, on_s3, proxy):
 
 
 def test_a_running_sink_takes_up_changed_settings(tmp_path, on_s3, proxy, monkeypatch):
-    monkeypatch.setattr("windowlog.access.buckets.object_store.REFRESH_S", 0)
+    monkeypatch.setattr("windowed_base.clients.buckets.object_store.REFRESH_S", 0)
     story = Story(DeltaSink(on_s3))
     story.open(story.sink).adopt(None, story.beginning)
     hold(story.sink, story.window(), ("a", 1))

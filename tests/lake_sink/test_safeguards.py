@@ -10,7 +10,7 @@ from connectors import FileInput
 from windowed import BadArgument, Pipeline, WindowLog
 from windowed.errors import ChangesDropped
 from windowed.testing import RowsInput
-from windowlog.rows.changes import with_change_columns
+from windowed_addons.mirrors.changes import with_change_columns
 
 
 def run_with_filter(sink):

@@ -10,7 +10,7 @@ from lake_sink import apply_changes, history
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
 from tests.lake_sink.lakes import mirrored
 from windowed.testing.sink_story import Story
-from windowlog.errors import HistoryInDoubt
+from windowed_base.messages.errors import HistoryInDoubt
 
 HISTORY = history("id", order_by="at")
 LACKING = {"id": [1], "n": [2], "body": pyarrow.nulls(1, "string")}
@@ -74,7 +74,7 @@ def test_stored_values_are_those_of_the_version_that_the_commit_follows(lake):
 
 
 def test_a_mirror_offers_its_newest_rows_in_pieces(lake, monkeypatch):
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 100_000)
+    monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", 100_000)
     story, schema = Story(lake.sink(mode=apply_changes())), pyarrow.schema({"ID": "int64"})
     assert mirrored(story.sink, "id") == []
     assert lake.read() is None

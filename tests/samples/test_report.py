@@ -13,8 +13,8 @@ from rich.console import Console
 from samples.wordcount.report import Report, top_words
 from tests.windowlog.drafts import begun
 from windowed import Summary
+from windowed_base.model.values import Part, Plan
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Part, Plan
 
 WINDOW = replace(
     begun(MemoryStorage(), 1).read(1),

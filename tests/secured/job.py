@@ -12,8 +12,8 @@ from connectors import FileInput
 from file_sink import FileSink
 from file_sink.filesystems.hdfs import HdfsTree
 from windowed import Pipeline
+from windowed_base.clients.hdfs.paths import name_nodes
 from windowlog import WindowLog
-from windowlog.access.hdfs.paths import name_nodes
 from windowlog.storage import HdfsStorage
 
 # What a run is given each time: a window holds as many bytes as a line of this length has.

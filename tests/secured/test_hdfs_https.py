@@ -19,10 +19,10 @@ import pytest
 from tests.secured.authority import certified
 from tests.secured.world import SecuredHdfs
 from tests.windowlog.storage.fake_name_node import FakeNameNode
+from windowed_base.clients.hdfs.in_tasks import login_of, task_client
+from windowed_base.clients.hdfs.paths import parse_place
+from windowed_base.messages.errors import StorageUnsuitable
 from windowlog import WindowLog
-from windowlog.access.hdfs.in_tasks import login_of, task_client
-from windowlog.access.hdfs.paths import parse_place
-from windowlog.errors import StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
 pytestmark = pytest.mark.usefixtures("outside")

@@ -13,8 +13,8 @@ from tests.secured.job import LINES, shown_by
 from tests.secured.world import SecuredHdfs
 from windowed import Pipeline
 from windowed.testing import ListSink
+from windowed_base.clients.hdfs.paths import name_nodes
 from windowlog import WindowLog
-from windowlog.access.hdfs.paths import name_nodes
 from windowlog.storage import HdfsStorage
 
 if TYPE_CHECKING:

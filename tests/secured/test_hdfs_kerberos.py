@@ -23,8 +23,8 @@ from tests.machine import need_java
 from tests.secured.job import LINES, job, shown_by
 from tests.secured.tickets import Tickets, need_kerberos
 from tests.secured.world import SecuredHdfs, secured_hdfs
-from windowlog.access.hdfs.paths import name_nodes
-from windowlog.errors import BadArgument, StorageUnsuitable
+from windowed_base.clients.hdfs.paths import name_nodes
+from windowed_base.messages.errors import BadArgument, StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
 pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("outside")]

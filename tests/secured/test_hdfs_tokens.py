@@ -22,7 +22,7 @@ import pytest
 from tests.machine import need_java
 from tests.secured.job import LINES, job, shown_by
 from tests.secured.world import SecuredHdfs, secured_hdfs
-from windowlog.errors import StorageUnsuitable
+from windowed_base.messages.errors import StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
 pytestmark = pytest.mark.usefixtures("outside")

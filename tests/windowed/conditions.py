@@ -10,11 +10,18 @@ from itertools import product
 import pytest
 
 from windowed.recovery.facts import Facts, InputFacts, SinkFacts, StateFacts
-from windowlog.contracts import Checkpoint
+from windowed_base.contracts import Checkpoint
+from windowed_base.model.values import Json, Plan
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import (
+    Adoption,
+    Header,
+    Held,
+    InputIdentity,
+    SinkIdentity,
+    TargetState,
+)
 from windowlog.log import LogState
-from windowlog.values import Json, Plan
-from windowlog.window import Window
-from windowlog.wiring import Adoption, Header, Held, InputIdentity, SinkIdentity, TargetState
 
 FIRST = 3
 HERE, ELSEWHERE = InputIdentity("files", "/here"), InputIdentity("files", "/elsewhere")

@@ -10,10 +10,10 @@ import pyarrow
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowed.testing.fakes import ListSink, RowsInput
-from windowlog.contracts import Frame, SinkContext
+from windowed_base.contracts import Frame, SinkContext
+from windowed_base.model.values import Plan, Skip
+from windowed_base.model.window import Window
 from windowlog.log import WindowLog
-from windowlog.values import Plan, Skip
-from windowlog.window import Window
 
 SCHEMA = "word string, count bigint"
 

@@ -12,7 +12,7 @@ import time
 from typing import Any
 
 from tests.windowed.made import On, pipeline, rows
-from windowed.stopping import StopFlag
+from windowed.model.stopping import StopFlag
 
 # A signal reaches the main thread a moment after it was sent: the window beside it waits for that.
 STOPPED = StopFlag()

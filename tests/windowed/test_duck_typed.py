@@ -7,8 +7,8 @@ import pytest
 from tests.windowed.made import pipeline, rows, words
 from windowed import Pipeline, every
 from windowed.testing import ListSink, ManualClock
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 from windowlog.storage.memory import MemoryStorage
 
 # The members that the first release required. These lists must never grow.

@@ -7,11 +7,11 @@ import pyarrow
 import pytest
 
 from windowed import State
-from windowed.comparison import compared
-from windowed.engine.dropped import DroppedChanges
-from windowed.run_errors import ChangesDropped
-from windowlog.contracts import Original
-from windowlog.rows.changes import OPERATION, POSITION
+from windowed.mirrors.comparison import compared
+from windowed.mirrors.dropped import DroppedChanges
+from windowed.model.run_errors import ChangesDropped
+from windowed_addons.mirrors.changes import OPERATION, POSITION
+from windowed_base.contracts import Original
 
 pytestmark = pytest.mark.usefixtures("tiny_budget")
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from windowed import Refused
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 JOB = """
 from connectors import FileInput

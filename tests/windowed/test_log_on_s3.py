@@ -13,8 +13,14 @@ from windowed import Pipeline, windows
 from windowed.commands.app import main
 from windowed.testing import ListSink, RowsInput, StorageContract
 from windowed.testing.fakes import ListStore
+from windowed_base.messages.errors import (
+    BadArgument,
+    Fenced,
+    MirrorAway,
+    ObjectStoreRefused,
+    StorageFailed,
+)
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, Fenced, MirrorAway, ObjectStoreRefused, StorageFailed
 from windowlog.storage import LocalStorage, MirroredStorage, ObjectStorage
 
 

@@ -16,7 +16,7 @@ from windowed import Pipeline
 from windowed.errors import LogMismatch
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
 from windowed.testing.faults import crash_everywhere
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     BadArgument,
     MirrorAway,
     MirrorMismatch,

@@ -9,7 +9,7 @@ import pytest
 
 from tests.windowed.mirror_job import Job
 from windowed.engine import lifecycle
-from windowlog.errors import MirrorAway, MirrorNotAdopted, StorageFailed
+from windowed_base.messages.errors import MirrorAway, MirrorNotAdopted, StorageFailed
 
 
 @pytest.fixture

@@ -18,8 +18,8 @@ from tests.windowed.file_world import FileWorld
 from windowed import BadArgument, KitError, Pipeline, WindowLog, forever
 from windowed.testing import ListSink, RowsInput
 from windowed.testing.fakes import ListStore
-from windowlog.errors import pipeline_command
-from windowlog.suggestions import fill_in_pipeline
+from windowed_base.messages.errors import pipeline_command
+from windowed_base.messages.suggestions import fill_in_pipeline
 
 
 def build(log, transform=None, store=None, name="notes"):

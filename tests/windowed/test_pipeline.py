@@ -12,7 +12,7 @@ from tests.windowed.made import pipeline, rows, same, words
 from windowed import Pipeline, drained, every, windows
 from windowed.testing.fakes import CRASH, ListSink, RowsInput
 from windowed.testing.faults import Crash
-from windowlog.errors import BadArgument, RecordNotFound
+from windowed_base.messages.errors import BadArgument, RecordNotFound
 from windowlog.log import WindowLog
 
 SOURCE, SINK = rows(), ListSink()

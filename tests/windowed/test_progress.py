@@ -22,9 +22,9 @@ from windowed.progress import (
     reporter,
     size_text,
 )
+from windowed_base.model.values import Part, Plan
+from windowed_base.model.window import Window
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Part, Plan
-from windowlog.window import Window
 
 BASE = begun(MemoryStorage(), 1).read(1)
 

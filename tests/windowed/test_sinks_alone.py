@@ -11,8 +11,8 @@ from file_sink import FileSink
 from jdbc_sink import JdbcSink, upsert
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
-from windowlog.contracts import SinkContext
-from windowlog.errors import SinkNotPicklable, SinkUsedAlone
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import SinkNotPicklable, SinkUsedAlone
 
 
 class Labelled(JdbcSink):

@@ -13,7 +13,7 @@ from tests.windowed.made import pipeline, rows, words
 from windowed import Pipeline, State, write_once
 from windowed.errors import WrongOutputs
 from windowed.testing import ListSink
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from tests.connectors.kafka.broker import Broker
-from tests.connectors.table.changes.conftest import logical, source  # noqa: F401 (fixtures)
+from tests.connectors.table.mirrors.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.windowed_copy.gear import Terminal, put
 
 

@@ -10,7 +10,7 @@ import pytest
 from tests.connectors.kafka.broker import until
 from tests.connectors.table.gear import ask
 from tests.debezium.connect import ConnectWorker
-from windowlog.errors import TargetNotEmpty
+from windowed_base.messages.errors import TargetNotEmpty
 
 PARTITIONS, KEYS = 3, 200
 COMPACTED = {"cleanup_policy": "compact", "segment_ms": "100", "min_cleanable_dirty_ratio": "0.01"}

@@ -19,7 +19,7 @@ from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, recor
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, SHOP, put, rows
 from windowed import Pipeline
-from windowlog.errors import NothingExcluded, NothingRenamed
+from windowed_base.messages.errors import NothingExcluded, NothingRenamed
 
 APP = "sqlite:///app.db"
 RENAME = "--rename no=id,name=item"

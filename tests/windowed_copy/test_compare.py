@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from connectors.table.changes.copier import Copier
+from connectors.table.mirrors.copier import Copier
 from tests.connectors.table.gear import ask, url_of
 from windowed import KitWarning, forever
 from windowed.commands._common import locate

@@ -13,10 +13,15 @@ from tests.architecture.source import ROOT
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, put, rows
 from windowed.commands.app import main
 from windowed.testing import ListSink, RowsInput
+from windowed_addons.copies.declarations import (
+    Call,
+    CommandLine,
+    SourceDeclaration,
+    TargetDeclaration,
+)
+from windowed_addons.copies.declarations.command_line import FLAG_DEFAULTS, flag_of
 from windowed_copy.job_file import JobFile
 from windowed_copy.schemes import SOURCES, TARGETS, find_connector
-from windowlog.declarations import Call, CommandLine, SourceDeclaration, TargetDeclaration
-from windowlog.declarations.command_line import FLAG_DEFAULTS, flag_of
 
 # For each flag, a use that connectors with all flags accept.
 FLAGS_OF_BOTH = {
@@ -134,7 +139,7 @@ able = {__name__}:AbleSource
 onetable = {__name__}:OneTableSource
 broken = a_module_that_is_missing:Source
 function = {__name__}:make_input
-abstract = windowlog.declarations:SourceDeclaration
+abstract = windowed_addons.copies.declarations:SourceDeclaration
 misnamed = {__name__}:PlainSource
 comma = {__name__}:MissingComma
 misspelt = {__name__}:MisspeltFlag

@@ -16,7 +16,7 @@ from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, SHOP, put
 from windowed import Pipeline
 
-pytestmark = pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
+pytestmark = pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.KitWarning")
 
 SERVERS = ["postgresql", "mariadb"]
 LAKES = ["delta", "iceberg"]

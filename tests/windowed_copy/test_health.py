@@ -18,8 +18,8 @@ from tests.windowed_copy.gear import FIRST, ORDERS, put, rows
 from windowed.commands import _service
 from windowed.commands.app import main
 from windowed.monitoring.tracker import HealthTracker
+from windowed_base.retries.waiting import waiting_for
 from windowlog import WindowLog
-from windowlog.waiting import waiting_for
 
 JOB = """
 from connectors import FileInput
@@ -186,7 +186,7 @@ def test_a_failure_that_a_service_outlasts(job, step, monkeypatch):
             raise KeyboardInterrupt
 
     run_once_and_add_a_row(job)
-    monkeypatch.setattr("windowed.stopping.SystemClock.wait", pause)
+    monkeypatch.setattr("windowed.model.stopping.SystemClock.wait", pause)
     job.once_at(step, fail(ConnectionError("no")))
     job.run(follows=True)
     assert (expected, job.failures, rows()) == ([], 1, ALL_ROWS)

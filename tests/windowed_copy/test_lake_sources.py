@@ -6,7 +6,7 @@ import pyarrow
 import pyarrow.parquet
 import pytest
 
-from connectors.lake.errors import CopiedAgain
+from connectors.lakes.errors import CopiedAgain
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
 from tests.windowed_copy.source_lake import SourceLake
@@ -171,7 +171,7 @@ def test_the_same_table_is_not_offered_as_a_second_source(copy, lake):
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore::connectors.lake.errors.OnlyNewestSnapshot")
+@pytest.mark.filterwarnings("ignore::connectors.lakes.errors.OnlyNewestSnapshot")
 @pytest.mark.parametrize("lake", ["iceberg"], indirect=True)
 @pytest.mark.parametrize("flag", ["--changes", "--replace"])
 def test_a_catalog_without_history_is_refused_with_commands_that_work(copy, lake, flag):

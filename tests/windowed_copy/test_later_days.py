@@ -16,7 +16,7 @@ from connectors.kafka.reading.columns import TopicColumns
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.answers.ends import Target
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, SHOP, put, rows
-from windowlog.errors import KitWarning, NothingExcluded
+from windowed_base.messages.errors import KitWarning, NothingExcluded
 
 
 class Folder:

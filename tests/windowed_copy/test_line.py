@@ -9,12 +9,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from windowed_addons.copies.declarations import Call, CommandLine
+from windowed_base.messages.words import Fix
 from windowed_copy.corrections import apply_fix
 from windowed_copy.job_file import JobFile
 from windowed_copy.stops.shell import quote_word
 from windowed_copy.stops.words import FlagWords
-from windowlog.declarations import Call, CommandLine
-from windowlog.words import Fix
 
 TEXTS = st.text("a'\"\\\n{}é\0\udc80 #")
 VALUES = st.recursive(TEXTS | st.integers(), lambda v: st.lists(v) | st.dictionaries(TEXTS, v))

@@ -6,10 +6,8 @@ import pytest
 
 from connectors import ChangeInput
 from tests.connectors.table.gear import ask
-from tests.windowed_copy.gear import FIRST, put
-from tests.windowed_copy.test_topics import INK, PAD, PEN, Shop
-from tests.windowlog.routing.places import Deltas, Folders, Icebergs
-from tests.windowlog.routing.test_protocol import (
+from tests.windowed_addons.routing.places import Deltas, Folders, Icebergs
+from tests.windowed_addons.routing.test_protocol import (
     WINDOWS,
     between_two_commits,
     crash,
@@ -18,9 +16,11 @@ from tests.windowlog.routing.test_protocol import (
     run,
     stored,
 )
+from tests.windowed_copy.gear import FIRST, put
+from tests.windowed_copy.test_topics import INK, PAD, PEN, Shop
 from windowed import Pipeline
+from windowed_addons.copies.declarations import CommandLine
 from windowed_copy.job import build_job
-from windowlog.declarations import CommandLine
 
 APP, CRM = "sqlite:///app.db", "sqlite:///crm.db"
 PG = "postgresql://127.0.0.1:1/shop"
@@ -180,7 +180,7 @@ def test_copies_of_several_windows_remove_the_rows_that_they_lack(
     assert place.rows("orders") == place.rows("users") == FIRST
 
 
-@pytest.mark.filterwarnings("ignore::windowed.run_errors.RowsWereDeleted")
+@pytest.mark.filterwarnings("ignore::windowed.model.run_errors.RowsWereDeleted")
 def test_a_copy_notices_that_another_job_has_replaced_one_table(copy, source, tmp_path):
     fill(source, "orders", "users")
     copy(line := f"{source} delta:lake --changes --table '*'")
@@ -214,7 +214,7 @@ def test_the_offered_replay_gives_each_table_only_what_it_lacks(copy, tmp_path):
     place, windows = Deltas(tmp_path), [*WINDOWS, [("b", 6)]]
     Path("shop.py").write_text(
         "from pathlib import Path\n"
-        "from tests.windowlog.routing.test_protocol import Deltas, job\n"
+        "from tests.windowed_addons.routing.test_protocol import Deltas, job\n"
         f"pipeline = job(Deltas(Path.cwd()), {windows}, keep=10)\n"
     )
     run(job(place, windows[:1], keep=10))

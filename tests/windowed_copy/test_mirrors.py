@@ -8,8 +8,8 @@ import pytest
 from connectors.table.errors import HiddenRows
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, SHOP, rows
+from windowed_addons.copies.declarations import CommandLine, UsageError
 from windowed_copy.job import build_job
-from windowlog.declarations import CommandLine, UsageError
 
 PG = "postgresql://db/shop"
 

@@ -12,7 +12,7 @@ from connectors.table.finding import find_tables
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import LITE, SHOP
 from tests.windowed_copy.ownership.stores import KINDS, insert, open_store, sales
-from windowlog.errors import TableEmptied
+from windowed_base.messages.errors import TableEmptied
 
 APP = "sqlite:///app.db"
 SCHEMAS = "duckdb:///app.duckdb"
@@ -67,7 +67,7 @@ def test_a_check_and_a_start_over_accept_an_emptied_table(copy):
     assert ask(LITE, "SELECT id FROM jobs") == []
 
 
-@pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.TargetNotEmpty")
 @pytest.mark.parametrize("tables", ["'*'", "'s*' --table jobs"])
 def test_an_empty_source_table_does_not_empty_the_table_of_another_program(copy, tables):
     insert(APP, "sales", sales([1]))

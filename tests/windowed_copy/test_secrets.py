@@ -8,13 +8,13 @@ import pytest
 import sqlalchemy
 
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, put, rows
+from windowed_addons.copies.declarations import Call, CommandLine
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.redaction import in_message, redacted
+from windowed_base.messages.words import Fix
 from windowed_copy.corrections import apply_fix, rename_option
 from windowed_copy.job_file import JobFile
 from windowed_copy.stops.shell import Shell
-from windowlog.declarations import Call, CommandLine
-from windowlog.errors import BadArgument
-from windowlog.redaction import in_message, redacted
-from windowlog.words import Fix
 
 SECRET = uuid.uuid4().hex
 WORD = "password"

@@ -29,7 +29,7 @@ def pauses(monkeypatch):
             noted.append(seconds)
             stop.set()
 
-    monkeypatch.setattr("windowed.stopping.SystemClock.wait", wait)
+    monkeypatch.setattr("windowed.model.stopping.SystemClock.wait", wait)
     return noted
 
 
@@ -84,7 +84,7 @@ def test_a_full_load_is_repeated_at_the_interval(copy, monkeypatch):
             stop.set()
 
     waited = []
-    monkeypatch.setattr("windowed.stopping.SystemClock.wait", wait)
+    monkeypatch.setattr("windowed.model.stopping.SystemClock.wait", wait)
     ask("sqlite:///source.db", "CREATE TABLE orders (id integer, item text)")
     ask("sqlite:///source.db", "INSERT INTO orders VALUES (1, 'pen')")
     copy(f"sqlite:///source.db {LITE} --table orders --replace --every 200ms")

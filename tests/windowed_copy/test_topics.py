@@ -10,18 +10,18 @@ from decimal import Decimal
 import pytest
 
 from connectors import KafkaInput
-from connectors.kafka.declaration import KafkaSource, build_topic_pattern
+from connectors.kafka.copies.declaration import KafkaSource, build_topic_pattern
 from connectors.kafka.errors import EarlierRowsMissing
 from jdbc_sink import JdbcSink
 from tests.connectors.kafka.registries import Confluent, LoopbackRegistry, record
 from tests.connectors.table.gear import ask
 from tests.windowed_copy.gear import FIRST, LITE, rows
 from windowed import Pipeline
+from windowed_addons.copies.declarations import CommandLine
+from windowed_base.messages.errors import TargetNotEmpty
+from windowed_base.messages.words import Fix
 from windowed_copy.corrections import apply_fix
 from windowed_copy.request import parse_request
-from windowlog.declarations import CommandLine
-from windowlog.errors import TargetNotEmpty
-from windowlog.words import Fix
 
 NOWHERE = "kafka://127.0.0.1:1"
 
@@ -228,7 +228,7 @@ def test_framed_json_is_recognised_late_and_replayed_without_its_subject(
     assert rows("t") == [(keys[0], "pen")]
 
 
-@pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.TargetNotEmpty")
 @pytest.mark.parametrize("name", ["items", "*"])
 def test_a_handover_to_a_new_table_can_still_be_corrected(copy, shop, postgresql_url, name):
     url = postgresql_url
@@ -251,7 +251,7 @@ def test_a_handover_to_a_new_table_can_still_be_corrected(copy, shop, postgresql
     assert rows(theirs, url) == rows(ours, url) == FIRST
 
 
-@pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.TargetNotEmpty")
 def test_a_program_can_correct_its_handover_too(broker, tmp_path):
     url = f"sqlite:///{tmp_path}/shop.db"
     topic = f"items_{secrets.token_hex(3)}"

@@ -8,10 +8,10 @@ from jdbc_sink import JdbcSink
 from tests.connectors.table.gear import ask
 from windowed import Pipeline, windows
 from windowed.testing import RowsInput
-from windowlog.contracts import FrameNews, InputIdentity, ReportsNews, TableCopy
+from windowed_addons.mirrors.changes import with_change_columns
+from windowed_base.contracts import FrameNews, InputIdentity, ReportsNews, TableCopy
+from windowed_base.contracts.news import Migration
 from windowlog.log import WindowLog
-from windowlog.rows.changes import with_change_columns
-from windowlog.rows.news import Migration
 
 START = datetime(2026, 3, 1, tzinfo=UTC)
 

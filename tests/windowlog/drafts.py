@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from windowlog.contracts import Storage
+from windowed_base.contracts import Storage
+from windowed_base.model.values import Part, Plan
+from windowed_base.model.window import Draft, Window
+from windowed_base.model.wiring import InputIdentity, SinkIdentity
 from windowlog.log import WindowLog
-from windowlog.values import Part, Plan
-from windowlog.window import Draft, Window
-from windowlog.wiring import InputIdentity, SinkIdentity
 
 PIPELINE = "counts"
 NOON = datetime(2024, 2, 29, 12, 0, 0, 123456, tzinfo=UTC)

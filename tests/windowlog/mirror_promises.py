@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from tests.windowed.search.world import World
-from windowlog import codec, records
+from windowed_base.model import codec
+from windowlog import records
 
 FAR = "far"
 COUNTED = "counted"

@@ -22,12 +22,12 @@ from tests.windowed.search.tracks import Place, Tracks, Universe
 from tests.windowed.search.world import Action, Record, World
 from tests.windowlog.drafts import NOON, PIPELINE, draft
 from tests.windowlog.mirror_promises import COUNTED, FAR, LOST, broken
+from windowed_base.messages.errors import StorageFailed
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import RetryPolicy
 from windowlog import records as windowlog_records
-from windowlog.errors import StorageFailed
 from windowlog.log import WindowLog
-from windowlog.retry import RetryPolicy
 from windowlog.storage import MirroredStorage, mirror_sides
-from windowlog.window import Window
 
 WEATHER = "weather"
 AWAY = (WEATHER, "away")

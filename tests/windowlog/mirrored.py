@@ -6,8 +6,8 @@ from dataclasses import dataclass, field
 
 from tests.windowlog.drafts import PIPELINE, draft
 from windowed.testing.faults import ForgetfulStorage
-from windowlog.contracts import Storage
-from windowlog.errors import StorageFailed
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import StorageFailed
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage
 

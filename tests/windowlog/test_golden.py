@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.windowlog.drafts import draft
-from windowlog import codec
-from windowlog.errors import RecordTorn
+from windowed_base.messages.errors import RecordTorn
+from windowed_base.model import codec
+from windowed_base.model.values import Part, Plan, Skip
+from windowed_base.model.wiring import Adoption, InputIdentity, SinkIdentity
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Part, Plan, Skip
-from windowlog.wiring import Adoption, InputIdentity, SinkIdentity
 
 GOLDEN = Path(__file__).parent.parent / "golden"
 LOG_ID = "11111111-2222-4333-8444-555555555555"

@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from windowed.testing.faults import ForgetfulStorage
-from windowlog import codec
-from windowlog.contracts import Checkpoint
-from windowlog.errors import NewerFormat
-from windowlog.expiry import StateClock
+from windowed_base.contracts import Checkpoint
+from windowed_base.messages.errors import NewerFormat
+from windowed_base.model import codec
+from windowed_base.model.expiry import StateClock
 from windowlog.records import CheckpointRecords, Saved, SavedFile, SavedLayer
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage

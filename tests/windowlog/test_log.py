@@ -7,16 +7,16 @@ from datetime import timedelta
 import pytest
 
 from tests.windowlog.drafts import NOON, PIPELINE, at, begun, draft, opened, records
-from windowlog import codec
-from windowlog import log as log_module
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     Fenced,
     PlanTooLarge,
     WrongPipeline,
 )
+from windowed_base.model import codec
+from windowed_base.model.values import Skip
+from windowlog import log as log_module
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Skip
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, tear
 from windowed.testing.faults import ForgetfulStorage
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
 

@@ -6,7 +6,7 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, records, tear
 from windowed.testing.faults import Fault, ForgetfulStorage, Moment
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     Fenced,
     LogUnusable,
     NewerFormat,
@@ -15,10 +15,10 @@ from windowlog.errors import (
     RecordTorn,
     StorageFailed,
 )
+from windowed_base.model.values import Skip
 from windowlog.log import WindowLog
 from windowlog.records import record_name
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Skip
 
 
 @pytest.fixture

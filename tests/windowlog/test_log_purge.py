@@ -7,11 +7,11 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, records, tear
 from windowed.testing.faults import Fault, ForgetfulStorage, every_fault
-from windowlog.errors import Fenced, RecordNotFound
+from windowed_base.messages.errors import Fenced, RecordNotFound
+from windowed_base.model.values import Plan, Skip
+from windowed_base.model.wiring import Adoption
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Plan, Skip
-from windowlog.wiring import Adoption
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 
 from tests.windowlog.drafts import begun
+from windowed_base.model.window import Window
 from windowlog.log import LogState, attempts_above_mark, derive_state
 from windowlog.storage.memory import MemoryStorage
-from windowlog.window import Window
 
 WINDOW = begun(MemoryStorage(), 1).read(1)
 

@@ -6,10 +6,10 @@ import pytest
 
 from tests.windowlog.drafts import begun, draft, opened, records
 from windowed.testing.faults import every_fault
-from windowlog.contracts import Storage
-from windowlog.errors import PreviousFailure, StorageFailed
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import PreviousFailure, StorageFailed
+from windowed_base.model.values import Skip
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Skip
 
 
 @pytest.fixture

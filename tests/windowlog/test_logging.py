@@ -6,7 +6,7 @@ import pytest
 
 from tests.windowlog.drafts import begun, draft, opened, tear
 from tests.windowlog.mirrored import World
-from windowlog.errors import MirrorAway, MirrorBack
+from windowed_base.messages.errors import MirrorAway, MirrorBack
 from windowlog.storage import MemoryStorage
 
 

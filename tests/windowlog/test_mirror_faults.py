@@ -12,10 +12,10 @@ import pytest
 from tests.windowlog.drafts import PIPELINE, draft
 from tests.windowlog.mirrored import everything
 from windowed.testing.faults import Fault, ForgetfulStorage, every_fault
-from windowlog.contracts import Storage
+from windowed_base.contracts import Storage
+from windowed_base.model.window import Window
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage
-from windowlog.window import Window
 
 CHOICES = pytest.mark.parametrize("required", [True, False], ids=["required", "not required"])
 Counted = dict[int, Window]

@@ -9,7 +9,7 @@ import pytest
 from tests.windowlog.drafts import PIPELINE, draft
 from tests.windowlog.mirrored import World, everything, windows
 from windowed.testing.faults import Fault
-from windowlog.errors import Fenced, MirrorMismatch, MirrorNotAdopted, StorageFailed
+from windowed_base.messages.errors import Fenced, MirrorMismatch, MirrorNotAdopted, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.storage import MirroredStorage
 

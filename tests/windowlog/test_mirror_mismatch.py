@@ -7,12 +7,12 @@ import pytest
 
 from tests.windowlog.drafts import begun, draft
 from tests.windowlog.mirrored import Mounted, World, everything, windows
-from windowlog.contracts import Storage
-from windowlog.errors import MirrorAway, MirrorMismatch
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import MirrorAway, MirrorMismatch
+from windowed_base.model.values import Skip
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage
 from windowlog.storage.mirror_sides import Pairing, folder_id, give_up_mirror
-from windowlog.values import Skip
 
 
 def _another() -> World:

@@ -9,7 +9,7 @@ import pytest
 from tests.windowlog.drafts import PIPELINE, draft
 from tests.windowlog.mirrored import World, everything, windows
 from windowed.testing.faults import Crash, Fault
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     Fenced,
     MirrorAway,
     MirrorBack,
@@ -17,8 +17,8 @@ from windowlog.errors import (
     MirrorNotAdopted,
     StorageFailed,
 )
+from windowed_base.retries.retry import RetryPolicy
 from windowlog.log import WindowLog
-from windowlog.retry import RetryPolicy
 from windowlog.storage import MirroredStorage
 
 # The documented default pause before an unavailable mirror is tried again.

@@ -12,10 +12,10 @@ from tests.windowed.worlds import Interloper
 from tests.windowlog.drafts import draft
 from tests.windowlog.mirrored import World, everything, windows
 from windowed.testing.faults import STORAGE_VERBS, Fault, Seam
-from windowlog.errors import Fenced, MirrorAway, MirrorBack, StorageFailed
+from windowed_base.messages.errors import Fenced, MirrorAway, MirrorBack, StorageFailed
+from windowed_base.model.values import Skip
 from windowlog.log import WindowLog
 from windowlog.storage import MirroredStorage, mirrored
-from windowlog.values import Skip
 
 
 @pytest.fixture

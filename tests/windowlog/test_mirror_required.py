@@ -7,7 +7,7 @@ import pytest
 from tests.windowlog.drafts import PIPELINE, draft
 from tests.windowlog.mirrored import Mounted, World, everything, windows
 from windowed.testing.faults import Fault
-from windowlog.errors import Fenced, MirrorMismatch, PreviousFailure, StorageFailed
+from windowed_base.messages.errors import Fenced, MirrorMismatch, PreviousFailure, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage
 

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.windowlog.mirror_search import Search, Setting
-from windowlog.errors import RecordExists
+from windowed_base.messages.errors import RecordExists
 from windowlog.storage import MirroredStorage
 from windowlog.storage.mirror_sides import put_record
 

@@ -12,7 +12,7 @@ import pytest
 from tests.windowlog.drafts import PIPELINE, begun, draft
 from tests.windowlog.mirrored import World, everything, windows
 from windowed.testing.faults import Crash, Fault
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     BadArgument,
     Fenced,
     MirrorAway,

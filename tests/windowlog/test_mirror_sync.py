@@ -11,8 +11,8 @@ import pytest
 from tests.windowlog.drafts import PIPELINE, begun, draft
 from tests.windowlog.mirrored import World, everything, windows
 from windowed.testing.faults import Fault, ForgetfulStorage
-from windowlog.contracts import Storage
-from windowlog.errors import MirrorAway, MirrorMismatch, StorageFailed
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import MirrorAway, MirrorMismatch, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage
 from windowlog.storage.mirror_sides import folder_id, read_side

@@ -9,7 +9,7 @@ import pytest
 
 from windowed.engine.decisions import TwoPhases
 from windowed.testing import ListSink
-from windowlog.errors import Fenced, RecordingLost, StorageFailed
+from windowed_base.messages.errors import Fenced, RecordingLost, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.recordings import PIECE_BYTES, Recordings
 from windowlog.storage import MemoryStorage, open_storage

@@ -7,8 +7,8 @@ import uuid
 import pytest
 
 from windowed.testing.faults import ForgetfulStorage
-from windowlog import codec
-from windowlog.errors import NewerFormat, RecordExists, RecordNotFound, RecordTorn
+from windowed_base.messages.errors import NewerFormat, RecordExists, RecordNotFound, RecordTorn
+from windowed_base.model import codec
 from windowlog.records import Marks, create_exclusively, create_once, new_header, read_header
 from windowlog.storage.memory import MemoryStorage
 

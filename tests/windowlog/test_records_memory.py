@@ -8,8 +8,8 @@ import pytest
 
 from tests.windowlog.drafts import PIPELINE, opened
 from windowed.testing.faults import ForgetfulStorage, every_fault
-from windowlog import codec
-from windowlog.errors import RecordNotFound, RecordTorn
+from windowed_base.messages.errors import RecordNotFound, RecordTorn
+from windowed_base.model import codec
 from windowlog.records import LogMemory
 from windowlog.storage.memory import MemoryStorage
 

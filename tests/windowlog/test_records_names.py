@@ -6,8 +6,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from windowed_base.messages.errors import BadArgument
 from windowlog import records
-from windowlog.errors import BadArgument
 from windowlog.records import check_name
 
 

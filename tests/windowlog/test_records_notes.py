@@ -7,11 +7,11 @@ from collections.abc import Callable
 import pytest
 
 from windowed.testing.faults import ForgetfulStorage, every_fault
-from windowlog.errors import LogUnusable, RecordExists
+from windowed_base.messages.errors import LogUnusable, RecordExists
+from windowed_base.model.values import Json, Skip
+from windowed_base.model.wiring import Adoption, InputIdentity
 from windowlog.records import Notes
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Json, Skip
-from windowlog.wiring import Adoption, InputIdentity
 
 SKIP = Skip(7, "lines", "a.txt", "3 lines", "deleted by mistake")
 HERE = InputIdentity("files/lines", "/data/in")

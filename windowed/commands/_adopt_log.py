@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, cast
 from uuid import uuid4
 
 from windowed.commands._common import LOG_REFUSALS, SEE_SHOW, Opened, Proposal, refuse
-from windowed.components import NO_SESSION
 from windowed.engine import lifecycle
+from windowed.model.components import NO_SESSION
 from windowed.progress import count_text
 from windowed.recovery.facts import (
     ReadOnlyMemory,
@@ -20,20 +20,20 @@ from windowed.recovery.facts import (
 )
 from windowed.recovery.naming import command_line, names_text
 from windowed.recovery.refusals import StateLost
+from windowed_base.contracts import STATE, Checkpoint, InputContext, SinkContext, StateContext
+from windowed_base.messages.errors import Fenced, LogUnusable
+from windowed_base.model.wiring import Adoption, Held, InputIdentity
 from windowlog import records
-from windowlog.contracts import STATE, Checkpoint, InputContext, SinkContext, StateContext
-from windowlog.errors import Fenced, LogUnusable
 from windowlog.storage.mirror_sides import give_up_mirror, judge_sides, read_side
 from windowlog.storage.mirrored import pair_of
-from windowlog.wiring import Adoption, Held, InputIdentity
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import StateFacts
-    from windowlog.contracts import Storage
+    from windowed_base.contracts import Storage
+    from windowed_base.model.values import Json, Seek
     from windowlog.storage.mirror_sides import Side
     from windowlog.storage.mirrored import MirroredStorage
-    from windowlog.values import Json, Seek
 
 
 # ----------------------------------------------------------------------------

@@ -22,32 +22,32 @@ from uuid import uuid4
 import typer
 
 from windowed import errors
-from windowed.components import NO_SESSION, close_quietly
+from windowed.checks.validation import only_looked_at
+from windowed.copies.saved_copies import copy_name, find_copies, is_locator, list_saved_jobs
 from windowed.engine import lifecycle, moves
+from windowed.model.components import NO_SESSION, close_quietly
+from windowed.model.run_errors import ChoiceRefused, NotLocated
 from windowed.own_packages import SAVED_JOB_HEADER, describe_name_clash, importing_own_packages
 from windowed.pipeline import LOCATED, Pipeline, locator_in_process, locator_note
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
 from windowed.recovery.table import TABLE
-from windowed.run_errors import ChoiceRefused, NotLocated
-from windowed.saved_copies import copy_name, find_copies, is_locator, list_saved_jobs
 from windowed.spark.session import local_session
-from windowed.validation import only_looked_at
-from windowlog.access.urls import redacted
-from windowlog.errors import KitError, RecordingLost
-from windowlog.redaction import in_message
-from windowlog.suggestions import IN_THIS_PROCESS, spell_command
-from windowlog.values import Plan
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.errors import KitError, RecordingLost
+from windowed_base.messages.redaction import in_message
+from windowed_base.messages.suggestions import IN_THIS_PROCESS, spell_command
+from windowed_base.model.values import Plan
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
-    from windowlog.contracts import Input
-    from windowlog.values import Json, Seek
-    from windowlog.window import Window
-    from windowlog.wiring import InputIdentity
+    from windowed_base.contracts import Input
+    from windowed_base.model.values import Json, Seek
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import InputIdentity
 
 
 logger = logging.getLogger(__name__)

@@ -8,7 +8,7 @@ from typing import Any
 import typer
 from typer.core import TyperArgument, TyperCommand
 
-from windowed.saved_copies import copy_name, find_copies, is_locator, list_saved_jobs
+from windowed.copies.saved_copies import copy_name, find_copies, is_locator, list_saved_jobs
 
 
 def no_copy_text() -> str:

@@ -9,15 +9,15 @@ from datetime import UTC, datetime
 
 from windowed.commands._common import Opened, open_input
 from windowed.commands._health import ASK_THE_JOB, NOT_LOCAL
+from windowed.copies.surveys import IMPATIENT
 from windowed.monitoring.health import Health, JobState
-from windowed.recovery.surveys import IMPATIENT
-from windowlog.access.urls import redacted
-from windowlog.caller import calling
-from windowlog.errors import RecordNotFound, RecordTorn
-from windowlog.retry import RetryPolicy
-from windowlog.values import Lag
-from windowlog.waits import Waits
-from windowlog.window import Window
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import RecordNotFound, RecordTorn
+from windowed_base.messages.waits import Waits
+from windowed_base.model.values import Lag
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import RetryPolicy
 
 # A job with a backlog keeps its DuckDB file, so a longer wait would not help.
 BESIDE_A_RUN = RetryPolicy(request_timeout_s=2)

@@ -16,11 +16,11 @@ from windowed.monitoring.monitor import HealthMonitor
 from windowed.monitoring.output import JsonOutput, adding_timestamps
 from windowed.monitoring.server import Endpoint, StatusSite, serving
 from windowed.progress import Listener
-from windowlog.access.urls import redacted
-from windowlog.caller import calling
-from windowlog.declarations.options import parse_seconds
-from windowlog.errors import BadArgument, KitError, tell
-from windowlog.waits import Waits
+from windowed_addons.copies.declarations.options import parse_seconds
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import BadArgument, KitError, tell
+from windowed_base.messages.waits import Waits
 
 _LOOPBACK = "127.0.0.1"
 _ENDPOINT = re.compile(r"(?:(?:\[(?P<v6>[\w:.%]+)\]|(?P<name>[\w.-]+)):)?(?P<port>\d+)", re.ASCII)

@@ -5,22 +5,22 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from windowed.commands._common import Opened, windows_text
+from windowed.copies.anew import Way, way_after_refusal
+from windowed.copies.surveys import IMPATIENT, Survey
 from windowed.engine import lifecycle
-from windowed.recovery.anew import Way, way_after_refusal
 from windowed.recovery.naming import sink_location
-from windowed.recovery.surveys import IMPATIENT, Survey
 from windowed.recovery.table import Decision, decide, refusal_error
-from windowlog.codec import format_time
-from windowlog.contracts import OwnsResources, has_ability
-from windowlog.contracts.asking import inferred_schema
-from windowlog.errors import KitError, RecordNotFound, RecordTorn
+from windowed_base.contracts import OwnsResources, has_ability
+from windowed_base.contracts.asking import inferred_schema
+from windowed_base.messages.errors import KitError, RecordNotFound, RecordTorn
+from windowed_base.model.codec import format_time
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import InputFacts, SinkFacts
-    from windowlog.contracts import Storage
-    from windowlog.values import Json
+    from windowed_base.contracts import Storage
+    from windowed_base.model.values import Json
 
 
 # An unreachable server should not hold up `show` for as long as it may hold up a run.

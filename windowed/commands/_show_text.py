@@ -17,7 +17,7 @@ from rich.text import Text
 from windowed.commands._show_report import CAN_START
 from windowed.monitoring.verdicts import Status, list_figures, list_verdicts
 from windowed.progress import count_text, size_text
-from windowlog.codec import parse_time
+from windowed_base.model.codec import parse_time
 
 if TYPE_CHECKING:
     pass

@@ -30,6 +30,7 @@ from windowed.commands._common import (
     seek_position,
     windows_text,
 )
+from windowed.copies.surveys import Survey
 from windowed.recovery.facts import retired_digest
 from windowed.recovery.naming import continue_command, sink_location
 from windowed.recovery.offers import unfinished_window_for_changes, unfinished_window_for_rejects
@@ -37,17 +38,16 @@ from windowed.recovery.refusals import (
     LogMismatch,
     NewSink,
 )
-from windowed.recovery.surveys import Survey
-from windowlog.contracts import ReadsFiles, SinkContext, has_ability
-from windowlog.contracts.asking import first_free_window
-from windowlog.errors import BadArgument, RecordNotFound
-from windowlog.wiring import Held
+from windowed_base.contracts import ReadsFiles, SinkContext, has_ability
+from windowed_base.contracts.asking import first_free_window
+from windowed_base.messages.errors import BadArgument, RecordNotFound
+from windowed_base.model.wiring import Held
 
 if TYPE_CHECKING:
     from windowed.recovery.facts import SinkFacts
-    from windowlog.values import Seek
-    from windowlog.window import Window
-    from windowlog.wiring import InputIdentity
+    from windowed_base.model.values import Seek
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import InputIdentity
 
 
 # ----------------------------------------------------------------------------

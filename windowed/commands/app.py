@@ -20,8 +20,8 @@ from windowed.commands._service import error_text
 from windowed.own_packages import importing_own_packages
 from windowed.pipeline import Pipeline
 from windowed.version import report
-from windowlog.caller import words
-from windowlog.discovery import module_names
+from windowed_base.discovery import module_names
+from windowed_base.messages.caller import words
 
 _HELP = """Copy data exactly once, and run, check, inspect or repair a pipeline.
 

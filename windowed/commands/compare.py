@@ -27,13 +27,13 @@ from windowed.commands._health import place_of, reported_health
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
 from windowed.spark.chosen_columns import chosen_original
-from windowlog.contracts import FeedsMirror, MirrorsChanges, has_ability, with_ability
-from windowlog.errors import KitError
-from windowlog.rows.changes import ROW_KEY
+from windowed_addons.mirrors.changes import ROW_KEY
+from windowed_base.contracts import FeedsMirror, MirrorsChanges, has_ability, with_ability
+from windowed_base.messages.errors import KitError
 
 if TYPE_CHECKING:
-    from windowed.comparison import Comparison, Difference
-    from windowlog.contracts import Original
+    from windowed.mirrors.comparison import Comparison, Difference
+    from windowed_base.contracts import Original
 
 _VALUE_LENGTH_MAX = 60
 _EXIT_INCOMPLETE = 3
@@ -158,7 +158,7 @@ def _not_compared(mirror: _Mirror, reason: str) -> _Result:
 
 
 def _compare(opened: Opened, mirror: _Mirror, original: Original, examples_max: int) -> _Result:
-    from windowed.comparison import compared
+    from windowed.mirrors.comparison import compared
 
     sink = with_ability(opened.parts.sinks, MirrorsChanges)[mirror.sink]
     schema = original.schema

@@ -16,7 +16,7 @@ from windowed.commands._common import (
     open_input,
     opened_pipeline,
 )
-from windowlog.contracts.asking import propose_removal
+from windowed_base.contracts.asking import propose_removal
 
 
 def detach(

@@ -19,7 +19,7 @@ from windowed.commands._common import (
     opened_pipeline,
     refuse,
 )
-from windowlog.wiring import PARTLY_AHEAD
+from windowed_base.model.wiring import PARTLY_AHEAD
 
 
 def discard(

@@ -25,14 +25,14 @@ from windowed.commands._common import (
 from windowed.engine.redo import Change, Redoer, Surveyed, check_supported
 from windowed.pipeline import Pipeline
 from windowed.progress import count_text
-from windowlog.contracts import ChecksReplays, with_ability
-from windowlog.errors import tell
-from windowlog.spark.sessions import session_zone
+from windowed_base.contracts import ChecksReplays, with_ability
+from windowed_base.messages.errors import tell
+from windowed_base.spark.sessions import session_zone
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.components import Parts
+    from windowed.model.components import Parts
 
 _Windows = Annotated[
     str, typer.Argument(metavar="FIRST..LAST", help="The windows, such as 3..7, or one window.")

@@ -21,7 +21,7 @@ from windowed.commands._common import (
     record_move,
     refuse,
 )
-from windowlog.contracts import RereadsData, has_ability
+from windowed_base.contracts import RereadsData, has_ability
 
 
 def reread(

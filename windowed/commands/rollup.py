@@ -21,11 +21,11 @@ from windowed.commands._common import (
     refuse,
 )
 from windowed.recovery.naming import command_line, names_text
-from windowlog.contracts import RollsUp, has_ability
-from windowlog.errors import KitError
+from windowed_base.contracts import RollsUp, has_ability
+from windowed_base.messages.errors import KitError
 
 if TYPE_CHECKING:
-    from windowlog.contracts import ProposedChange
+    from windowed_base.contracts import ProposedChange
 
 
 def rollup(

@@ -21,8 +21,8 @@ from windowed.commands._service import (
 )
 from windowed.engine import run as engine
 from windowed.progress import Summary, count_text
-from windowlog.errors import KitError, KitWarning, tell
-from windowlog.redaction import in_message
+from windowed_base.messages.errors import KitError, KitWarning, tell
+from windowed_base.messages.redaction import in_message
 
 
 def run(

@@ -21,8 +21,8 @@ from windowed.commands._common import (
     refuse,
 )
 from windowed.recovery.naming import command_line
-from windowlog.contracts import InfersSchema, has_ability
-from windowlog.contracts.asking import inferred_schema
+from windowed_base.contracts import InfersSchema, has_ability
+from windowed_base.contracts.asking import inferred_schema
 
 
 def schema(

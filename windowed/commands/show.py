@@ -30,18 +30,18 @@ from windowed.commands._show_report import (
     describe_unopened,
 )
 from windowed.commands._show_text import next_run_text, print_findings, print_tables, print_verdicts
+from windowed.copies.surveys import IMPATIENT
 from windowed.engine import lifecycle
+from windowed.model.run_errors import NotLocated
 from windowed.monitoring.health import JobState
 from windowed.monitoring.health_file import health_from_events
 from windowed.monitoring.json_lines import history_path, local_folder, read_events
 from windowed.monitoring.page import render
 from windowed.monitoring.verdicts import Status
-from windowed.recovery.surveys import IMPATIENT
-from windowed.run_errors import NotLocated
-from windowlog.errors import BadArgument, KitError
+from windowed_base.messages.errors import BadArgument, KitError
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
 
 
 # Not 1: the command itself has not failed.

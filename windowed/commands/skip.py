@@ -17,13 +17,13 @@ from windowed.commands._common import (
     plan_to_replay,
     refuse,
 )
-from windowed.dimensions import dimensions_of
+from windowed.joins.dimensions import dimensions_of
 from windowed.progress import count_text
-from windowlog.contracts import SkipsPieces, with_ability
-from windowlog.values import Skip
+from windowed_base.contracts import SkipsPieces, with_ability
+from windowed_base.model.values import Skip
 
 if TYPE_CHECKING:
-    from windowlog.values import Part, Plan
+    from windowed_base.model.values import Part, Plan
 
 PARTS_SHOWN = 5
 

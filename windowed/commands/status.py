@@ -30,13 +30,13 @@ from windowed.commands._positions import (
     measure_lag,
     waiting_briefly,
 )
-from windowed.components import error_name
+from windowed.copies.saved_copies import copy_name, list_saved_jobs
 from windowed.engine import lifecycle
+from windowed.model.components import error_name
 from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.verdicts import Status, lag_text, list_figures
 from windowed.pipeline import Pipeline
-from windowed.saved_copies import copy_name, list_saved_jobs
-from windowlog.redaction import in_message
+from windowed_base.messages.redaction import in_message
 
 UNWELL = 1
 UNKNOWN = 3

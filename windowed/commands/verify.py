@@ -12,12 +12,13 @@ import typer
 
 from windowed.commands._common import Locator, opened_pipeline
 from windowed.commands.skip import amount_named
-from windowed.dimensions import dimension_pieces
+from windowed.copies.anew import way_after_refusal
 from windowed.engine.lifecycle import unfinished_text
+from windowed.joins.dimensions import dimension_pieces
 from windowed.progress import count_text
-from windowed.recovery.anew import way_after_refusal
-from windowlog import codec, records
-from windowlog.errors import KitError, RecordNotFound
+from windowed_base.messages.errors import KitError, RecordNotFound
+from windowed_base.model import codec
+from windowlog import records
 from windowlog.recordings import DECISION_KIND, ROWS_KIND
 from windowlog.redos import REDO_KIND
 from windowlog.storage.mirrored import pair_of
@@ -25,9 +26,9 @@ from windowlog.storage.mirrored import pair_of
 if TYPE_CHECKING:
     from windowed.commands._common import Opened
     from windowed.recovery.facts import SinkFacts
-    from windowlog.contracts import Storage
+    from windowed_base.contracts import Storage
+    from windowed_base.model.window import Window
     from windowlog.storage.mirrored import MirroredStorage
-    from windowlog.window import Window
 
 
 # ----------------------------------------------------------------------------

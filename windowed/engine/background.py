@@ -9,7 +9,7 @@ from collections.abc import Hashable
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
-from windowlog.errors import tell
+from windowed_base.messages.errors import tell
 
 if TYPE_CHECKING:
     from windowed.engine.run import Run

@@ -20,12 +20,12 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.run_errors import DecisionRefused
+from windowed.model.run_errors import DecisionRefused
 from windowed.spark.frames import cached, known_schema
 from windowed.spark.plans import shared_parts
 from windowed.state import Made, NextState, State
-from windowlog.caller import words
-from windowlog.errors import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import (
     Choice,
     CommitUnknown,
     Fenced,
@@ -34,14 +34,14 @@ from windowlog.errors import (
     NotHeld,
     RecordingLost,
 )
-from windowlog.spark.batches import collected
-from windowlog.spark.casts import convertible
-from windowlog.spark.frames import as_frame
+from windowed_base.spark.batches import collected
+from windowed_base.spark.casts import convertible
+from windowed_base.spark.frames import as_frame
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Frame, Output, Sink
+    from windowed_base.contracts import Frame, Output, Sink
     from windowlog.recordings import Decided, Recordings
 
 _CHANGES = ("replacement", "put", "delete")

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
-from windowed.engine.keeper import Keeper
-from windowlog.errors import Fenced
+from windowed.stateful.keeper import Keeper
+from windowed_base.messages.errors import Fenced
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
 
 
 @contextmanager

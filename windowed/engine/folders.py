@@ -6,13 +6,13 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from windowed.components import Parts
-from windowlog.access.folders import check_folders, remember_folder
-from windowlog.contracts import ReadsFiles, StateStore, Storage, has_ability
-from windowlog.contracts.asking import written_folders
-from windowlog.errors import FolderAway
+from windowed.model.components import Parts
+from windowed_base.clients.folders import check_folders, remember_folder
+from windowed_base.contracts import ReadsFiles, StateStore, Storage, has_ability
+from windowed_base.contracts.asking import written_folders
+from windowed_base.messages.errors import FolderAway
+from windowed_base.retries.waiting import current_waits
 from windowlog.records import WINDOWS
-from windowlog.waiting import current_waits
 
 
 @contextmanager

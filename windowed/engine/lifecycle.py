@@ -6,50 +6,50 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from windowed.components import Parts
-from windowed.copying import (
+from windowed.copies.copying import (
     Sources,
     needs_idle_frames,
     overwrites_all,
     takes_only_rejects,
     target_columns,
 )
-from windowed.dimensions import check_still_dimension
-from windowed.engine.announcing import (
+from windowed.engine.width import Width
+from windowed.joins.dimensions import check_still_dimension
+from windowed.mirrors.announcing import (
     follows_migrations,
     keeps_history,
     last_window_wins,
     only_appends,
     only_upserts,
 )
-from windowed.engine.width import Width
+from windowed.model.components import Parts
+from windowed.model.run_errors import RedoUnfinished, TargetNotEmpty
 from windowed.progress import count_text
 from windowed.recovery.evidence import Evidence
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.naming import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
-from windowed.run_errors import RedoUnfinished, TargetNotEmpty
-from windowlog.access.folders import check_folders
-from windowlog.caller import words
-from windowlog.contracts import (
+from windowed_base.clients.folders import check_folders
+from windowed_base.contracts import (
     InputContext,
     ReplacesWindows,
     SinkContext,
     StateContext,
     has_ability,
 )
-from windowlog.contracts.sink import modes_of
-from windowlog.errors import Fenced, warn
-from windowlog.spark.sessions import session_zone
-from windowlog.special_kinds import NOT_IN_PYTHON, Special
-from windowlog.width import keep_usual
-from windowlog.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
+from windowed_base.contracts.sink import modes_of
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import Fenced, warn
+from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
+from windowed_base.model.width import keep_usual
+from windowed_base.model.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
+from windowed_base.spark.sessions import session_zone
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from windowed.recovery.facts import Facts
-    from windowlog.contracts import Recorder
+    from windowed_base.contracts import Recorder
     from windowlog.redos import Redo
 
 

@@ -33,26 +33,25 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext, supp
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from windowed.accounts import Account, given, known
-from windowed.components import close, close_quietly, error_name
-from windowed.copying import is_full_load
-from windowed.dimensions import Dimension, dimension_pieces, dimensions_of, offer_current_rows
-from windowed.engine import lifecycle, moves, owners, starting_over
-from windowed.engine.column_names import check_column_names
+from windowed.copies import starting_over
+from windowed.copies.anew import may_be_unbound
+from windowed.copies.column_names import check_column_names
+from windowed.copies.copying import is_full_load
+from windowed.engine import lifecycle, moves
 from windowed.engine.decisions import TwoPhases
-from windowed.engine.expiry_hold import ExpiryHold, open_hold
 from windowed.engine.fencing import fencing
-from windowed.engine.keeper import Keeper
-from windowed.engine.keeper import logger as state_logger
 from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
-from windowed.engine.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed.engine.width import Width
+from windowed.joins.dimensions import Dimension, dimension_pieces, dimensions_of, offer_current_rows
+from windowed.joins.whole_sources import check_overwrites, warn_of_whole_sources
+from windowed.model.accounts import Account, given, known
+from windowed.model.components import close, close_quietly, error_name
+from windowed.model.run_errors import ReadDifferently
 from windowed.monitoring.json_lines import history_listener
 from windowed.monitoring.monitor import HealthMonitor
+from windowed.ownership import owners
 from windowed.progress import Listeners, WindowMetrics, count_text, note_records, size_text
-from windowed.recovery.anew import may_be_unbound
-from windowed.run_errors import ReadDifferently
 from windowed.spark.frames import (
     count_records,
     count_rejects,
@@ -61,16 +60,19 @@ from windowed.spark.frames import (
     read_all,
 )
 from windowed.spark.workers import explaining_worker_errors
-from windowlog.caller import calling
-from windowlog.contracts import (
+from windowed.stateful.expiry_hold import ExpiryHold, open_hold
+from windowed.stateful.keeper import Keeper
+from windowed.stateful.keeper import logger as state_logger
+from windowed_base.contracts import (
     ChecksReplays,
     DropsDuplicates,
     ReleasesData,
     RereadsData,
     with_ability,
 )
-from windowlog.contracts.asking import knows_columns
-from windowlog.errors import (
+from windowed_base.contracts.asking import knows_columns
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import (
     CommitUnknown,
     Fenced,
     KitError,
@@ -84,24 +86,24 @@ from windowlog.errors import (
     tell,
     warn,
 )
-from windowlog.location import ResolvedLocation
-from windowlog.values import Bounds, Json, Lag, Plan
-from windowlog.waits import Waits
-from windowlog.window import Draft, Window
+from windowed_base.messages.waits import Waits
+from windowed_base.model.location import ResolvedLocation
+from windowed_base.model.values import Bounds, Json, Lag, Plan
+from windowed_base.model.window import Draft, Window
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.components import Parts
+    from windowed.model.components import Parts
+    from windowed.model.stopping import Clock
     from windowed.progress import Listener
     from windowed.recovery.facts import Facts
     from windowed.recovery.table import Decision
     from windowed.state import Made, State
-    from windowed.stopping import Clock
-    from windowlog.contracts import Frame, Sink
+    from windowed_base.contracts import Frame, Sink
+    from windowed_base.model.wiring import RowCounts
     from windowlog.recordings import LogRecorder
     from windowlog.redos import Redo
-    from windowlog.wiring import RowCounts
 
 logger = logging.getLogger(__name__)
 

@@ -8,19 +8,19 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from windowed.engine import lifecycle
-from windowed.engine.expiry_hold import stored_read_until
 from windowed.engine.width import stored_mark
 from windowed.recovery.facts import REMOVED_INPUTS, read_facts
-from windowlog.contracts import RereadsData, has_ability
-from windowlog.errors import Fenced, tell
-from windowlog.values import Json, Plan
-from windowlog.window import Draft
-from windowlog.wiring import Adoption, InputIdentity
+from windowed.stateful.expiry_hold import stored_read_until
+from windowed_base.contracts import RereadsData, has_ability
+from windowed_base.messages.errors import Fenced, tell
+from windowed_base.model.values import Json, Plan
+from windowed_base.model.window import Draft
+from windowed_base.model.wiring import Adoption, InputIdentity
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
-    from windowlog.location import ResolvedLocation
+    from windowed_base.model.location import ResolvedLocation
 
 logger = logging.getLogger(__name__)
 

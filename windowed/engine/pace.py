@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from windowlog.arguments import check_flag, known_arguments
-from windowlog.contracts import NeedsRest, Sink, with_ability
-from windowlog.errors import BadArgument
+from windowed_base.arguments import check_flag, known_arguments
+from windowed_base.contracts import NeedsRest, Sink, with_ability
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
-    from windowed.stopping import Clock
+    from windowed.model.stopping import Clock
 
 
 @dataclass(frozen=True, slots=True)

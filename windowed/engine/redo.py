@@ -23,10 +23,10 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow
 
-from windowed.accounts import Account
 from windowed.engine import lifecycle
 from windowed.engine.decisions import TwoPhases
-from windowed.run_errors import RedoInterrupted, RedoRefused
+from windowed.model.accounts import Account
+from windowed.model.run_errors import RedoInterrupted, RedoRefused
 from windowed.spark.frames import (
     Stager,
     computed_once,
@@ -36,9 +36,9 @@ from windowed.spark.frames import (
     read_all,
 )
 from windowed.spark.workers import explaining_worker_errors
-from windowlog.access.urls import redacted
-from windowlog.contracts import ChecksReplays, ReplacesWindows, Sink, bypassed_hold, has_ability
-from windowlog.errors import (
+from windowed_base.clients.urls import redacted
+from windowed_base.contracts import ChecksReplays, ReplacesWindows, Sink, bypassed_hold, has_ability
+from windowed_base.messages.errors import (
     Fenced,
     KitError,
     NotHeld,
@@ -46,19 +46,19 @@ from windowlog.errors import (
     SourceChanged,
     pipeline_command,
 )
+from windowed_base.retries.waiting import pause
 from windowlog.log import RECORD_BYTES_MAX
 from windowlog.redos import Redo
-from windowlog.waiting import pause
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
     from windowed.state import Made
-    from windowlog.contracts import Frame
-    from windowlog.window import Window
-    from windowlog.wiring import StoredRows
+    from windowed_base.contracts import Frame
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import StoredRows
 
 logger = logging.getLogger(__name__)
 

@@ -8,11 +8,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
-from windowlog.errors import ExecutorLost, Fenced, KitError, NotHeld, Outage, tell
-from windowlog.retry import DEFAULT_POLICY, RetryPolicy
+from windowed_base.messages.errors import ExecutorLost, Fenced, KitError, NotHeld, Outage, tell
+from windowed_base.retries.retry import DEFAULT_POLICY, RetryPolicy
 
 if TYPE_CHECKING:
-    from windowed.stopping import Clock
+    from windowed.model.stopping import Clock
     from windowlog.log import WindowLog
 
 logger = logging.getLogger(__name__)

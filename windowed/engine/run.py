@@ -15,32 +15,32 @@ from datetime import datetime
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
-from windowed.accounts import Account
-from windowed.components import error_name
 from windowed.engine.folders import blaming_folders, watch_folders
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Pace, Trigger
 from windowed.engine.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
 from windowed.engine.restarts import Restarts
 from windowed.engine.timing import Timing
+from windowed.model.accounts import Account
+from windowed.model.components import error_name
+from windowed.model.run_errors import OutOfTurn, TimedOut
+from windowed.model.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
 from windowed.monitoring.health import Health
 from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Summary
-from windowed.run_errors import OutOfTurn, TimedOut
 from windowed.spark.frames import outputs_by_sink
 from windowed.state import Made, NextState, State, check_next
-from windowed.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
-from windowlog.arguments import known_arguments
-from windowlog.contracts import WatchesSource, has_ability
-from windowlog.errors import BadArgument, ExecutorLost, Fenced, KitError, tell
-from windowlog.redaction import in_message
-from windowlog.spark.versions import store_twice_from_now
-from windowlog.waits import Stopped, Waits
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import WatchesSource, has_ability
+from windowed_base.messages.errors import BadArgument, ExecutorLost, Fenced, KitError, tell
+from windowed_base.messages.redaction import in_message
+from windowed_base.messages.waits import Stopped, Waits
+from windowed_base.spark.versions import store_twice_from_now
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame
-    from windowlog.values import Bounds
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame
+    from windowed_base.model.values import Bounds
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -17,14 +17,15 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from windowed.engine.announcing import news_for, with_passed_on
 from windowed.engine.decisions import TwoPhases
-from windowed.engine.dropped import DroppedChanges
-from windowed.engine.keeper import Keeper
+from windowed.mirrors.announcing import news_for, with_passed_on
+from windowed.mirrors.dropped import DroppedChanges
 from windowed.spark.chosen_columns import chosen_batches, take_chosen_rows
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
-from windowlog.contracts import (
+from windowed.stateful.keeper import Keeper
+from windowed_addons.routing.sink import RoutingSink
+from windowed_base.contracts import (
     FollowsSource,
     InfersColumns,
     NeedsWhole,
@@ -34,18 +35,17 @@ from windowlog.contracts import (
     stages_as_given,
     with_ability,
 )
-from windowlog.errors import RecordingLost
-from windowlog.ownership.guesses import Preview
-from windowlog.routing.sink import RoutingSink
-from windowlog.window import Window
+from windowed_base.messages.errors import RecordingLost
+from windowed_base.model.window import Window
+from windowed_base.rows.guesses import Preview
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.components import Parts
     from windowed.engine.timing import Timing
+    from windowed.model.components import Parts
     from windowed.state import Made, State
-    from windowlog.contracts import Frame, Output, Sink
+    from windowed_base.contracts import Frame, Output, Sink
 
     # Steps 3 and 4. Returns the inputs' frames, and what the transform has made of them.
     Compute = Callable[[], tuple[Mapping[str, Frame], Made]]

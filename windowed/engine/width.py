@@ -12,19 +12,19 @@ from collections.abc import Mapping
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from windowlog.contracts import Sink, TakesWideWindows, has_ability
-from windowlog.contracts.base import bypasses, own_class
-from windowlog.errors import tell
-from windowlog.spark.sessions import session_setting
-from windowlog.spark.tasks import is_cluster
-from windowlog.spark.versions import count_slots
-from windowlog.values import Plan
-from windowlog.width import DRIVER_WINDOW_BYTES, WindowLimits, with_usual_windows
+from windowed_base.contracts import Sink, TakesWideWindows, has_ability
+from windowed_base.contracts.base import bypasses, own_class
+from windowed_base.messages.errors import tell
+from windowed_base.model.values import Plan
+from windowed_base.model.width import DRIVER_WINDOW_BYTES, WindowLimits, with_usual_windows
+from windowed_base.spark.sessions import session_setting
+from windowed_base.spark.tasks import is_cluster
+from windowed_base.spark.versions import count_slots
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
 
 logger = logging.getLogger(__name__)

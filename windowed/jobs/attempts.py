@@ -17,8 +17,8 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
-from windowed.components import error_name
 from windowed.jobs.recording import safe_name
+from windowed.model.components import error_name
 
 if TYPE_CHECKING:
     from windowed.jobs.checkpoint import Batch, Checkpoint

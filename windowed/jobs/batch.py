@@ -14,10 +14,10 @@ from datetime import UTC, date, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, cast
 
-from windowed.accounts import given, known
+from windowed.checks.validation import NAME_LENGTH_MAX
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.timing import Timing
-from windowed.jobs import recording
+from windowed.jobs import classic, recording
 from windowed.jobs.comparing import ADD_FURTHER_ROWS, KEEP_FIRST_ROWS, NOT_COMPARED, Outcome, Retry
 from windowed.jobs.fingerprints import Fingerprints, compute_fingerprints, stage_with_fingerprints
 from windowed.jobs.job import Job
@@ -31,8 +31,8 @@ from windowed.jobs.runs import (
     open_run,
 )
 from windowed.jobs.stream import StreamWriter
+from windowed.model.accounts import given, known
 from windowed.progress import Listener, WindowMetrics, count_text, left_out_text
-from windowed.spark import classic
 from windowed.spark.frames import (
     arrow_schema,
     cached,
@@ -46,12 +46,11 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
-from windowed.validation import NAME_LENGTH_MAX
-from windowlog.arguments import check_choice, check_flag, known_arguments, signature_of
-from windowlog.contracts import RedoesRuns
-from windowlog.contracts.asking import find_obstacle_to_redo
-from windowlog.contracts.sink import modes_of
-from windowlog.errors import (
+from windowed_base.arguments import check_choice, check_flag, known_arguments, signature_of
+from windowed_base.contracts import RedoesRuns
+from windowed_base.contracts.asking import find_obstacle_to_redo
+from windowed_base.contracts.sink import modes_of
+from windowed_base.messages.errors import (
     BadArgument,
     CommitUnknown,
     Fenced,
@@ -60,15 +59,15 @@ from windowlog.errors import (
     RecordingLost,
     tell,
 )
-from windowlog.waiting import pause
-from windowlog.wiring import RowCounts
+from windowed_base.model.wiring import RowCounts
+from windowed_base.retries.waiting import pause
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, Output, Schema, Sink
+    from windowed_base.contracts import Frame, Output, Schema, Sink
+    from windowed_base.model.window import Window
+    from windowed_base.retries.retry import RetryPolicy
     from windowlog.recordings import Recordings
-    from windowlog.retry import RetryPolicy
     from windowlog.storage import Place
-    from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from windowed.checking import collecting, in_driver, naming_line, try_sink
+from windowed.checks.checking import collecting, in_driver, naming_line, try_sink
 from windowed.jobs.job import Job
 from windowed.jobs.refusals import STREAM
 from windowed.jobs.runs import BATCH_JOB, JOB_ENTRY_KEY, ListedRun, batch_log_id
@@ -15,16 +15,16 @@ from windowed.jobs.words import job_words
 from windowed.spark.executors import try_executors
 from windowed.spark.frames import frames_of, is_frame, type_name
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
-from windowlog.arguments import known_arguments
-from windowlog.caller import calling
-from windowlog.errors import BadArgument
-from windowlog.findings import Findings
-from windowlog.values import Plan
-from windowlog.window import Window
-from windowlog.wiring import InputIdentity
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.findings import Findings
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import InputIdentity
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, Output, Sink, SinkContext
+    from windowed_base.contracts import Frame, Output, Sink, SinkContext
 
 
 @known_arguments

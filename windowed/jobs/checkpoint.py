@@ -23,12 +23,12 @@ from uuid import UUID
 
 import pyarrow
 
-from windowed.run_errors import WrongCheckpoint
-from windowed.spark import classic
-from windowlog.access.urls import shown_place
-from windowlog.errors import BadArgument
-from windowlog.spark.sessions import uncached_reader
-from windowlog.spark.versions import error_condition, is_classic
+from windowed.jobs import classic
+from windowed.model.run_errors import WrongCheckpoint
+from windowed_base.clients.urls import shown_place
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.sessions import uncached_reader
+from windowed_base.spark.versions import error_condition, is_classic
 
 IN_A_TEST = "To test a function with static frames, use windowed.testing.run_batches"
 # This stands for the id of a query that Spark has never started.

@@ -17,10 +17,10 @@ from enum import Enum, auto
 from typing import Literal, TypeAlias
 
 from windowed.jobs.fingerprints import COUNT_ONLY, Fingerprint, Fingerprints, count_rows
+from windowed.model.run_errors import RetryDiffers, RetryInDoubt
 from windowed.progress import count_text
-from windowed.run_errors import RetryDiffers, RetryInDoubt
-from windowlog.errors import warn
-from windowlog.redaction import redacted
+from windowed_base.messages.errors import warn
+from windowed_base.messages.redaction import redacted
 
 OnRetry: TypeAlias = Literal["stop", "skip", "write"]
 

@@ -17,15 +17,15 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import pyarrow
 
 from windowed.spark.frames import cached
-from windowlog.contracts.sink import computes_in_stage
-from windowlog.spark.casts import quoted
-from windowlog.spark.versions import can_read_observation, read_observation
+from windowed_base.contracts.sink import computes_in_stage
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.versions import can_read_observation, read_observation
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame
 
-    from windowlog.contracts import Frame, Output, Sink
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame, Output, Sink
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -10,25 +10,25 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from uuid import uuid4
 from weakref import WeakValueDictionary
 
-from windowed import validation
-from windowed.accounts import Account
-from windowed.components import error_name
+from windowed.checks import validation
 from windowed.jobs.recording import RecordingPlace
+from windowed.jobs.serverless import job_outputs
 from windowed.jobs.words import job_words
+from windowed.model.accounts import Account
+from windowed.model.components import error_name
 from windowed.progress import Listener, Listeners
 from windowed.spark.frames import Stager, outputs_by_sink, session_of
-from windowed.spark.serverless import job_outputs
 from windowed.spark.version import check_spark_version
 from windowed.spark.workers import explaining_worker_errors
-from windowlog.caller import calling
-from windowlog.contracts import Sink, SinkContext
-from windowlog.retry import RetryPolicy
-from windowlog.spark.sessions import session_zone
+from windowed_base.contracts import Sink, SinkContext
+from windowed_base.messages.caller import calling
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.spark.sessions import session_zone
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, Output
+    from windowed_base.contracts import Frame, Output
+    from windowed_base.model.window import Window
     from windowlog.storage import Place
-    from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
 

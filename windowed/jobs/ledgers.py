@@ -18,14 +18,14 @@ from windowed.jobs.refusals import (
     confirmation_code,
     refusal_error,
 )
-from windowlog.contracts.asking import first_free_window
-from windowlog.errors import BadArgument, Fenced, tell
-from windowlog.wiring import Held
+from windowed_base.contracts.asking import first_free_window
+from windowed_base.messages.errors import BadArgument, Fenced, tell
+from windowed_base.model.wiring import Held
 
 if TYPE_CHECKING:
     from windowed.jobs.checkpoint import Batch
     from windowed.jobs.job import Job
-    from windowlog.contracts import Sink
+    from windowed_base.contracts import Sink
 
 logger = logging.getLogger(__name__)
 

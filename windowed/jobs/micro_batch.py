@@ -16,10 +16,9 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from windowed.accounts import given, known
 from windowed.engine.decisions import NO_MARK, TwoPhases
 from windowed.engine.timing import Timing
-from windowed.jobs import recording
+from windowed.jobs import classic, recording
 from windowed.jobs.attempts import Attempts
 from windowed.jobs.checkpoint import Batch, Checkpoint
 from windowed.jobs.job import Job
@@ -27,8 +26,8 @@ from windowed.jobs.ledgers import Alignment, align_ledgers, hold_as_empty, ledge
 from windowed.jobs.refusals import STREAM, batch_position
 from windowed.jobs.retries import Retries
 from windowed.jobs.totals import sinks_with_sums, warn_of_totals
+from windowed.model.accounts import given, known
 from windowed.progress import Listener, WindowMetrics
-from windowed.spark import classic
 from windowed.spark.frames import (
     cached,
     computed_once,
@@ -39,14 +38,14 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
-from windowlog.errors import Fenced, KitError
-from windowlog.values import Plan
-from windowlog.waiting import pause
-from windowlog.window import Window
-from windowlog.wiring import RowCounts
+from windowed_base.messages.errors import Fenced, KitError
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import RowCounts
+from windowed_base.retries.waiting import pause
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, Output, Sink
+    from windowed_base.contracts import Frame, Output, Sink
 
     # A function that returns each sink's rows for the batch.
     MakeOutputs = Callable[[Window], dict[str, Output]]

@@ -12,10 +12,10 @@ from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 from windowed.engine.decisions import TwoPhases
-from windowlog.access.urls import naming_argument, shown_place
-from windowlog.arguments import check_flag
-from windowlog.contracts import Storage
-from windowlog.errors import BadArgument, Choice
+from windowed_base.arguments import check_flag
+from windowed_base.clients.urls import naming_argument, shown_place
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import BadArgument, Choice
 from windowlog.recordings import Recordings
 from windowlog.storage import open_storage
 

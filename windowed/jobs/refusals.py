@@ -13,11 +13,11 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from windowed.jobs.checkpoint import NEW_QUERY, Batch
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 if TYPE_CHECKING:
-    from windowlog.values import Json
-    from windowlog.wiring import Held, SinkIdentity
+    from windowed_base.model.values import Json
+    from windowed_base.model.wiring import Held, SinkIdentity
 
 # The key in a ledger's positions. No input of a Pipeline can have this name.
 STREAM = "spark-stream"

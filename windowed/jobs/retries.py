@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 from typing import TYPE_CHECKING
 
-from windowed.components import error_name
-from windowlog.errors import KitError, NotHeld, tell
+from windowed.model.components import error_name
+from windowed_base.messages.errors import KitError, NotHeld, tell
 
 if TYPE_CHECKING:
     from windowed.jobs.job import Job

@@ -41,17 +41,17 @@ from windowed.jobs.fingerprints import (
     update_listed_fingerprints,
 )
 from windowed.jobs.packing import pack_rows, unpack_pairs
-from windowlog.contracts import SinkContext
-from windowlog.errors import Fenced, KitError, tell
-from windowlog.stored_modes import stored_mode
-from windowlog.values import Plan
-from windowlog.window import Window
-from windowlog.wiring import Held, SinkIdentity
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import Fenced, KitError, tell
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import Held, SinkIdentity
+from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
     from windowed.jobs.job import Job
-    from windowlog.contracts import Frame, Schema, Sink
-    from windowlog.values import Json
+    from windowed_base.contracts import Frame, Schema, Sink
+    from windowed_base.model.values import Json
 
 logger = logging.getLogger(__name__)
 

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any, ClassVar, ParamSpec, TypeVar
 from weakref import WeakValueDictionary
 
 from windowed.engine.timing import Timing
+from windowed.jobs import callback, classic
 from windowed.jobs.attempts import Attempts
 from windowed.jobs.checkpoint import IN_A_TEST, Batch, Checkpoint
 from windowed.jobs.job import Job
 from windowed.jobs.ledgers import parse_adopt
 from windowed.jobs.micro_batch import BatchWrite, Query
 from windowed.progress import Listener
-from windowed.spark import callback, classic
 from windowed.spark.frames import (
     cached,
     is_frame,
@@ -29,17 +29,17 @@ from windowed.spark.frames import (
     refuse_streaming,
     type_name,
 )
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument, KitWarning, tell, warn
-from windowlog.spark.sessions import is_connect
-from windowlog.waiting import pause
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import BadArgument, KitWarning, tell, warn
+from windowed_base.retries.waiting import pause
+from windowed_base.spark.sessions import is_connect
 
 if TYPE_CHECKING:
     from windowed.jobs.micro_batch import MakeOutputs
-    from windowlog.contracts import Frame, Output, Sink
-    from windowlog.retry import RetryPolicy
+    from windowed_base.contracts import Frame, Output, Sink
+    from windowed_base.model.window import Window
+    from windowed_base.retries.retry import RetryPolicy
     from windowlog.storage import Place
-    from windowlog.window import Window
 
 logger = logging.getLogger(__name__)
 

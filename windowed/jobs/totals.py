@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from windowed.run_errors import CountsTwice
-from windowlog.contracts.sink import modes_of
-from windowlog.errors import warn
+from windowed.model.run_errors import CountsTwice
+from windowed_base.contracts.sink import modes_of
+from windowed_base.messages.errors import warn
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Sink
+    from windowed_base.contracts import Sink
 
 
 def sinks_with_sums(sinks: Mapping[str, Sink]) -> list[str]:

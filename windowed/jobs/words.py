@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from windowlog.errors import BadArgument
-from windowlog.words import Words
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.words import Words
 
 _DELETE_RECORDING = (
     "delete the {}'s files in decisions/ below record_in, so that it is computed again"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from typing import NamedTuple
 
-from windowlog.values import Lag, Plan
+from windowed_base.model.values import Lag, Plan
 
 # Beyond this many arrivals, neighbours are joined under the older one's time.
 _ARRIVALS_MAX = 1024

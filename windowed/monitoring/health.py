@@ -8,9 +8,9 @@ from datetime import UTC, datetime
 from enum import StrEnum
 from typing import Any
 
-from windowlog.arguments import known_arguments
-from windowlog.codec import format_time, parse_time
-from windowlog.values import Lag
+from windowed_base.arguments import known_arguments
+from windowed_base.model.codec import format_time, parse_time
+from windowed_base.model.values import Lag
 
 READ_THE_ERROR = "The job's output has the full message. Remove the cause, and start the job again."
 # What reading JSON of another shape raises.

@@ -20,7 +20,7 @@ from typing import BinaryIO
 
 from windowed.monitoring.health import DAMAGED_JSON, READ_THE_ERROR, Health, JobState
 from windowed.monitoring.json_lines import HISTORY_FILE, IDLE_EVERY_S, Event, read_events
-from windowlog.codec import format_time, parse_time
+from windowed_base.model.codec import format_time, parse_time
 
 HEALTH_FILE = ".health"
 # A running job rewrites the file this often, even if nothing has changed.

@@ -8,17 +8,17 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 
-from windowed.components import Parts
+from windowed.model.components import Parts
 from windowed.monitoring.health import Health, JobState
 from windowed.progress import Listener, size_text
-from windowlog.caller import calling
-from windowlog.contracts import OwnsResources, with_ability
-from windowlog.errors import Fenced, KitError, Outage, StorageFailed, tell
-from windowlog.retry import RetryPolicy
-from windowlog.values import Json
-from windowlog.waiting import call_abandonable
-from windowlog.waits import Waits
-from windowlog.window import Window
+from windowed_base.contracts import OwnsResources, with_ability
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import Fenced, KitError, Outage, StorageFailed, tell
+from windowed_base.messages.waits import Waits
+from windowed_base.model.values import Json
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.retries.waiting import call_abandonable
 
 logger = logging.getLogger(__name__)
 

@@ -14,19 +14,19 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from windowed.components import Parts, error_name
+from windowed.model.components import Parts, error_name
 from windowed.monitoring.health import DAMAGED_JSON, Health, as_count, lags_from_json, lags_to_json
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
-from windowlog.access.local_paths import FILE_URL, expand_path
-from windowlog.access.urls import shown_place
-from windowlog.arguments import known_arguments
-from windowlog.codec import format_time, parse_time
-from windowlog.contracts import Storage
-from windowlog.errors import BadArgument, KitWarning
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.local_paths import FILE_URL, expand_path
+from windowed_base.clients.urls import shown_place
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import BadArgument, KitWarning
+from windowed_base.model.codec import format_time, parse_time
+from windowed_base.model.values import Lag
+from windowed_base.model.wiring import RowCounts
 from windowlog.log import WindowLog
-from windowlog.values import Lag
-from windowlog.wiring import RowCounts
 
 logger = logging.getLogger(__name__)
 

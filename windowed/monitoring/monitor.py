@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 
-from windowed.components import Parts
+from windowed.model.components import Parts
 from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.health_file import ReportPlace
 from windowed.monitoring.held_back import HeldBackNotices
@@ -18,9 +18,9 @@ from windowed.monitoring.json_lines import local_folder
 from windowed.monitoring.publisher import Publisher
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, Listeners
-from windowlog.access.urls import redacted
-from windowlog.errors import tell
-from windowlog.waits import Waits
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.errors import tell
+from windowed_base.messages.waits import Waits
 
 logger = logging.getLogger(__name__)
 

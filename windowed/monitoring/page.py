@@ -25,8 +25,8 @@ from windowed.monitoring.verdicts import (
     unread_text,
 )
 from windowed.progress import WindowMetrics, count_text, size_text
-from windowlog.values import Json
-from windowlog.wiring import RowCounts
+from windowed_base.model.values import Json
+from windowed_base.model.wiring import RowCounts
 
 if TYPE_CHECKING:
     import jinja2

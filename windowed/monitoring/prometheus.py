@@ -13,16 +13,16 @@ from weakref import WeakKeyDictionary
 from windowed.monitoring.health import JobState
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument, KitWarning
-from windowlog.values import Lag
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import BadArgument, KitWarning
+from windowed_base.model.values import Lag
 
 if TYPE_CHECKING:
     from wsgiref.simple_server import WSGIServer
 
     from prometheus_client import CollectorRegistry
 
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.health_file import REWRITE_EVERY_S, HealthFile, ReportPlace, read_health
 from windowed.monitoring.tracker import HealthTracker
-from windowlog.waits import Waits
+from windowed_base.messages.waits import Waits
 
 logger = logging.getLogger(__name__)
 

@@ -15,12 +15,12 @@ from pathlib import Path
 from socketserver import ThreadingTCPServer
 from typing import Any, NamedTuple
 
+from windowed.model.run_errors import CannotListen
 from windowed.monitoring import page
 from windowed.monitoring.json_lines import Event, EventLines, parse_event, read_events
 from windowed.monitoring.prometheus import PrometheusListener
 from windowed.monitoring.tracker import HealthTracker
 from windowed.progress import Listener
-from windowed.run_errors import CannotListen
 
 logger = logging.getLogger(__name__)
 

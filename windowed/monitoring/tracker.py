@@ -9,15 +9,15 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
-from windowed.components import error_name
+from windowed.model.components import error_name
 from windowed.monitoring.backlog import Backlog
 from windowed.monitoring.health import READ_THE_ERROR, Health, JobState
 from windowed.progress import Listener, WindowMetrics, is_failure
-from windowlog.access.urls import redacted
-from windowlog.errors import KitError
-from windowlog.values import Lag
-from windowlog.waits import Wait, Waits
-from windowlog.window import Window
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.waits import Wait, Waits
+from windowed_base.model.values import Lag
+from windowed_base.model.window import Window
 
 _GOES_ON = "The job goes on by itself when the cause ends."
 # A shorter pause is over before a person has read of it.

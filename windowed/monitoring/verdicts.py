@@ -10,7 +10,7 @@ from typing import Any
 from windowed.monitoring.health import Health, JobState
 from windowed.monitoring.json_lines import Event
 from windowed.progress import WindowMetrics, count_text, size_text
-from windowlog.values import Lag
+from windowed_base.model.values import Lag
 
 # Enough windows that one burst or one cold start does not decide a verdict.
 RECENT = 20

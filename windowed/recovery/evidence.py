@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from windowed.recovery.facts import SinkFacts
-    from windowlog.contracts.past_data import PastData
+    from windowed_base.contracts.past_data import PastData
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,8 +11,7 @@ import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from windowlog import codec, records
-from windowlog.contracts import (
+from windowed_base.contracts import (
     STATE,
     Checkpoint,
     Input,
@@ -22,11 +21,20 @@ from windowlog.contracts import (
     StateStore,
     has_ability,
 )
-from windowlog.errors import RecordNotFound, RecordTorn
+from windowed_base.messages.errors import RecordNotFound, RecordTorn
+from windowed_base.model import codec
+from windowed_base.model.values import Json
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import (
+    Adoption,
+    Header,
+    Held,
+    InputIdentity,
+    SinkIdentity,
+    TargetState,
+)
+from windowlog import records
 from windowlog.log import LogState, WindowLog
-from windowlog.values import Json
-from windowlog.window import Window
-from windowlog.wiring import Adoption, Header, Held, InputIdentity, SinkIdentity, TargetState
 
 
 @dataclass(frozen=True, slots=True)

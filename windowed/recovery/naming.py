@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from windowlog.access.urls import redacted
-from windowlog.sink_place import SinkPlace
-from windowlog.suggestions import spell_command
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.suggestions import spell_command
+from windowed_base.model.sink_place import SinkPlace
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
 
 

@@ -13,19 +13,19 @@ from enum import IntEnum
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from windowed.copying import REPEATABLE_MODES, takes_only_rejects
+from windowed.copies.copying import REPEATABLE_MODES, takes_only_rejects
 from windowed.recovery.evidence import Evidence
 from windowed.recovery.facts import STARTS_OVER, fence_purpose, furthest_positions, lacks_positions
 from windowed.recovery.naming import command_line, continue_command, names_text, sink_location
 from windowed.recovery.places import find_log_nearby
-from windowlog.contracts.asking import first_free_window
-from windowlog.contracts.sink import modes_of
-from windowlog.stored_modes import stored_mode
+from windowed_base.contracts.asking import first_free_window
+from windowed_base.contracts.sink import modes_of
+from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts, SinkFacts
-    from windowlog.sink_place import SinkPlace
+    from windowed_base.model.sink_place import SinkPlace
 
 Names = tuple[str, ...]
 

@@ -11,16 +11,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from windowed.recovery.facts import local_path_in
+from windowed_base.contracts import OwnsResources, has_ability
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.messages.errors import KitError
 from windowlog import records
-from windowlog.contracts import OwnsResources, has_ability
-from windowlog.contracts.sink_abilities import KnowsOwners
-from windowlog.errors import KitError
 from windowlog.log import WindowLog
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
-    from windowlog.location import ResolvedLocation
+    from windowed_base.model.location import ResolvedLocation
 
 # A copy's log is .windowed/NAME/log, so the fourth part from the end is the working directory.
 _PARTS_VARIED = 4

@@ -25,13 +25,13 @@ from windowed.recovery.offers import (
     rank_offers,
 )
 from windowed.recovery.places import locate_sink
-from windowlog.caller import words
-from windowlog.contracts import STATE, Checkpoint
-from windowlog.errors import KitError
-from windowlog.stored_modes import stored_mode
+from windowed_base.contracts import STATE, Checkpoint
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
-    from windowlog.wiring import InputIdentity
+    from windowed_base.model.wiring import InputIdentity
 
 # The databases that can keep a log for a machine without a lasting disk.
 _LOG_SERVERS = ("postgresql", "mysql", "mariadb")

@@ -14,10 +14,10 @@ from windowed.recovery import refusals
 from windowed.recovery.facts import Facts
 from windowed.recovery.offers import Names, Problem
 from windowed.recovery.refusals import Refused
-from windowlog.contracts import STATE
+from windowed_base.contracts import STATE
 
 if TYPE_CHECKING:
-    from windowed.components import Parts
+    from windowed.model.components import Parts
     from windowed.recovery.evidence import Evidence
 
 

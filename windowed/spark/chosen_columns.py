@@ -11,15 +11,15 @@ from weakref import WeakKeyDictionary
 
 import pyarrow
 
-from windowlog.contracts import HandsOverRows, has_ability
-from windowlog.rows.changes import KEY, OPERATION, UNCHANGED
-from windowlog.spark.casts import quoted
-from windowlog.spark.frames import note_source_schema, source_schema
+from windowed_addons.mirrors.changes import KEY, OPERATION, UNCHANGED
+from windowed_base.contracts import HandsOverRows, has_ability
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.frames import note_source_schema, source_schema
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from windowlog.contracts import Batches, Frame, Input, Original
+    from windowed_base.contracts import Batches, Frame, Input, Original
 
 # For each DataFrame that was made here, its table and the DataFrame that its input knows.
 _origins: WeakKeyDictionary[DataFrame, tuple[str, DataFrame]] = WeakKeyDictionary()

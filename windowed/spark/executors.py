@@ -7,14 +7,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from windowed.model.run_errors import WorkersUnfit
 from windowed.progress import count_text
-from windowed.run_errors import WorkersUnfit
 from windowed.spark.workers import explaining_worker_errors
-from windowlog.contracts import ExecutorNeeds, UsesExecutors, has_ability
-from windowlog.executors import find_problems_by_host
-from windowlog.findings import Findings
-from windowlog.spark.tasks import is_cluster
-from windowlog.spark.versions import count_slots
+from windowed_base.contracts import ExecutorNeeds, UsesExecutors, has_ability
+from windowed_base.model.findings import Findings
+from windowed_base.spark.tasks import is_cluster
+from windowed_base.spark.trying_executors import find_problems_by_host
+from windowed_base.spark.versions import count_slots
 
 # Spark deals tasks out to its executors in turn. Each task may open a connection to a server.
 _TASKS_MAX = 16

@@ -11,10 +11,9 @@ from typing import TYPE_CHECKING, Any, cast
 
 import pyarrow
 
-from windowed.run_errors import StreamingFrame, WrongOutputs
+from windowed.model.run_errors import StreamingFrame, WrongOutputs
 from windowed.spark.chosen_columns import chosen_frame
-from windowlog.caller import words
-from windowlog.contracts import (
+from windowed_base.contracts import (
     REJECTS,
     ExplainsErrors,
     ReadsFrames,
@@ -26,25 +25,26 @@ from windowlog.contracts import (
     takes_input_rows,
     with_ability,
 )
-from windowlog.contracts.released import read_record_counts
-from windowlog.errors import KitError
-from windowlog.rows.conversion import cast_table
-from windowlog.rows.declared import with_declarations
-from windowlog.spark.frames import source_schema
-from windowlog.spark.sessions import can_persist, is_connect
-from windowlog.spark.versions import (
+from windowed_base.contracts.released import read_record_counts
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.model.values import Plan
+from windowed_base.rows.conversion import cast_table
+from windowed_base.rows.declared import with_declarations
+from windowed_base.spark.frames import source_schema
+from windowed_base.spark.sessions import can_persist, is_connect
+from windowed_base.spark.versions import (
     empty_like,
     merges_cached_partitions_safely,
     to_arrow,
     warn_of_null_elements,
 )
-from windowlog.values import Plan
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from windowlog.contracts import Batches, Frame, Input, Output, Schema, Sink
-    from windowlog.window import Window
+    from windowed_base.contracts import Batches, Frame, Input, Output, Schema, Sink
+    from windowed_base.model.window import Window
 
 
 # ----------------------------------------------------------------------------

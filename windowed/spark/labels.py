@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Any
 
-from windowlog.spark.sessions import is_connect
+from windowed_base.spark.sessions import is_connect
 
 _DESCRIPTION = "spark.job.description"
 

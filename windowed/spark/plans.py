@@ -11,14 +11,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from windowed.run_errors import NotDeterministic
-from windowlog.errors import warn
-from windowlog.spark.versions import frame_of_plan, is_classic
+from windowed.model.run_errors import NotDeterministic
+from windowed_base.messages.errors import warn
+from windowed_base.spark.versions import frame_of_plan, is_classic
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 # Spark marks these only so that its optimizer leaves them where they are.
 _REPEATABLE = frozenset({"input_file_name", "input_file_block_start", "input_file_block_length"})

@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from windowed.spark.class_archive import conf_folder, find_archive, spark_home
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument, KitWarning, warn
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import BadArgument, KitWarning, warn
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

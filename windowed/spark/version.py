@@ -9,7 +9,7 @@ from __future__ import annotations
 import sys
 from importlib import import_module
 
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 
 class SparkTooOld(KitError):

@@ -9,9 +9,9 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from windowed.run_errors import WorkersUnfit
-from windowlog.errors import ExecutorLost
-from windowlog.spark.batches import LOST_BLOCK
+from windowed.model.run_errors import WorkersUnfit
+from windowed_base.messages.errors import ExecutorLost
+from windowed_base.spark.batches import LOST_BLOCK
 
 _VARIABLE = "PYSPARK_PYTHON"
 _SPARK_PACKAGES = ("pyspark", "py4j")

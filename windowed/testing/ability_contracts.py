@@ -15,7 +15,8 @@ import pytest
 from windowed.jobs.batch import write_once
 from windowed.testing.input_contract import MANY, NAME, InputPlace, InputRun
 from windowed.testing.sink_story import SCHEMA, SinkPlace, Story, frame, hold
-from windowlog.contracts import (
+from windowed_addons.mirrors.changes import with_change_columns
+from windowed_base.contracts import (
     FollowsSource,
     FrameNews,
     InfersSchema,
@@ -34,11 +35,10 @@ from windowlog.contracts import (
     TableCopy,
     has_ability,
 )
-from windowlog.contracts.abilities import Ability
-from windowlog.errors import Fenced
-from windowlog.rows.changes import with_change_columns
-from windowlog.values import Plan
-from windowlog.window import Window
+from windowed_base.contracts.abilities import Ability
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Window
 
 # A sink may decline the batches of a small window.
 _LARGE_BYTES = 2**30
@@ -56,7 +56,7 @@ def _require(connector: Input | Sink, ability: Callable[[], _Able]) -> _Able:
 class RedoesRunsContract(SinkPlace):
     """Tests `RedoesRuns`. Define `place`, `rows`, and a `sink` that keeps earlier runs' rows."""
 
-    @pytest.mark.filterwarnings("ignore::windowlog.errors.RedoOfOlderRun")
+    @pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.RedoOfOlderRun")
     @pytest.mark.parametrize("run", ["a", "b"], ids=["older", "newest"])
     def test_a_redo_replaces_the_rows_of_its_run(self, place: Any, run: str) -> None:
         """The other run stays, and a later retry of the run changes nothing."""

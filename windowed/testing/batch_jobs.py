@@ -13,21 +13,21 @@ from weakref import WeakKeyDictionary
 import pytest
 
 from windowed.jobs.job import Job
+from windowed.jobs.writers.rules import forget_appends
+from windowed.jobs.writers.settings import OnceSettings, StandIn, WriterBase
 from windowed.progress import Listener
 from windowed.testing.faults import Crash
 from windowed.testing.stand_ins import KnownTargets, StandIns, connect_unless_given
-from windowed.writers.rules import forget_appends
-from windowed.writers.settings import OnceSettings, StandIn, WriterBase
-from windowlog.arguments import check_count, known_arguments
-from windowlog.errors import BadArgument
-from windowlog.retry import RetryPolicy
+from windowed_base.arguments import check_count, known_arguments
+from windowed_base.messages.errors import BadArgument
+from windowed_base.retries.retry import RetryPolicy
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
     from pyspark.sql import DataFrame
 
-    from windowlog.declarations.writes import WriteRequest, WriteTarget
-    from windowlog.window import Window
+    from windowed_addons.copies.declarations.writes import WriteRequest, WriteTarget
+    from windowed_base.model.window import Window
 
 _NO_RETRIES = RetryPolicy(window_attempts=1, run_attempts=1)
 # A later call with the same database is a later run of the job.

@@ -11,21 +11,21 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
+from windowed.jobs.classic import QueryRun
 from windowed.jobs.job import Job
 from windowed.jobs.refusals import OtherQuery
 from windowed.jobs.stream import StreamWriter
-from windowed.spark.classic import QueryRun
 from windowed.spark.frames import is_frame, refuse_streaming, type_name
 from windowed.testing.batch_jobs import ImitatedDriver
 from windowed.testing.faults import Crash
 from windowed.testing.stand_ins import KnownTargets, StandIns, connect_unless_given
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument
+from windowed_base.arguments import known_arguments
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
 
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 
 @known_arguments

@@ -15,10 +15,23 @@ import pyarrow
 from windowed.progress import count_text
 from windowed.state import column_types
 from windowed.testing.faults import Crash
-from windowlog.arguments import check_dimension, known_arguments
-from windowlog.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
-from windowlog.errors import BadArgument, Fenced, RecordNotFound
-from windowlog.expiry import check_expiry, check_hold
+from windowed_base.arguments import check_dimension, known_arguments
+from windowed_base.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
+from windowed_base.messages.errors import BadArgument, Fenced, RecordNotFound
+from windowed_base.model.expiry import check_expiry, check_hold
+from windowed_base.model.values import Bounds, Json, Part, Plan, Seek, Skip
+from windowed_base.model.wiring import Held, InputIdentity, SinkIdentity, TargetState
+from windowed_base.rows.schema import as_arrow
+from windowed_base.spark.batches import collected
+from windowed_base.spark.versions import to_arrow, to_dataframe
+from windowed_base.state.layers import (
+    STAMP,
+    Layer,
+    Layers,
+    Shape,
+    with_state,
+    without_added_columns,
+)
 from windowlog.records import (
     STATES,
     CheckpointRecords,
@@ -27,18 +40,12 @@ from windowlog.records import (
     folder_name,
     removable_names,
 )
-from windowlog.rows.schema import as_arrow
-from windowlog.spark.batches import collected
-from windowlog.spark.versions import to_arrow, to_dataframe
-from windowlog.state.layers import STAMP, Layer, Layers, Shape, with_state, without_added_columns
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
-from windowlog.wiring import Held, InputIdentity, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
-    from windowlog.contracts import (
+    from windowed_base.contracts import (
         Frame,
         InputContext,
         ProposedChange,
@@ -46,7 +53,7 @@ if TYPE_CHECKING:
         StateContext,
         Storage,
     )
-    from windowlog.window import Window
+    from windowed_base.model.window import Window
 
 
 # ----------------------------------------------------------------------------

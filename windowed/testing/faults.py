@@ -11,9 +11,9 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Literal, Self, TypeAlias, TypeVar
 
 from windowed.pipeline import Pipeline
-from windowlog.arguments import known_arguments
-from windowlog.contracts import Input, Sink, StateStore, Storage
-from windowlog.errors import KitError, RecordExists, RecordNotFound, StorageFailed
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import Input, Sink, StateStore, Storage
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.records import check_name
 

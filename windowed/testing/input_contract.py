@@ -13,18 +13,18 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from windowlog.contracts import Input, InputContext, ReadsFrames, SetsAside, has_ability
-from windowlog.errors import BadArgument
+from windowed_base.contracts import Input, InputContext, ReadsFrames, SetsAside, has_ability
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Bounds, Json, Plan, Seek, Skip
+from windowed_base.model.window import Draft, Window, plan_from_json, plan_to_json
+from windowed_base.spark.versions import to_arrow
 from windowlog.log import WindowLog
-from windowlog.spark.versions import to_arrow
 from windowlog.storage.memory import MemoryStorage
-from windowlog.values import Bounds, Json, Plan, Seek, Skip
-from windowlog.window import Draft, Window, plan_from_json, plan_to_json
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 
 # ----------------------------------------------------------------------------
@@ -191,7 +191,7 @@ class InputPlace:
 
 
 class InputContract(InputPlace):
-    """Tests an implementation of `windowlog.contracts.Input`, with or without Spark.
+    """Tests an implementation of `windowed_base.contracts.Input`, with or without Spark.
 
     Subclass it in a test module and define `make` and `add`. docs/tasks/adding_an_input.md has an
     example.

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from windowed.testing.sink_story import SCHEMA, SinkPlace, Story, frame, hold, release
-from windowlog.contracts import Sink
-from windowlog.errors import Fenced, KitError
-from windowlog.values import Skip
+from windowed_base.contracts import Sink
+from windowed_base.messages.errors import Fenced, KitError
+from windowed_base.model.values import Skip
 
 _OTHER = "22222222-2222-2222-2222-222222222222"
 
@@ -117,7 +117,7 @@ class FencingContract(SinkPlace):
 
 
 class SinkContract(FencingContract):
-    """Tests an implementation of `windowlog.contracts.Sink` on rows of `word string, n bigint`.
+    """Tests an implementation of `windowed_base.contracts.Sink` on rows of `word string, n bigint`.
 
     Subclass it in a test module and define the fixture `place` and the methods `sink` and `rows`.
     docs/tasks/adding_a_sink.md has an example. Set `overwrites = True` if each window replaces all

@@ -9,11 +9,11 @@ from typing import Any
 import pyarrow
 import pytest
 
-from windowlog.contracts import Sink, SinkContext
+from windowed_base.contracts import Sink, SinkContext
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Draft, Window
+from windowed_base.model.wiring import Held, InputIdentity
 from windowlog.log import WindowLog
-from windowlog.values import Plan
-from windowlog.window import Draft, Window
-from windowlog.wiring import Held, InputIdentity
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
 _RUN = "11111111-1111-1111-1111-111111111111"

@@ -23,21 +23,21 @@ from uuid import uuid4
 from windowed.jobs.runs import BATCH_JOB
 from windowed.spark.frames import arrow_schema, session_of, type_name
 from windowed.testing.fakes import ListSink
-from windowlog.contracts import Rehearses, SinkContext, has_ability
-from windowlog.contracts.asking import written_folders
-from windowlog.declarations.writes import WriteRequest, WriteTarget
-from windowlog.errors import BadArgument
-from windowlog.rows.modes import WriteMode, overwrite
-from windowlog.spark.sessions import session_zone
-from windowlog.values import Plan
-from windowlog.window import Window
-from windowlog.wiring import Held
+from windowed_addons.copies.declarations.writes import WriteRequest, WriteTarget
+from windowed_base.contracts import Rehearses, SinkContext, has_ability
+from windowed_base.contracts.asking import written_folders
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import Held
+from windowed_base.rows.modes import WriteMode, overwrite
+from windowed_base.spark.sessions import session_zone
 
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
     from pyspark.sql import DataFrame
 
-    from windowlog.contracts import Frame, Sink
+    from windowed_base.contracts import Frame, Sink
 
 # The arguments of JdbcSink that say how to reach a database, and not what to store there.
 _ACCESS = ("database", "password", "user", "properties", "load", "spool", "ledger_table")

@@ -10,9 +10,9 @@ import pyarrow
 import pytest
 
 from windowed.state import column_types
-from windowlog.contracts import Checkpoint, Staged, StateContext, StateStore
-from windowlog.errors import Fenced
-from windowlog.spark.versions import to_arrow, to_dataframe
+from windowed_base.contracts import Checkpoint, Staged, StateContext, StateStore
+from windowed_base.messages.errors import Fenced
+from windowed_base.spark.versions import to_arrow, to_dataframe
 
 # ----------------------------------------------------------------------------
 # Helpers
@@ -330,7 +330,7 @@ OTHER_SCHEMA = "word string, n int"
 
 
 class StateContract(SweepingContract, ApartContract):
-    """Tests an implementation of `windowlog.contracts.StateStore`.
+    """Tests an implementation of `windowed_base.contracts.StateStore`.
 
     Subclass it in a test module and define the fixture `place` and the methods `store`, `listing`,
     `damage` and `lose`, which `StatePlace` describes.

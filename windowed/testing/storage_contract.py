@@ -17,8 +17,8 @@ from collections.abc import Callable
 
 import pytest
 
-from windowlog.contracts import Storage
-from windowlog.errors import BadArgument, RecordExists, RecordNotFound
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import BadArgument, RecordExists, RecordNotFound
 
 # Names like those of the log, and unusual ones that a storage must accept.
 NAMES = ("000000000001.json", "000000000001.2.json", "a b", "ü", "UPPER", "upper", "n" * 100)
@@ -28,7 +28,7 @@ _STEPS = 300
 
 
 class StorageContract:
-    """Tests an implementation of `windowlog.contracts.Storage`, except for durability.
+    """Tests an implementation of `windowed_base.contracts.Storage`, except for durability.
 
     Attributes:
         walk_steps: The length of each random test. Lower it for a slow storage. Default: 300.

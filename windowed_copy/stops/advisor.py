@@ -8,6 +8,9 @@ from dataclasses import dataclass
 
 from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
 from windowed.recovery.offers import Rank
+from windowed_addons.copies.declarations import CommandLine, ReadsManyTables, UsageError
+from windowed_addons.copies.declarations.command_line import Offer
+from windowed_base.messages.errors import KitError
 from windowed_copy.corrections import remove_consent
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
@@ -21,9 +24,6 @@ from windowed_copy.stops.offers import (
 from windowed_copy.stops.reason import capitalize_first, describe_reason
 from windowed_copy.stops.reloads import vet_start_over
 from windowed_copy.stops.shell import Shell, ShellCommand
-from windowlog.declarations import CommandLine, ReadsManyTables, UsageError
-from windowlog.declarations.command_line import Offer
-from windowlog.errors import KitError
 
 # A stop must be short enough to be read at a glance.
 _LINES_MAX = 5

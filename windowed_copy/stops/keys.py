@@ -5,15 +5,15 @@ from __future__ import annotations
 from typing import Any
 
 from windowed.pipeline import Pipeline
-from windowlog.caller import calling
-from windowlog.errors import KitError
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import KitError
 from windowlog.log import WindowLog
 
 
 def guess_key_column(pipeline: Pipeline) -> str | None:
     """Return the column of the source's first window that looks like its key, if one does."""
     from jdbc_sink import JdbcSink
-    from windowed.lacking_rows import guess_key
+    from windowed.copies.lacking_rows import guess_key
 
     [input_name] = pipeline.inputs
     trial = Pipeline(

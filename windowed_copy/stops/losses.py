@@ -7,22 +7,28 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from uuid import uuid4
 
-from windowed.checking import collecting
-from windowed.components import close_quietly
-from windowed.engine import lifecycle, owners
+from windowed.checks.checking import collecting
+from windowed.engine import lifecycle
 from windowed.errors import WouldDelete
+from windowed.model.components import close_quietly
+from windowed.ownership import owners
+from windowed_addons.copies.declarations import CommandLine, CopyRequest, UsageError
+from windowed_addons.copies.declarations.command_line import Offer
+from windowed_addons.copies.declarations.names import (
+    EACH_TABLE,
+    make_identifier,
+    schema_of,
+    strip_schema,
+)
+from windowed_addons.ownership.rulings import Ruling, judge_all_rows, request_for
+from windowed_base.messages.errors import KitError
+from windowed_base.model.findings import Findings
+from windowed_base.model.guard import Verdict
 from windowed_copy.corrections import add_take_over, remove_start_over
 from windowed_copy.job import build_job
 from windowed_copy.paths import detect_database_url
 from windowed_copy.request import parse_request
 from windowed_copy.schemes import is_database_url
-from windowlog.declarations import CommandLine, CopyRequest, UsageError
-from windowlog.declarations.command_line import Offer
-from windowlog.declarations.names import EACH_TABLE, make_identifier, schema_of, strip_schema
-from windowlog.errors import KitError
-from windowlog.findings import Findings
-from windowlog.ownership.guard import Verdict
-from windowlog.ownership.rulings import Ruling, judge_all_rows, request_for
 
 # Each of these keeps data out of the target, or keeps stored data as it is.
 _PROTECTING_ARGUMENTS = ("exclude", "exclude_columns", "columns", "query", "insert_only")

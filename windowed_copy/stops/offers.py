@@ -18,20 +18,20 @@ from windowed.errors import (
     WouldDelete,
 )
 from windowed.recovery.offers import Rank
+from windowed_addons.copies.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
+from windowed_addons.copies.declarations.command_line import Offer
+from windowed_addons.copies.declarations.names import make_identifier, strip_schema
+from windowed_addons.copies.declarations.options import split_commas
+from windowed_addons.ownership.sharing import KEEPING
+from windowed_base.contracts.protection import IGNORE, RELOAD
+from windowed_base.messages.errors import KitError, UnknownArgument, WrongPipeline
+from windowed_base.messages.words import Fix
 from windowed_copy.corrections import add_take_over, apply_fix, remove_start_over, rename_option
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
 from windowed_copy.stops.keys import guess_key_column
 from windowed_copy.stops.losses import make_separate_job, offer_other_target
-from windowlog.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
-from windowlog.declarations.command_line import Offer
-from windowlog.declarations.names import make_identifier, strip_schema
-from windowlog.declarations.options import split_commas
-from windowlog.errors import KitError, UnknownArgument, WrongPipeline
-from windowlog.ownership.protection import IGNORE, RELOAD
-from windowlog.ownership.sharing import KEEPING
-from windowlog.words import Fix
 
 # A file that was read has been cut short, edited or replaced.
 _FILE_CHANGED_CODES = ("FI3", "FI4", "FI8", "FI33")

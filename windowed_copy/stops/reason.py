@@ -6,9 +6,9 @@ import re
 
 from windowed.errors import LogMismatch
 from windowed.recovery.offers import NO_SAFE_COMMAND
-from windowlog.declarations import UsageError
-from windowlog.errors import BadArgument, KitError, UnknownArgument
-from windowlog.redaction import redacted
+from windowed_addons.copies.declarations import UsageError
+from windowed_base.messages.errors import BadArgument, KitError, UnknownArgument
+from windowed_base.messages.redaction import redacted
 
 # These find advice for a Python program: an argument such as `lag_s=`, or the name of a class.
 _ARGUMENT = re.compile(r"(?<![\w$./'\"-])(?<!-[st] )([a-z_]+)=")

@@ -5,16 +5,16 @@ from __future__ import annotations
 from dataclasses import replace
 from uuid import uuid4
 
-from windowed.checking import collecting
-from windowed.components import close_quietly
+from windowed.checks.checking import collecting
+from windowed.copies.surveys import Survey, can_start_over
 from windowed.engine import lifecycle
+from windowed.model.components import close_quietly
 from windowed.recovery.evidence import StartOver
 from windowed.recovery.offers import Rank
-from windowed.recovery.surveys import Survey, can_start_over
+from windowed_addons.copies.declarations import CommandLine, UsageError
+from windowed_base.messages.errors import KitError
+from windowed_base.model.findings import Findings
 from windowed_copy.job import build_job
-from windowlog.declarations import CommandLine, UsageError
-from windowlog.errors import KitError
-from windowlog.findings import Findings
 
 _UNKNOWN = StartOver("all rows of the target", "the copy cannot read its log or its target")
 

@@ -7,16 +7,16 @@ import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from windowed_copy.job_file import make_variable_name
-from windowlog.declarations import CommandLine
-from windowlog.declarations.command_line import FLAG_DEFAULTS, flag_of
-from windowlog.declarations.options import (
+from windowed_addons.copies.declarations import CommandLine
+from windowed_addons.copies.declarations.command_line import FLAG_DEFAULTS, flag_of
+from windowed_addons.copies.declarations.options import (
     contains_secret,
     is_secret_name,
     is_secret_path,
     parse_value,
     variable_of,
 )
+from windowed_copy.job_file import make_variable_name
 
 # After a port, an @ belongs to a setting or a path.
 _URL_WITH_PASSWORD = re.compile(

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from windowed_addons.copies.declarations import CommandLine
+from windowed_addons.copies.declarations.command_line import OPTION_FIELDS, flag_of
+from windowed_base.messages.words import Fix, Words
 from windowed_copy.corrections import apply_fix
 from windowed_copy.stops.shell import Shell
-from windowlog.declarations import CommandLine
-from windowlog.declarations.command_line import OPTION_FIELDS, flag_of
-from windowlog.words import Fix, Words
 
 
 class FlagWords(Words):

@@ -1,1 +1,1 @@
-"""Clients of databases, HDFS and buckets that several packages share."""
+"""Keeps released import paths working."""

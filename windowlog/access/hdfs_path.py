@@ -1,5 +1,5 @@
 """Keeps an import working that the manual showed up to version 0.3."""
 
-from windowlog.access.hdfs.paths import name_nodes
+from windowed_base.clients.hdfs.paths import name_nodes
 
 __all__ = ["name_nodes"]

@@ -1,5 +1,5 @@
 """Keeps an import working that the word-count sample showed up to version 0.3."""
 
-from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
+from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
 
 __all__ = ["ObjectPlace", "is_object_url"]

@@ -1,5 +1,5 @@
 """Keeps an import working that the word-count sample showed up to version 0.3."""
 
-from windowlog.access.sql.servers import server_engine, server_url
+from windowed_base.clients.sql.servers import server_engine, server_url
 
 __all__ = ["server_engine", "server_url"]

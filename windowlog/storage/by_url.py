@@ -12,8 +12,8 @@ import inspect
 from abc import abstractmethod
 from typing import ClassVar
 
-from windowlog.contracts import Storage
-from windowlog.discovery import module_names
+from windowed_base.contracts import Storage
+from windowed_base.discovery import module_names
 
 
 class UrlStorage(Storage):

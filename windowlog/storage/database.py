@@ -7,14 +7,14 @@ import secrets
 from importlib import metadata
 from typing import TYPE_CHECKING
 
-from windowlog.access.local_paths import HOME, expand_path
-from windowlog.access.sql.servers import Password, describe_engine, server_engine
-from windowlog.access.urls import engine_for_file, make_engine, naming_argument, shown_place
-from windowlog.arguments import known_arguments
-from windowlog.errors import BadArgument, RecordExists, RecordNotFound
-from windowlog.findings import Findings
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.local_paths import HOME, expand_path
+from windowed_base.clients.sql.servers import Password, describe_engine, server_engine
+from windowed_base.clients.urls import engine_for_file, make_engine, naming_argument, shown_place
+from windowed_base.messages.errors import BadArgument, RecordExists, RecordNotFound
+from windowed_base.model.findings import Findings
+from windowed_base.retries.retry import check_seconds
 from windowlog.records import check_name
-from windowlog.retry import check_seconds
 from windowlog.storage.by_url import UrlStorage
 from windowlog.storage.database_table import KEY_LENGTH_MAX, KeyTaken, RecordTable, sqlite_file
 

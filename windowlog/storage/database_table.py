@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from windowlog.access.sql.server_errors import (
+from windowed_base.clients.sql.server_errors import (
     FULL,
     RIGHTS,
     UNREACHABLE,
@@ -15,12 +15,12 @@ from windowlog.access.sql.server_errors import (
     Trouble,
     diagnose,
 )
-from windowlog.access.sql.servers import discard_connection, open_connection
-from windowlog.access.urls import redacted
-from windowlog.errors import Outage, StorageFailed, StorageUnsuitable
-from windowlog.findings import Findings
-from windowlog.retry import Backoff
-from windowlog.waiting import current_waits
+from windowed_base.clients.sql.servers import discard_connection, open_connection
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.errors import Outage, StorageFailed, StorageUnsuitable
+from windowed_base.model.findings import Findings
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.waiting import current_waits
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine, Table
@@ -259,7 +259,7 @@ class RecordTable:
 
     def preflight(self, findings: Findings, key: Mapping[str, str]) -> None:
         """Add the rights that are missing, and a setting with which commits can be lost."""
-        from windowlog.access.sql.rights import need_file, need_rights
+        from windowed_base.clients.sql.rights import need_file, need_rights
 
         def work() -> None:
             rights = ["CREATE"] * (not self._exists()) + ["SELECT", "INSERT", "UPDATE", "DELETE"]

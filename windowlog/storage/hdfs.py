@@ -11,8 +11,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from typing import Any
 
-from windowlog.access.hdfs.paths import SCHEMES, parse_folder
-from windowlog.access.hdfs.webhdfs import (
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.hdfs.paths import SCHEMES, parse_folder
+from windowed_base.clients.hdfs.webhdfs import (
     NAME_UNKNOWN,
     NOT_WEBHDFS,
     TAKEN,
@@ -22,8 +23,7 @@ from windowlog.access.hdfs.webhdfs import (
     WebHdfs,
     move_surely,
 )
-from windowlog.arguments import known_arguments
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     KitError,
     Outage,
     RecordExists,

@@ -10,11 +10,11 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from windowlog.access.folders import check_folders
-from windowlog.access.local_paths import FILE_URL, check_local_path
-from windowlog.arguments import known_arguments
-from windowlog.contracts import Storage
-from windowlog.errors import (
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.folders import check_folders
+from windowed_base.clients.local_paths import FILE_URL, check_local_path
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import (
     BadArgument,
     KitError,
     PreviousFailure,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import threading
 
-from windowlog.arguments import known_arguments
-from windowlog.contracts import Storage
-from windowlog.errors import RecordExists, RecordNotFound
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import RecordExists, RecordNotFound
 from windowlog.records import check_name
 
 

@@ -14,9 +14,8 @@ from dataclasses import dataclass, field, replace
 from enum import Enum
 from typing import Any, TypeVar
 
-from windowlog import codec, records
-from windowlog.contracts import Storage
-from windowlog.errors import (
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import (
     Fenced,
     KitError,
     MirrorAway,
@@ -33,10 +32,12 @@ from windowlog.errors import (
     pipeline_command,
     warn,
 )
+from windowed_base.model import codec
+from windowed_base.model.values import Json
+from windowed_base.retries.retry import RetryPolicy
+from windowlog import records
 from windowlog.records import MEMORY_KIND as MEMORY
 from windowlog.records import read_header
-from windowlog.retry import RetryPolicy
-from windowlog.values import Json
 
 logger = logging.getLogger(__name__)
 

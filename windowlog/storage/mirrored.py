@@ -12,10 +12,10 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import cast
 
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import BadArgument, RecordNotFound, StorageFailed
 from windowlog import records
-from windowlog.arguments import known_arguments
-from windowlog.contracts import Storage
-from windowlog.errors import BadArgument, RecordNotFound, StorageFailed
 from windowlog.records import check_name, create_exclusively
 from windowlog.storage.mirror_sides import (
     FIXED,

@@ -8,9 +8,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from windowlog.access.buckets.object_store import SCHEMES, ObjectPlace
-from windowlog.arguments import known_arguments
-from windowlog.errors import RecordExists, RecordNotFound
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.buckets.object_store import SCHEMES, ObjectPlace
+from windowed_base.messages.errors import RecordExists, RecordNotFound
 from windowlog.records import check_name
 from windowlog.storage.by_url import UrlStorage
 

@@ -6,11 +6,11 @@ import os
 import re
 from typing import TYPE_CHECKING, TypeAlias, cast
 
-from windowlog.access.local_paths import is_file_url
-from windowlog.access.urls import naming_argument, refuse_bare_address, url_error
-from windowlog.arguments import check_flag, known_arguments
-from windowlog.contracts import Storage
-from windowlog.errors import BadArgument
+from windowed_base.arguments import check_flag, known_arguments
+from windowed_base.clients.local_paths import is_file_url
+from windowed_base.clients.urls import naming_argument, refuse_bare_address, url_error
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import BadArgument
 from windowlog.storage.by_url import storage_for, url_storages
 from windowlog.storage.database import DatabaseStorage, is_engine_or_url
 from windowlog.storage.local import LocalStorage

@@ -11,7 +11,7 @@ from typing import Any
 
 from connectors.decoding.text.date_patterns import DatePattern
 from connectors.decoding.times import zone_named
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 
 class BadValue(Exception):

@@ -24,7 +24,7 @@ from connectors.decoding.text.parser import (
     rows_of,
     trimmed,
 )
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 # The most digits of a decimal in Spark. With more, Arrow's cast can overflow without an error.
 MAX_DIGITS = 38

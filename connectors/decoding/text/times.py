@@ -15,7 +15,7 @@ from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
 from connectors.decoding.text.parser import GLANCE_ROWS, Parser, Shortcut, any_matches
 from connectors.decoding.times import parse_time
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 TIMESTAMP_NTZ = pa.timestamp("us")

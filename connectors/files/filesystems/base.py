@@ -18,8 +18,8 @@ from pyarrow import compute
 from connectors.files.filesystems import file_table
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.filesystems.file_table import ID, LISTED, FileTable, rows_differ, table_of
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import BadArgument
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import BadArgument
 
 # ----------------------------------------------------------------------------
 # File identity

@@ -12,7 +12,7 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from windowlog.access.hdfs.in_tasks import marking_outages, task_client
+from windowed_base.clients.hdfs.in_tasks import marking_outages, task_client
 
 # read(length, offset) returns fewer bytes than requested only at the end of the file.
 Read = Callable[[int, int], bytes]

@@ -34,11 +34,11 @@ from connectors.files.filesystems.base import (
     is_hidden,
 )
 from connectors.files.filesystems.file_readers import Blocks
-from windowlog.access.hdfs.in_tasks import find_outage, login_of, task_client
-from windowlog.access.hdfs.paths import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
-from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import BadArgument, StorageUnsuitable
+from windowed_base.clients.hdfs.in_tasks import find_outage, login_of, task_client
+from windowed_base.clients.hdfs.paths import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
+from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import BadArgument, StorageUnsuitable
 from windowlog.storage.hdfs import explain_hdfs_error
 
 _MISSING = "FileNotFoundException"

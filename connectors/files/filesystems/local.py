@@ -40,7 +40,7 @@ from connectors.files.filesystems.base import (
     would_find,
 )
 from connectors.files.filesystems.file_table import LISTED, numbers
-from windowlog.contracts import ExecutorNeeds
+from windowed_base.contracts import ExecutorNeeds
 
 _AT_FDCWD = -100
 _AT_EMPTY_PATH = 0x1000

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any
 
 from connectors.files.filesystems.file_readers import AHEAD_BYTES, Read
-from windowlog.access.buckets.in_tasks import open_store, reason_of
+from windowed_base.clients.buckets.in_tasks import open_store, reason_of
 
 # The key and the ETag, without its quotes.
 Version = tuple[str, str]

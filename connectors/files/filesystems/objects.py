@@ -41,11 +41,11 @@ from connectors.files.filesystems.object_readers import (
     Version,
     fetch_range,
 )
-from windowlog.access.buckets.in_tasks import try_listing
-from windowlog.access.buckets.object_store import ObjectPlace, is_object_url
-from windowlog.access.threads import ThreadPool
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import BadArgument, ObjectStoreRefused, StorageUnsuitable
+from windowed_base.clients.buckets.in_tasks import try_listing
+from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import BadArgument, ObjectStoreRefused, StorageUnsuitable
+from windowed_base.retries.threads import ThreadPool
 
 # S3 and Google return this many keys for one request, and charge for each request.
 _PAGE_KEYS = 1000

@@ -22,11 +22,11 @@ from connectors.files.filesystems.base import ALL_FILES, FileSystem, OpenFile, c
 from connectors.files.filesystems.hdfs import HdfsFileSystem
 from connectors.files.filesystems.local import status_at
 from connectors.files.filesystems.watching import is_local
-from windowlog.access.hdfs.paths import hdfs_path, inside, is_hdfs
-from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
-from windowlog.access.local_paths import HOME, check_local_path, is_file_url
-from windowlog.access.urls import shown_place
-from windowlog.errors import BadArgument
+from windowed_base.clients.hdfs.paths import hdfs_path, inside, is_hdfs
+from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
+from windowed_base.clients.local_paths import HOME, check_local_path, is_file_url
+from windowed_base.clients.urls import shown_place
+from windowed_base.messages.errors import BadArgument
 from windowlog.storage.hdfs import explain_hdfs_error
 from windowlog.storage.local import Disk
 

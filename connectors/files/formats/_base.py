@@ -7,9 +7,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from windowlog.arguments import known_arguments
-from windowlog.discovery import module_names
-from windowlog.errors import BadArgument
+from windowed_base.arguments import known_arguments
+from windowed_base.discovery import module_names
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     import pyarrow
@@ -24,8 +24,8 @@ class Format(ABC):
     A format defines `schema` and `decode`. It also either defines `last_record_end` and
     `next_record_end`, or sets `read_whole`. Every end is exclusive: the offset of the next byte.
 
-    Formats also run on executors, where this kit may not be installed. `windowlog.spark.shipping`
-    says what such code may use.
+    Formats also run on executors, where this kit may not be installed.
+    `windowed_base.spark.shipping` says what such code may use.
 
     Attributes:
         schema: The columns of the rows.

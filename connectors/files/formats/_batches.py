@@ -13,7 +13,7 @@ from collections.abc import Iterable, Iterator
 import pyarrow
 from pyarrow import compute, types
 
-from windowlog.rows.schema import LISTS
+from windowed_base.rows.schema import LISTS
 
 # A batch is large enough to hide Python's overhead, and small enough to be copied a few times.
 BATCH_ROWS = 2**15

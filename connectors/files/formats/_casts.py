@@ -20,9 +20,9 @@ from connectors.decoding.text.numbers import rounded_rows
 from connectors.decoding.text.parser import rows_of
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._typed import Ambiguous, WrongColumns
-from windowlog.rows.conversion import as_list
-from windowlog.rows.schema import LISTS, WIDER, is_uuid
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import as_list
+from windowed_base.rows.schema import LISTS, WIDER, is_uuid
 
 # The converted values, and the reason for each bad row.
 Converted = tuple[pyarrow.Array, dict[int, str]]

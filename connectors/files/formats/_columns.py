@@ -10,7 +10,7 @@ import pyarrow
 
 from connectors.decoding.inference import name_key
 from connectors.files.formats._typed import WrongColumns
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 EVOLVE = ("fail", "add_columns", "widen", "ignore_extra", "allow_missing", "any")
 # "add_columns" extends the schema before a window is logged, so a column that is still extra when

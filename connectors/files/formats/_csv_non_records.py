@@ -15,7 +15,7 @@ from connectors.decoding.text.parser import rows_of
 from connectors.files.formats._csv_cells import Cells
 from connectors.files.formats._csv_layout import Layout, is_empty
 from connectors.files.formats._typed import Ambiguous, WrongColumns
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 # Python's and Arrow's regular expressions both use this pattern, ignoring case.
 SUM_LABEL = (

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from connectors.files.formats._encoding_guesses import guessed_encodings
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 UTF_8 = "utf-8"
 # The mark of UTF-32 LE begins with that of UTF-16 LE, so the order matters.

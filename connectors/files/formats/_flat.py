@@ -15,7 +15,7 @@ from pyarrow import types
 from connectors.decoding.inference import name_key
 from connectors.files.formats._columns import is_json
 from connectors.files.formats._typed import WrongColumns
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 Path = tuple[str, ...]
 

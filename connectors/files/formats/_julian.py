@@ -14,7 +14,7 @@ from pyarrow import types
 
 from connectors.decoding.calendars import find_julian_limits
 from connectors.files.formats._typed import WrongColumns
-from windowlog.rows.conversion import as_list
+from windowed_base.rows.conversion import as_list
 
 
 class Julian(NamedTuple):

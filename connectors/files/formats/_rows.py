@@ -33,7 +33,7 @@ from connectors.files.formats._typed import (
     TypedFormat,
     WrongColumns,
 )
-from windowlog.rows.declared import Declared, with_declared
+from windowed_base.rows.declared import Declared, with_declared
 
 METADATA = {"path": pyarrow.string(), "offset": pyarrow.int64()}
 # Tasks return a bad record as a row of nulls, with its Problem in this additional column.

@@ -16,8 +16,8 @@ from connectors.decoding.reasons import Reason
 from connectors.decoding.text.notation import Guesses, OptionParser
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._base import Format
-from windowlog.rows.column_choice import ColumnChoice
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
+from windowed_base.rows.column_choice import ColumnChoice
 
 
 class Bad(NamedTuple):

@@ -52,7 +52,7 @@ from connectors.files.formats._typed import (
     WrongColumns,
     text,
 )
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 # Planning looks for the header in this much of a file, wherever the window ends.
 _HEAD_BYTES = 64 * 2**10

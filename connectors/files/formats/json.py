@@ -42,7 +42,7 @@ from connectors.files.formats._json_records import (
 )
 from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, WrongColumns
 from connectors.files.formats.lines import Lines
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
 
 _SURROGATES = re.compile(r"[\ud800-\udfff]")
 

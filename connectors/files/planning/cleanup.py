@@ -29,11 +29,11 @@ from connectors.files.planning.index import (
     withdrawn_ranges,
 )
 from connectors.files.planning.planner import Tails
-from windowlog.caller import words
-from windowlog.contracts import InputContext
-from windowlog.errors import KitError
-from windowlog.values import Json
-from windowlog.words import Fix
+from windowed_base.contracts import InputContext
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json
 
 # A file that is never finished must not keep the log from being purged.
 UNFINISHED_WINDOWS_MAX = 10_000

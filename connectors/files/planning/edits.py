@@ -23,7 +23,7 @@ from connectors.files.filesystems.locator import Locator
 from connectors.files.formats import Format
 from connectors.files.formats._encodings import UTF_8, marked_encoding
 from connectors.files.planning.index import Entry, FileRange, Index
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 _STEP_BYTES = 2**20
 # The samples at the start and the end cover all of a file of this size.

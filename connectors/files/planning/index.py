@@ -28,8 +28,8 @@ from connectors.files.filesystems.file_table import (
 )
 from connectors.files.planning.archive import Archive
 from connectors.files.planning.order import FileOrder
-from windowlog.errors import NewerFormat, RecordTorn
-from windowlog.values import Json, Part, Plan
+from windowed_base.messages.errors import NewerFormat, RecordTorn
+from windowed_base.model.values import Json, Part, Plan
 
 # ----------------------------------------------------------------------------
 # Byte ranges and their JSON in a plan

@@ -16,13 +16,13 @@ from connectors.files.filesystems.watching import Watcher
 from connectors.files.planning.index import printable
 from connectors.files.planning.uploads import without_uploads
 from connectors.files.settings import Settings
-from windowlog.access.folders import check_folders
-from windowlog.caller import words
-from windowlog.errors import BadArgument, tell, warn
-from windowlog.waiting import current_waits
+from windowed_base.clients.folders import check_folders
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, tell, warn
+from windowed_base.retries.waiting import current_waits
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger("connectors.files.input")
 

@@ -11,7 +11,7 @@ from connectors.files.filesystems.file_readers import tail_digest
 from connectors.files.filesystems.locator import Locator
 from connectors.files.planning.edits import checksum_of
 from connectors.files.planning.index import Entry, Index
-from windowlog.contracts.past_data import PastData
+from windowed_base.contracts.past_data import PastData
 
 # A new file under a new name is compared with this many lost files of its size.
 _COMPARED_MAX = 3

@@ -52,8 +52,8 @@ from connectors.files.planning.edits import Edits, as_checked, checksum_of, join
 from connectors.files.planning.index import Entry, FileRange, Index, entry_after, printable
 from connectors.files.planning.matching import Matches
 from connectors.files.planning.recognition import refuse_foreign
-from windowlog.width import WindowLimits
-from windowlog.words import Fix
+from windowed_base.messages.words import Fix
+from windowed_base.model.width import WindowLimits
 
 # Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
 PART_BYTES = 4 * 2**20

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from connectors.files.planning.index import Index
-from windowlog.values import Plan
+from windowed_base.model.values import Plan
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger("connectors.files.input")
 

@@ -12,8 +12,8 @@ import shlex
 
 from connectors.files.errors import LEAVE_OUT, reset_to
 from connectors.files.formats import Format
-from windowlog.errors import KitError
-from windowlog.words import Fix
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.words import Fix
 
 # A text can begin with the same letters, so the bytes after them count too.
 _FORMATS = {

@@ -11,11 +11,11 @@ from connectors.files.planning.index import FileRange, Index, printable
 from connectors.files.planning.order import FileOrder
 from connectors.files.planning.rotation import unrotated
 from connectors.files.planning.scopes import named
-from windowlog.caller import words
-from windowlog.errors import pipeline_command, warn
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import pipeline_command, warn
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 _COMMANDS_MAX = 5
 

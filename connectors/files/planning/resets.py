@@ -33,8 +33,8 @@ from connectors.files.planning.index import (
 )
 from connectors.files.planning.matching import Replacement
 from connectors.files.planning.planner import encoding_of
-from windowlog.errors import BadArgument
-from windowlog.values import Json, Plan, Seek
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Json, Plan, Seek
 
 _ALLOWED = "Pass 'beginning' or 'end', or for one file PATH@OFFSET, PATH@beginning or PATH@end"
 

@@ -29,8 +29,8 @@ from connectors.files.planning import planner
 from connectors.files.planning.edits import as_checked
 from connectors.files.planning.index import NO_FILES, Entry, FileRange, Index, printable, to_part
 from connectors.files.planning.planner import Cutter
-from windowlog.errors import BadArgument, tell
-from windowlog.values import Bounds, Json, Plan
+from windowed_base.messages.errors import BadArgument, tell
+from windowed_base.model.values import Bounds, Json, Plan
 
 # With paths of 200 characters, a plan of so many parts nearly fills a record of the log.
 PARTS_MAX = 100_000

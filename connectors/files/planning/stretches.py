@@ -33,7 +33,7 @@ from connectors.files.planning.planner import (
     part_limit,
 )
 from connectors.files.planning.recognition import may_be_foreign
-from windowlog.access.threads import ThreadPool
+from windowed_base.retries.threads import ThreadPool
 
 # A task looks this far back for the start of its first record.
 LOOK_BACK_BYTES = 256 * 2**10

@@ -35,11 +35,11 @@ from connectors.files.filesystems.base import Tree
 from connectors.files.filesystems.file_table import FileTable
 from connectors.files.planning.index import FileRange, Index, printable
 from connectors.files.settings import Settings
-from windowlog.caller import words
-from windowlog.errors import pipeline_command, tell
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import pipeline_command, tell
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 # ----------------------------------------------------------------------------
 # What a name says

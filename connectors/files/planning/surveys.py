@@ -24,9 +24,9 @@ from connectors.files.planning.index import FileRange
 from connectors.files.planning.planner import Candidate, Cutter, Survey
 from connectors.files.planning.stretches import Stretch, StretchReader, survey_in_task
 from connectors.tasks import split_evenly
-from windowlog.errors import tell
-from windowlog.spark.tasks import count_tasks, is_cancelled, run_in_tasks
-from windowlog.width import WindowLimits
+from windowed_base.messages.errors import tell
+from windowed_base.model.width import WindowLimits
+from windowed_base.spark.tasks import count_tasks, is_cancelled, run_in_tasks
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -36,16 +36,16 @@ from connectors.files.planning.scopes import Scope, named
 from connectors.files.planning.successors import Successors
 from connectors.files.planning.surveys import Surveyor
 from connectors.files.settings import WIDEST_LIMITS, Settings
-from windowlog.errors import tell
-from windowlog.spark.tasks import is_cluster
-from windowlog.values import Bounds, Json, Lag, Plan
-from windowlog.waiting import current_waits
-from windowlog.width import WindowLimits, with_usual_windows
+from windowed_base.messages.errors import tell
+from windowed_base.model.values import Bounds, Json, Lag, Plan
+from windowed_base.model.width import WindowLimits, with_usual_windows
+from windowed_base.retries.waiting import current_waits
+from windowed_base.spark.tasks import is_cluster
 
 if TYPE_CHECKING:
     import pyarrow
 
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger("connectors.files.input")
 

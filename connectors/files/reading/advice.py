@@ -30,9 +30,9 @@ from connectors.files.read_errors import ContentError
 from connectors.files.reading.inference import Sampler
 from connectors.files.reading.line_numbers import LineFinder
 from connectors.files.reading.samples import SAMPLE_BYTES
-from windowlog.errors import KitError
-from windowlog.rows.conversion import is_text
-from windowlog.words import Fix
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.words import Fix
+from windowed_base.rows.conversion import is_text
 
 _FIXES_MAX = 3
 _STEPS_MAX = 6

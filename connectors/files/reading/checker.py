@@ -22,7 +22,7 @@ from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.locator import Locator
 from connectors.files.planning.index import FileRange, printable
 from connectors.files.planning.rotation import earlier_names, name_of
-from windowlog.errors import Choice, SourceChanged, pipeline_command
+from windowed_base.messages.errors import Choice, SourceChanged, pipeline_command
 
 _NO_FILE = "no such file (deleted or replaced?)"
 _PUT_BACK = "put the file back, or a copy of it under the same name"

@@ -21,9 +21,9 @@ from connectors.files.formats import Format
 from connectors.files.formats._rows import Rows
 from connectors.files.reading.left_out import Lines, summarised
 from connectors.files.reading.task_ranges import TaskRange, open_range
-from windowlog.spark.sessions import is_connect
-from windowlog.spark.shipping import pickled
-from windowlog.spark.versions import (
+from windowed_base.spark.sessions import is_connect
+from windowed_base.spark.shipping import pickled
+from windowed_base.spark.versions import (
     data_source_classes,
     load_source,
     spark_schema,

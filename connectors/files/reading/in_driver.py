@@ -20,8 +20,8 @@ from connectors.files.planning.index import FileRange
 from connectors.files.reading.checker import Checker
 from connectors.files.reading.left_out import Lines, summarised
 from connectors.files.reading.problems import Reporter
-from windowlog.access.threads import ThreadPool
-from windowlog.rows.spill import Spill
+from windowed_base.retries.threads import ThreadPool
+from windowed_base.rows.spill import Spill
 
 # As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
 THREADS_MAX = 4

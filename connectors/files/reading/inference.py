@@ -59,11 +59,11 @@ from connectors.files.reading.sampled_texts import (
 )
 from connectors.files.reading.samples import Sample
 from connectors.files.reading.scans import Question, Scanner
-from windowlog.caller import words
-from windowlog.errors import KitError, KitWarning, UnrelatedColumns, warn
-from windowlog.ownership.guesses import refuse_unrelated_columns
-from windowlog.rows.conversion import is_number, shape_of
-from windowlog.wiring import TargetColumns
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, KitWarning, UnrelatedColumns, warn
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.conversion import is_number, shape_of
+from windowed_base.rows.guesses import refuse_unrelated_columns
 
 # The sample is read before the first window, which should not take more than seconds.
 SAMPLE_FILES = 20

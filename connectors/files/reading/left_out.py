@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from connectors.files.formats._typed import EMPTY_TEXT, LeftOut
 from connectors.files.planning.index import printable
 from connectors.files.read_errors import EmptyTextLost
-from windowlog.caller import words
-from windowlog.errors import tell, warn
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell, warn
+from windowed_base.messages.words import Fix
 
 if TYPE_CHECKING:
     from connectors.files.planning.index import FileRange

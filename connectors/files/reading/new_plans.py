@@ -10,7 +10,7 @@ from itertools import compress
 from typing import TYPE_CHECKING
 
 from connectors.files.arguments import CheckedArguments
-from connectors.files.detection import LakeTables, warn_of_roll_ups, warn_of_uploads
+from connectors.files.copies.detection import LakeTables, warn_of_roll_ups, warn_of_uploads
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats import Format
 from connectors.files.planning.index import FileRange, printable, ranges_of, to_part
@@ -23,12 +23,12 @@ from connectors.files.reading.schemas import NoSchema, Schemas
 from connectors.files.reading.text_tables import name_text_tables
 from connectors.files.reading.windows import WindowReader
 from connectors.files.reading.zones import logged_zone, with_zone
-from windowlog.values import Json, Plan
+from windowed_base.model.values import Json, Plan
 
 if TYPE_CHECKING:
     import pyarrow
 
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger("connectors.files.input")
 

@@ -20,7 +20,7 @@ from connectors.files.formats._typed import TypedFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.sampled_texts import Texts, read_texts
 from connectors.files.reading.scans import AnyRange, Question, Scanner
-from windowlog.rows.conversion import is_number
+from windowed_base.rows.conversion import is_number
 
 # Most files have ISO dates, and this glance at their start spares them a second reading.
 _GLANCE_BYTES = 64 * 2**10

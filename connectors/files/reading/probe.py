@@ -12,8 +12,8 @@ from connectors.files.filesystems.base import FileSystem
 from connectors.files.filesystems.local import LocalFileSystem
 from connectors.files.filesystems.object_readers import CHANGED
 from connectors.files.filesystems.task_openers import Opener, opener_for
-from windowlog.spark.tasks import run_in_tasks
-from windowlog.spark.versions import count_slots
+from windowed_base.spark.tasks import run_in_tasks
+from windowed_base.spark.versions import count_slots
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

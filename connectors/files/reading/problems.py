@@ -26,9 +26,9 @@ from connectors.files.read_errors import (
 from connectors.files.reading.checker import Checker, leaving_out, skip_command
 from connectors.files.reading.line_numbers import LineFinder
 from connectors.files.reading.scans import Scanner
-from windowlog.caller import words
-from windowlog.errors import Choice, pipeline_command
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import Choice, pipeline_command
+from windowed_base.messages.words import Fix
 
 REJECTS = pyarrow.schema(
     {

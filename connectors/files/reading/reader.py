@@ -43,16 +43,16 @@ from connectors.files.reading.untyped import filled_places, untyped_frame, untyp
 from connectors.files.settings import Settings, check_metadata
 from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable
 from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
-from windowlog.errors import SourceChanged, warn
-from windowlog.spark.sessions import can_persist
-from windowlog.spark.tasks import is_cluster, local_cores
-from windowlog.spark.versions import spark_schema
+from windowed_base.messages.errors import SourceChanged, warn
+from windowed_base.spark.sessions import can_persist
+from windowed_base.spark.tasks import is_cluster, local_cores
+from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
     from connectors.files.reading.executors_source import RowCounter
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 logger = logging.getLogger("connectors.files.input")
 

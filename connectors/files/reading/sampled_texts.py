@@ -19,8 +19,8 @@ from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats._csv_non_records import SUM_LABEL
 from connectors.files.formats._typed import Bad, FileFault, TypedFormat
 from connectors.files.planning.index import printable
-from windowlog.caller import words
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.words import Fix
 
 # A JSON document is sampled whole, and the texts of all files are in memory at once.
 TEXT_BYTES_MAX = 4 * 2**20

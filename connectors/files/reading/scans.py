@@ -24,7 +24,7 @@ from connectors.files.formats._typed import FileFault
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.task_ranges import TaskRange, locate_ranges, open_range
 from connectors.tasks import split_evenly
-from windowlog.spark.tasks import count_tasks, run_in_tasks
+from windowed_base.spark.tasks import count_tasks, run_in_tasks
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

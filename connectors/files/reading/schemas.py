@@ -52,14 +52,14 @@ from connectors.files.reading.inference import Inferred, Sampler, as_logged, wit
 from connectors.files.reading.notations import shown_by_window
 from connectors.files.reading.widening import Widening
 from connectors.files.reading.zones import logged_zone, with_zone
-from windowlog.caller import words
-from windowlog.errors import BadArgument, KitError, tell, warn
-from windowlog.rows.column_choice import is_excluded_by
-from windowlog.rows.conversion import completed
-from windowlog.rows.schema import arrow_schema, to_ddl
-from windowlog.values import Json, Plan, Seek
-from windowlog.wiring import TargetColumns
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, KitError, tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json, Plan, Seek
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.column_choice import is_excluded_by
+from windowed_base.rows.conversion import completed
+from windowed_base.rows.schema import arrow_schema, to_ddl
 
 logger = logging.getLogger("connectors.files.input")
 

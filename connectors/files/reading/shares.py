@@ -14,7 +14,7 @@ from connectors.files.formats._binary import BinaryFormat
 from connectors.files.planning.index import FileRange
 from connectors.files.reading.scans import AnyRange, Question, Scanner
 from connectors.tasks import split_evenly
-from windowlog.spark.tasks import count_tasks
+from windowed_base.spark.tasks import count_tasks
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -15,9 +15,9 @@ from connectors.files.filesystems.locator import Locator
 from connectors.files.formats._csv_layout import SEPARATORS
 from connectors.files.planning.index import FileRange, printable
 from connectors.files.planning.rotation import uncompressed
-from windowlog.caller import words
-from windowlog.errors import tell
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell
+from windowed_base.messages.words import Fix
 
 _SAMPLE_BYTES = 16 * 2**10
 # In a bucket, each sample costs a request.

@@ -12,7 +12,7 @@ import pyarrow
 from pyarrow import types
 
 from connectors.decoding.learner import Place, with_untyped
-from windowlog.rows.conversion import as_list, convert, lacks_type
+from windowed_base.rows.conversion import as_list, convert, lacks_type
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame

@@ -8,7 +8,7 @@ from connectors.files.filesystems.base import OpenFile
 from connectors.files.planning.edits import checksum_of
 from connectors.files.planning.index import FileRange, printable
 from connectors.files.reading.checker import Checker, is_untouched, leaving_out
-from windowlog.errors import SourceChanged
+from windowed_base.messages.errors import SourceChanged
 
 
 def verify_ranges(

@@ -32,7 +32,7 @@ from connectors.files.reading.inference import as_logged, record_type
 from connectors.files.reading.samples import range_with_header
 from connectors.files.reading.scans import AnyRange, Question, Scanner
 from connectors.files.reading.untyped import filled_places
-from windowlog.rows.conversion import shape_of
+from windowed_base.rows.conversion import shape_of
 
 # Of the values of bad records, only a fraction, a long number or a time can widen a type.
 _MAY_WIDEN = re.compile(r"\d[.,:eE][-+]?\d|\d{19}|NaN|Inf")

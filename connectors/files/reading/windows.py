@@ -42,14 +42,14 @@ from connectors.files.reading.widening import find_filled
 from connectors.files.reading.zones import DefaultZone, logged_zone
 from connectors.files.settings import check_metadata
 from connectors.tasks import as_dataframe
-from windowlog.caller import words
-from windowlog.errors import SourceChanged
-from windowlog.values import Json, Plan, Skip
-from windowlog.width import allowed_rejects
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json, Plan, Skip
+from windowed_base.model.width import allowed_rejects
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, InputContext
+    from windowed_base.contracts import Frame, InputContext
 
 
 class WindowReader:

@@ -15,13 +15,13 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from connectors.decoding.text.notation import OPTION_PARSERS
-from windowlog.caller import words
-from windowlog.errors import tell
-from windowlog.values import Plan
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Plan
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger("connectors.files.input")
 

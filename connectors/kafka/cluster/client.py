@@ -38,11 +38,11 @@ from connectors.kafka.errors import (
     ClientMissing,
     GroupTaken,
 )
-from windowlog import retry
-from windowlog.errors import BadArgument, KitError, Outage, is_on_terminal, tell
-from windowlog.retry import Backoff
-from windowlog.waiting import call_abandonable
-from windowlog.waits import Stopped
+from windowed_base.messages.errors import BadArgument, KitError, Outage, is_on_terminal, tell
+from windowed_base.messages.waits import Stopped
+from windowed_base.retries import retry
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.waiting import call_abandonable
 
 if TYPE_CHECKING:
     from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition

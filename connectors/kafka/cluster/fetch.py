@@ -18,8 +18,8 @@ import pyarrow
 from connectors.kafka.cluster.columns import HEADERS, Columns, integers, parse_columns, unpacked
 from connectors.kafka.cluster.credentials import prepare_options
 from connectors.kafka.cluster.network import create_client, last_transfer_s
-from windowlog.waiting import current_waits
-from windowlog.waits import ConnectionSilent, Wait
+from windowed_base.messages.waits import ConnectionSilent, Wait
+from windowed_base.retries.waiting import current_waits
 
 # ----------------------------------------------------------------------------
 # Getting whole batches from the consumer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 
 from connectors.kafka.cluster.offsets import Position, Snapshot, count_unread, with_new_partitions
-from windowlog.values import Lag
+from windowed_base.model.values import Lag
 
 
 class LagMeter:

@@ -22,7 +22,7 @@ import pyarrow
 from connectors.kafka.cluster.columns import HEADERS, Columns, integers
 from connectors.kafka.cluster.fetch import BYTES_AT_ONCE, POLL_MS, Range, size_of
 from connectors.kafka.cluster.security import WITH_PASSWORD
-from windowlog.waiting import current_waits
+from windowed_base.retries.waiting import current_waits
 
 logger = logging.getLogger(__name__)
 

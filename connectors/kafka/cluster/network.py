@@ -17,8 +17,8 @@ from contextlib import suppress
 from typing import Any
 
 from connectors.broker_waits import await_answer
-from windowlog.access.transfers import Uploads
-from windowlog.waiting import CHECK_EVERY_S, current_waits
+from windowed_base.retries.transfers import Uploads
+from windowed_base.retries.waiting import CHECK_EVERY_S, current_waits
 
 # After a failed login, the client's thread is told again and again to connect this much later.
 _POSTPONED_S = 1.0

@@ -16,8 +16,14 @@ from connectors.kafka.errors import (
     TopicMissing,
     TopicRecreated,
 )
-from windowlog.errors import BadArgument, Choice, KitError, SourceChanged, pipeline_command
-from windowlog.values import Json, Part, Seek
+from windowed_base.messages.errors import (
+    BadArgument,
+    Choice,
+    KitError,
+    SourceChanged,
+    pipeline_command,
+)
+from windowed_base.model.values import Json, Part, Seek
 
 # ----------------------------------------------------------------------------
 # Snapshots of the brokers' offsets

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 
 from connectors.kafka.cluster.offsets import Position, Snapshot, TopicPosition, TopicSnapshot
-from windowlog.contracts.past_data import PastData
+from windowed_base.contracts.past_data import PastData
 
 
 def find_past_records(

@@ -15,7 +15,7 @@ from typing import Any, NoReturn, TypeAlias
 from urllib.parse import urlsplit
 
 from connectors.kafka.cluster.credentials import Secret
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 # ----------------------------------------------------------------------------
 # Validating security options

@@ -37,10 +37,10 @@ from connectors.kafka.cluster.offsets import (
 )
 from connectors.kafka.registry.client import Address
 from connectors.kafka.registry.connection import check_registry, need_fastavro
-from windowlog.arguments import check_choice, check_count, check_number, check_window_records
-from windowlog.errors import BadArgument
-from windowlog.rows.column_choice import ColumnChoice
-from windowlog.rows.schema import schema_of
+from windowed_base.arguments import check_choice, check_count, check_number, check_window_records
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.column_choice import ColumnChoice
+from windowed_base.rows.schema import schema_of
 
 # ----------------------------------------------------------------------------
 # Single arguments

@@ -11,7 +11,7 @@ from connectors.kafka.cluster.columns import Columns
 from connectors.kafka.cluster.cut import Place, Stamp, TimeCut
 from connectors.kafka.cluster.fetch import Range, Stalled, Undecodable, fetch_ranges
 from connectors.kafka.cluster.offsets import Snapshot
-from windowlog.errors import tell
+from windowed_base.messages.errors import tell
 
 logger = logging.getLogger(__name__)
 

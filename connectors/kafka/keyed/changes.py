@@ -17,9 +17,9 @@ from connectors.kafka.keyed.keys import RecordKeys, Sample
 from connectors.kafka.keyed.layout import Layout
 from connectors.kafka.keyed.settings import APPLY, IGNORE
 from connectors.kafka.reading.missing_fields import are_flagged
-from windowlog.rows.changes import KEY_BYTES, POSITION
-from windowlog.rows.pieces import by_key
-from windowlog.rows.row_numbers import filtered
+from windowed_addons.mirrors.changes import KEY_BYTES, POSITION
+from windowed_base.rows.pieces import by_key
+from windowed_base.rows.row_numbers import filtered
 
 if TYPE_CHECKING:
     from connectors.kafka.reading.decode import Parsed

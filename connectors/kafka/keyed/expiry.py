@@ -18,7 +18,7 @@ from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
 from connectors.kafka.errors import DeletesExpired
 from connectors.notices import given_notices
-from windowlog.errors import warn
+from windowed_base.messages.errors import warn
 
 # Kafka's default, for a user who may not see a topic's settings.
 _DEFAULT_RETENTION_MS = 86_400_000

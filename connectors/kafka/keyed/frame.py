@@ -40,13 +40,13 @@ from connectors.kafka.reading.columns import Records, State, TopicColumns, state
 from connectors.kafka.reading.decode import Parsed, select_rejects
 from connectors.kafka.reading.decoded import InOrder
 from connectors.notices import given_notices
-from windowlog.caller import words
-from windowlog.errors import tell, warn
-from windowlog.rows.spill import Spill
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.spill import Spill
 
 if TYPE_CHECKING:
-    from windowlog.contracts import InputContext
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger("connectors.kafka.input")
 

@@ -1,6 +1,6 @@
 """Finds the columns of a primary key that the records have in their keys but not in their values.
 
-A `kind` is a type in the form of `windowlog.rows.schema`: a name such as "long", or a dict.
+A `kind` is a type in the form of `windowed_base.rows.schema`: a name such as "long", or a dict.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ from connectors.kafka.keyed.samples import SAMPLE_RECORDS, fetch_first_batch
 from connectors.kafka.keyed.settings import INT, Keyed
 from connectors.kafka.reading.columns import State
 from connectors.kafka.registry.connection import connect, explaining
-from windowlog.caller import words
-from windowlog.errors import tell
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell
+from windowed_base.messages.words import Fix
 
 logger = logging.getLogger("connectors.kafka.input")
 

@@ -30,9 +30,9 @@ from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id
 from connectors.kafka.reading.decode import last_headers
 from connectors.kafka.registry.avro_schemas import HEADER_BYTES, id_header
 from connectors.kafka.registry.client import Registry, Stored
-from windowlog.rows.schema import arrow_type
+from windowed_base.rows.schema import arrow_type
 
-# The kind of each field. A kind is a type in the form of `windowlog.rows.schema`, such as "long".
+# The kind of each field: a type in the form of `windowed_base.rows.schema`, such as "long".
 Kinds: TypeAlias = Mapping[str, Any]
 # Some records, and the columns of their values that their keys should equal.
 Sample: TypeAlias = tuple[pyarrow.RecordBatch, list[pyarrow.Array]]

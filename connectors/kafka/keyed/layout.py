@@ -13,14 +13,14 @@ from connectors.decoding.flattening import arrow_columns
 from connectors.decoding.json_values import DELETED
 from connectors.kafka.cluster.settings import Decoding
 from connectors.kafka.keyed.settings import Keyed
-from windowlog.errors import BadArgument
-from windowlog.rows.changes import RESERVED, as_records, with_change_columns
-from windowlog.rows.schema import arrow_type
-from windowlog.words import Fix
+from windowed_addons.mirrors.changes import RESERVED, as_records, with_change_columns
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.words import Fix
+from windowed_base.rows.schema import arrow_type
 
 
 class KeyField(NamedTuple):
-    """A field of a record's key. `kind` is its type, in the form of `windowlog.rows.schema`."""
+    """A field of a record's key. `kind` is its type, in the form of `windowed_base.rows.schema`."""
 
     name: str
     kind: Any

@@ -19,9 +19,9 @@ from connectors.kafka.cluster.settings import (
     checked_registry,
 )
 from connectors.kafka.registry.client import Address
-from windowlog.arguments import check_choice
-from windowlog.errors import BadArgument
-from windowlog.rows.modes import column_names
+from windowed_base.arguments import check_choice
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.modes import column_names
 
 # The values of the argument `deletes`.
 APPLY = "apply"

@@ -29,13 +29,13 @@ from connectors.kafka.reading.decoded import InOrder
 from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
 from connectors.kafka.reading.readers import Reading
 from connectors.tasks import Handover, as_dataframe
-from windowlog.caller import words
-from windowlog.errors import KitError
-from windowlog.spark.versions import spark_schema
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.words import Fix
+from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, InputContext
+    from windowed_base.contracts import Frame, InputContext
 
 # The key of a position that has the state of each topic's frame.
 _FRAMES = "frames"

@@ -21,7 +21,7 @@ from connectors.kafka.reading.avro_cursors import Cursors, Unproved, Vector
 from connectors.kafka.reading.avro_logical import is_marked
 from connectors.kafka.reading.avro_scalars import as_vector, read_scalars, shortest, texts
 from connectors.kafka.registry.avro_schemas import HEADER_BYTES, AvroSchema
-from windowlog.rows.schema import arrow_type
+from windowed_base.rows.schema import arrow_type
 
 # Fewer records of one schema are quicker one by one.
 RECORDS_MIN = 128

@@ -16,7 +16,7 @@ from connectors.decoding.learner import widen
 from connectors.kafka.reading.avro_logical import defer_logical_types, unit_of
 from connectors.kafka.reading.avro_values import Columns
 from connectors.kafka.registry.avro_schemas import AvroSchema, matched
-from windowlog.rows.schema import schema_of, to_ddl
+from windowed_base.rows.schema import schema_of, to_ddl
 
 
 def columns_of(texts: Sequence[str], unwrap: tuple[str, ...]) -> Columns:

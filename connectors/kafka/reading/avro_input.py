@@ -35,11 +35,11 @@ from connectors.kafka.registry.avro_schemas import AvroSchema
 from connectors.kafka.registry.client import Registry, RegistryError, SchemaId
 from connectors.kafka.registry.connection import connect, explain_registry_error, explaining
 from connectors.notices import given_notices
-from windowlog.caller import words
-from windowlog.errors import BadArgument, KitError, KitWarning, warn
-from windowlog.rows.schema import arrow_type, to_ddl
-from windowlog.values import Json
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, KitError, KitWarning, warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json
+from windowed_base.rows.schema import arrow_type, to_ddl
 
 # The keys of a position that have schema ids, as in {"value": 7} and {"value": [9, 12]}.
 _IDS, _ADDED = "schema_ids", "added_schema_ids"

@@ -53,7 +53,7 @@ from connectors.kafka.registry.avro_schemas import (
     matched,
 )
 from connectors.kafka.registry.client import Registry, SchemaId
-from windowlog.rows.schema import arrow_type
+from windowed_base.rows.schema import arrow_type
 
 # The kinds of notes, each with a subject and then these details.
 WRITER = "writer"  # Records have this schema id.
@@ -79,7 +79,7 @@ _SAME = {
 
 @dataclass(frozen=True, slots=True)
 class Columns:
-    """The type of a decoded key or value, in the form of `windowlog.rows.schema`.
+    """The type of a decoded key or value, in the form of `windowed_base.rows.schema`.
 
     The other attributes are known if the type comes from an Avro schema. Their keys are paths from
     the whole record, such as ".after.items[].id".

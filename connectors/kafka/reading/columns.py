@@ -63,17 +63,17 @@ from connectors.kafka.reading.value_format import (
     find_value_format,
     with_json_values,
 )
-from windowlog.access.threads import ThreadPool
-from windowlog.errors import BadArgument, KitError, SourceChanged, tell
-from windowlog.ownership.guesses import refuse_unrelated_columns
-from windowlog.rows.spill import Spill
-from windowlog.spark.tasks import is_cancelled
-from windowlog.wiring import TargetColumns
-from windowlog.words import Fix
+from windowed_base.messages.errors import BadArgument, KitError, SourceChanged, tell
+from windowed_base.messages.words import Fix
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.retries.threads import ThreadPool
+from windowed_base.rows.guesses import refuse_unrelated_columns
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.tasks import is_cancelled
 
 if TYPE_CHECKING:
     from connectors.kafka.reading.avro_values import Columns
-    from windowlog.values import Json
+    from windowed_base.model.values import Json
 
 logger = logging.getLogger(__name__)
 

@@ -23,7 +23,7 @@ from connectors.kafka.cluster.settings import KEEP, REJECTS, REPORT, Decoding
 from connectors.kafka.reading.avro_values import AvroDecoder
 from connectors.kafka.reading.missing_fields import NAME_LISTS, MissingFields
 from connectors.kafka.registry.avro_schemas import id_header
-from windowlog.rows.schema import arrow_type
+from windowed_base.rows.schema import arrow_type
 
 # Errors choose their remedies by the flaw. It is dropped before the rejects reach the transform.
 REJECTS_WITH_FLAW = REJECTS.append(pyarrow.field("flaw", pyarrow.string()))

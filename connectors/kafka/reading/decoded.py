@@ -20,8 +20,8 @@ from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
 from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
 from connectors.local_copy import is_copyable
 from connectors.tasks import Handover, as_dataframe
-from windowlog.rows.spill import Spill
-from windowlog.spark.sessions import can_persist, is_connect
+from windowed_base.rows.spill import Spill
+from windowed_base.spark.sessions import can_persist, is_connect
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
     from connectors.kafka.cluster.offsets import OffsetRange
     from connectors.kafka.reading.columns import TopicColumns
-    from windowlog.contracts import Batches, Frame
-    from windowlog.values import Json
+    from windowed_base.contracts import Batches, Frame
+    from windowed_base.model.values import Json
 
 # A topic and a partition.
 _Place: TypeAlias = tuple[str, int]

@@ -17,7 +17,7 @@ from connectors.kafka.reading.in_tasks import have_pyarrow
 from connectors.kafka.reading.readers import chooses_spark
 from connectors.kafka.registry.client import DENIED, Address, Registry, RegistryError
 from connectors.kafka.registry.connection import connect
-from windowlog.contracts import ExecutorNeeds
+from windowed_base.contracts import ExecutorNeeds
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from connectors.kafka.cluster.fetch import Range
 from connectors.kafka.cluster.ranges import read_task
-from windowlog.spark.versions import data_source_classes, load_source
+from windowed_base.spark.versions import data_source_classes, load_source
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

@@ -21,9 +21,9 @@ from connectors.kafka.errors import (
     RecordsDamaged,
     TooManySetAside,
 )
-from windowlog.caller import words
-from windowlog.errors import KitError, pipeline_command
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, pipeline_command
+from windowed_base.messages.words import Fix
 
 _FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
 

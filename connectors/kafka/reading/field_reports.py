@@ -15,9 +15,9 @@ from connectors.decoding.survey import OTHER, SEEN, Path, paths_in
 from connectors.kafka.cluster.settings import Decoding
 from connectors.kafka.errors import NewerSchema, NoRecordMatches
 from connectors.notices import given_notices
-from windowlog.caller import words
-from windowlog.errors import tell, warn
-from windowlog.words import Fix
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell, warn
+from windowed_base.messages.words import Fix
 
 logger = logging.getLogger("connectors.kafka.input")
 

@@ -29,11 +29,11 @@ from connectors.kafka.cluster.ranges import place_of
 from connectors.kafka.cluster.settings import REJECTS, Decoding
 from connectors.kafka.reading.decode import REJECTS_WITH_FLAW, BatchDecoder
 from connectors.kafka.reading.failures import error_marks, task_error_text
-from windowlog.errors import tell
-from windowlog.rows.schema import schema_of
-from windowlog.spark.sessions import without_jvm_logs
-from windowlog.spark.shipping import pickled, shipped
-from windowlog.spark.versions import is_valid_utf8, map_in_arrow, with_offsets
+from windowed_base.messages.errors import tell
+from windowed_base.rows.schema import schema_of
+from windowed_base.spark.sessions import without_jvm_logs
+from windowed_base.spark.shipping import pickled, shipped
+from windowed_base.spark.versions import is_valid_utf8, map_in_arrow, with_offsets
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession

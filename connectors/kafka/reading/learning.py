@@ -24,10 +24,10 @@ from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.survey import OTHER, OTHER_NULL, SEEN, fields_in
 from connectors.kafka.cluster.fetch import Undecodable, Unreadable
 from connectors.kafka.reading.decode import BatchDecoder, Parsed
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
-    from windowlog.rows.spill import Spill
+    from windowed_base.rows.spill import Spill
 
 # The first guess is made from this many records. The others are looked at only if they differ.
 _SAMPLE_RECORDS = 1000

@@ -36,10 +36,10 @@ from connectors.kafka.reading.in_tasks import TaskDecoder, summarise_partitions
 from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
 from connectors.kafka.reading.widths import divide_equally, widest_limits
 from connectors.local_copy import COPY_BYTES_MAX, can_copy
-from windowlog.errors import BadArgument, KitError, tell
-from windowlog.spark.sessions import is_connect, without_jvm_logs
-from windowlog.spark.tasks import count_tasks, local_cores, run_in_tasks
-from windowlog.spark.versions import count_slots, scala_module
+from windowed_base.messages.errors import BadArgument, KitError, tell
+from windowed_base.spark.sessions import is_connect, without_jvm_logs
+from windowed_base.spark.tasks import count_tasks, local_cores, run_in_tasks
+from windowed_base.spark.versions import count_slots, scala_module
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession

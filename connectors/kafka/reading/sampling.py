@@ -24,7 +24,7 @@ from connectors.kafka.cluster.fetch import (
 )
 from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
 from connectors.kafka.cluster.timestamps import cut_by_time
-from windowlog.width import WindowLimits
+from windowed_base.model.width import WindowLimits
 
 logger = logging.getLogger(__name__)
 _T = TypeVar("_T")

@@ -18,7 +18,7 @@ from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.cluster.settings import Decoding
 from connectors.kafka.reading.readers import Reading
 from connectors.kafka.registry.connection import connect, explaining
-from windowlog.errors import tell
+from windowed_base.messages.errors import tell
 
 logger = logging.getLogger("connectors.kafka.input")
 

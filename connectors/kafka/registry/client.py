@@ -23,8 +23,8 @@ from urllib.parse import quote
 from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 from connectors.broker_waits import silence_limit_s
-from windowlog.access.transfers import Transfers
-from windowlog.waiting import pause, waiting_for
+from windowed_base.retries.transfers import Transfers
+from windowed_base.retries.waiting import pause, waiting_for
 
 logger = logging.getLogger(__name__)
 

@@ -23,8 +23,8 @@ from connectors.kafka.registry.client import (
     Registry,
     RegistryError,
 )
-from windowlog.errors import BadArgument, KitError, Outage
-from windowlog.retry import Backoff
+from windowed_base.messages.errors import BadArgument, KitError, Outage
+from windowed_base.retries.retry import Backoff
 
 logger = logging.getLogger(__name__)
 

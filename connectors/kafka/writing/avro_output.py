@@ -23,7 +23,7 @@ from connectors.kafka.registry.connection import (
 )
 from connectors.kafka.sink_errors import KeySchemaChanged
 from connectors.kafka.writing.encode import BadRecordError
-from windowlog.errors import BadArgument, warn
+from windowed_base.messages.errors import BadArgument, warn
 
 _Adapt: TypeAlias = Callable[[Any], Any]
 

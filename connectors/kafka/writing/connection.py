@@ -11,7 +11,7 @@ from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import AccessDenied, BrokerNotTrusted, BrokerUnavailable, ClientMissing
 from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 GRANT = (
     "Correct the credentials in client=, or grant the ACLs that"

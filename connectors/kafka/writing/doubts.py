@@ -13,8 +13,8 @@ from connectors.kafka.sink_errors import (
     ValueWrapped,
 )
 from connectors.kafka.writing.encode import Encoder
-from windowlog.caller import words
-from windowlog.errors import KitWarning
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitWarning
 
 _RETENTION_MS_DEFAULT = 7 * 86_400_000
 

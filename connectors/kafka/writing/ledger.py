@@ -16,9 +16,9 @@ from connectors.kafka.cluster.fetch import Stalled, fetch_ranges, to_chunks
 from connectors.kafka.cluster.offsets import PartitionSnapshot
 from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
 from connectors.kafka.writing.connection import SinkConnection
-from windowlog.errors import NewerFormat
-from windowlog.retry import Backoff
-from windowlog.wiring import Held, held_from_json
+from windowed_base.messages.errors import NewerFormat
+from windowed_base.model.wiring import Held, held_from_json
+from windowed_base.retries.retry import Backoff
 
 FORMAT = 1
 KEY = b"ledger"

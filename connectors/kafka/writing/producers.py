@@ -27,11 +27,11 @@ from connectors.kafka.cluster.native import LOGIN_FAILED, ONLY_PLAIN, connection
 from connectors.kafka.cluster.network import last_transfer_s
 from connectors.kafka.cluster.offsets import Offsets
 from connectors.kafka.writing.connection import SinkConnection
-from windowlog.access.transfers import Uploads
-from windowlog.caller import words
-from windowlog.errors import KitError
-from windowlog.waiting import CHECK_EVERY_S, call_abandonable, current_waits
-from windowlog.waits import Stopped
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.waits import Stopped
+from windowed_base.retries.transfers import Uploads
+from windowed_base.retries.waiting import CHECK_EVERY_S, call_abandonable, current_waits
 
 logger = logging.getLogger(__name__)
 

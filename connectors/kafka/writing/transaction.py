@@ -12,10 +12,10 @@ from dataclasses import dataclass, field
 from connectors.kafka.cluster.offsets import Offsets
 from connectors.kafka.writing.ledger import KEY, Entry, Ledger
 from connectors.kafka.writing.producers import Producer, ProducerError, Record, Tuning
-from windowlog.caller import words
-from windowlog.contracts import SinkContext
-from windowlog.errors import CommitUnknown, Fenced, KitError
-from windowlog.wiring import Held
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import CommitUnknown, Fenced, KitError
+from windowed_base.model.wiring import Held
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Collection
 
 from connectors.kafka.writing.encode import Records
-from windowlog.values import Plan
-from windowlog.width import DRIVER_WINDOW_BYTES
+from windowed_base.model.values import Plan
+from windowed_base.model.width import DRIVER_WINDOW_BYTES
 
 # A widened window still commits if the brokers become this many times slower.
 _SLOWDOWN_MAX = 8

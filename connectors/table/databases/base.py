@@ -17,9 +17,9 @@ from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Statements
 from connectors.table.link import Link
 from connectors.table.settings import Settings
-from windowlog.access.sql.databases.description import Description
-from windowlog.errors import BadArgument
-from windowlog.words import Fix
+from windowed_base.clients.sql.databases.description import Description
+from windowed_base.messages.errors import BadArgument
+from windowed_base.messages.words import Fix
 
 _NOT_WAITING = Fix("read without waiting, if only one connection writes", {"lag_s": 0})
 

@@ -15,11 +15,11 @@ from connectors.table.databases.mysql import MySql
 from connectors.table.databases.postgresql import PostgreSql
 from connectors.table.databases.sqlite import Sqlite
 from connectors.table.settings import Settings
-from windowlog.access.sql.databases.description import load_registered_class
-from windowlog.access.sql.embedded.duckdb_engines import duckdb_engine
-from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
-from windowlog.access.sql.servers import Password, server_engine
-from windowlog.errors import BadArgument
+from windowed_base.clients.sql.databases.description import load_registered_class
+from windowed_base.clients.sql.embedded.duckdb_engines import duckdb_engine
+from windowed_base.clients.sql.embedded.sqlite_engines import sqlite_engine
+from windowed_base.clients.sql.servers import Password, server_engine
+from windowed_base.messages.errors import BadArgument
 
 _BUILT_IN_SERVERS = ("postgresql", "mysql", "mariadb")
 _BY_DRIVER: dict[str, type[Source]] = {

@@ -21,11 +21,11 @@ from connectors.table.databases.parts.rows import Rows
 from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Expression, Statements
 from connectors.table.settings import Limit, Value
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.duckdb.catalog import DuckDbCatalog, execute_on_driver
-from windowlog.access.sql.databases.duckdb.types import DuckDbTypes
-from windowlog.access.sql.databases.types import TEXT, ResultColumn
-from windowlog.access.sql.embedded.duckdb_engines import doublewrite_of
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.duckdb.catalog import DuckDbCatalog, execute_on_driver
+from windowed_base.clients.sql.databases.duckdb.types import DuckDbTypes
+from windowed_base.clients.sql.databases.types import TEXT, ResultColumn
+from windowed_base.clients.sql.embedded.duckdb_engines import doublewrite_of
 
 _BEFORE_CHRIST = re.compile(r"^(\S+)(.*) BC$")
 # Without a last key, DuckDB reads a whole row group. From this width on, finding one saves time.

@@ -15,8 +15,8 @@ from connectors.table.databases.parts.columns import Columns
 from connectors.table.databases.parts.fetcher import Fetcher
 from connectors.table.databases.parts.statements import Expression, Statements
 from connectors.table.settings import Value
-from windowlog.access.sql.databases.types import TEXT, ResultColumn
-from windowlog.rows.conversion import Changed, convert
+from windowed_base.clients.sql.databases.types import TEXT, ResultColumn
+from windowed_base.rows.conversion import Changed, convert
 
 
 class GenericStatements(Statements):

@@ -19,11 +19,11 @@ from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Expression, Statements, parse_value
 from connectors.table.errors import NullInOrder
 from connectors.table.settings import Value
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.mysql.catalog import MySqlCatalog
-from windowlog.access.sql.databases.mysql.types import MySqlTypes
-from windowlog.access.sql.databases.types import ResultColumn
-from windowlog.retry import Backoff
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.mysql.catalog import MySqlCatalog
+from windowed_base.clients.sql.databases.mysql.types import MySqlTypes
+from windowed_base.clients.sql.databases.types import ResultColumn
+from windowed_base.retries.retry import Backoff
 
 # By default, ORDER BY looks at only 1,024 bytes of a text, while a comparison looks at all.
 # A server's sql_select_limit would cut a full load short.

@@ -37,13 +37,13 @@ from connectors.table.databases.postgresql_copy import (
 )
 from connectors.table.errors import CachedSequence, HiddenRows
 from connectors.table.settings import Value
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.postgresql.catalog import PostgreSqlCatalog
-from windowlog.access.sql.databases.postgresql.types import PostgreSqlTypes
-from windowlog.access.sql.databases.types import ResultColumn
-from windowlog.access.threads import ThreadPool
-from windowlog.errors import KitWarning, Outage
-from windowlog.retry import Backoff
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.postgresql.catalog import PostgreSqlCatalog
+from windowed_base.clients.sql.databases.postgresql.types import PostgreSqlTypes
+from windowed_base.clients.sql.databases.types import ResultColumn
+from windowed_base.messages.errors import KitWarning, Outage
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.threads import ThreadPool
 
 # These last for one transaction, so they also work behind pgbouncer.
 _SETTINGS = sql.text(

@@ -14,7 +14,7 @@ import sqlalchemy as sql
 
 from connectors.table.databases.parts.clock import Transactions
 from connectors.table.databases.parts.columns import is_computed
-from windowlog.access.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.catalog import Select
 
 # A transaction has its now() before it has an xid, but never before its virtual xid. A write and
 # nextval() both take a lock that is stronger than a reader's, and keep it until the end.

@@ -12,8 +12,8 @@ import pyarrow.csv
 import pyarrow.types as arrow
 
 from connectors.table.databases.parts.fetcher import PIECE_BYTES
-from windowlog.rows.postgresql_texts import decoded
-from windowlog.rows.unfit import table_of
+from windowed_base.rows.postgresql_texts import decoded
+from windowed_base.rows.unfit import table_of
 
 # Each piece begins with a line that is skipped, or Arrow would drop a value's byte order mark.
 _FIRST_LINE = b"-\n"

@@ -23,14 +23,14 @@ from connectors.table.databases.parts.columns import Columns, is_computed
 from connectors.table.databases.parts.fetcher import Add, Fetcher
 from connectors.table.databases.parts.session import Session
 from connectors.table.settings import Value
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.names import TableName
-from windowlog.access.sql.databases.sqlite.catalog import SqliteCatalog
-from windowlog.access.sql.databases.sqlite.types import NO_AFFINITY, SqliteTypes
-from windowlog.access.sql.databases.types import TEXT, ResultColumn
-from windowlog.errors import BadArgument, tell
-from windowlog.rows.declared import Declared, declared_type
-from windowlog.rows.sqlite_names import UNKNOWN_NAMES
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.clients.sql.databases.sqlite.catalog import SqliteCatalog
+from windowed_base.clients.sql.databases.sqlite.types import NO_AFFINITY, SqliteTypes
+from windowed_base.clients.sql.databases.types import TEXT, ResultColumn
+from windowed_base.messages.errors import BadArgument, tell
+from windowed_base.rows.declared import Declared, declared_type
+from windowed_base.rows.sqlite_names import UNKNOWN_NAMES
 
 logger = logging.getLogger(__name__)
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
+from connectors.table.copies.meaning.by_type import find_meaning
 from connectors.table.databases.postgresql import PostgreSql
 from connectors.table.errors import LoadedByDriver, TableUnavailable, TableUnreadable
 from connectors.table.in_tasks import reading, server
@@ -23,21 +24,20 @@ from connectors.table.in_tasks.pieces import (
     TasksFailed,
     store_rows,
 )
-from connectors.table.meaning.by_type import find_meaning
 from connectors.table.snapshot import Snapshot, schema_with_key
-from windowlog.access.sql.servers import task_login
-from windowlog.contracts import ExecutorNeeds
-from windowlog.errors import warn
-from windowlog.executors import find_problem
-from windowlog.spark.sessions import can_persist
-from windowlog.spark.tasks import count_tasks
+from windowed_base.clients.sql.servers import task_login
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import warn
+from windowed_base.spark.sessions import can_persist
+from windowed_base.spark.tasks import count_tasks
+from windowed_base.spark.trying_executors import find_problem
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from connectors.table.databases.base import Source
-    from windowlog.access.sql.login import Login
-    from windowlog.contracts import InputContext
+    from windowed_base.clients.sql.login import Login
+    from windowed_base.contracts import InputContext
 
 logger = logging.getLogger(__name__)
 

@@ -12,17 +12,17 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
+from connectors.table.copies.meaning.base import Conversion
 from connectors.table.in_tasks import reading
-from connectors.table.meaning.base import Conversion
 from connectors.tasks import as_dataframe, number_readers
-from windowlog.access.urls import redacted
-from windowlog.rows.spill import Spill
-from windowlog.rows.unfit import joined
-from windowlog.spark.batches import collected
-from windowlog.spark.frames import note_source_schema
-from windowlog.spark.shipping import shipped
-from windowlog.spark.tasks import count_tasks, is_cancelled
-from windowlog.spark.versions import (
+from windowed_base.clients.urls import redacted
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.unfit import joined
+from windowed_base.spark.batches import collected
+from windowed_base.spark.frames import note_source_schema
+from windowed_base.spark.shipping import shipped
+from windowed_base.spark.tasks import count_tasks, is_cancelled
+from windowed_base.spark.versions import (
     count_slots,
     map_in_arrow,
     spark_schema,

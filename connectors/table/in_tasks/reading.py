@@ -16,14 +16,14 @@ from uuid import uuid4
 import pyarrow
 import pyarrow.compute as compute
 
+from connectors.table.copies.meaning.base import Conversion, Meaning
 from connectors.table.databases.postgresql_copy import copy_in_pieces, parse_csv
-from connectors.table.meaning.base import Conversion, Meaning
-from windowlog.access.sql.login import Login
-from windowlog.rows.row_numbers import positions
-from windowlog.rows.special import marked, may_have, printed
-from windowlog.rows.unfit import is_mixed, own_field, unmixed
-from windowlog.spark.batches import OTHER_COPY
-from windowlog.special_kinds import Special
+from windowed_base.clients.sql.login import Login
+from windowed_base.model.special_kinds import Special
+from windowed_base.rows.row_numbers import positions
+from windowed_base.rows.special import marked, may_have, printed
+from windowed_base.rows.unfit import is_mixed, own_field, unmixed
+from windowed_base.spark.batches import OTHER_COPY
 
 PIECES = "reader bigint, attempt string, kind string, row_count bigint, data binary"
 # The kinds of pieces. An attempt's last one has no data, and counts all rows that it has fetched.

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.parts.checks import Checks
-from windowlog.access.sql.databases.names import TableName, fold, quote
+from windowed_base.clients.sql.databases.names import TableName, fold, quote
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -11,9 +11,9 @@ from jdbc_sink.databases.duckdb.sessions import DuckDbSessions
 from jdbc_sink.databases.duckdb.statements import DuckDbStatements
 from jdbc_sink.databases.duckdb.transactions import DuckDbTransactions
 from jdbc_sink.databases.duckdb.values import DuckDbValues
-from windowlog.access.sql.databases.duckdb.catalog import DuckDbCatalog
-from windowlog.access.sql.databases.duckdb.types import DuckDbTypes
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.sql.databases.duckdb.catalog import DuckDbCatalog
+from windowed_base.clients.sql.databases.duckdb.types import DuckDbTypes
 
 
 @known_arguments

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.create_text import renamed_index
 from jdbc_sink.databases.rebuilding import RebuildingDdl
-from windowlog.access.sql.databases.catalog import Column, Origin
-from windowlog.access.sql.databases.duckdb.cache import INDEXES, list_for_table
-from windowlog.access.sql.databases.duckdb.catalog import stored_statements
-from windowlog.access.sql.databases.names import TableName, fold, quote
+from windowed_base.clients.sql.databases.catalog import Column, Origin
+from windowed_base.clients.sql.databases.duckdb.cache import INDEXES, list_for_table
+from windowed_base.clients.sql.databases.duckdb.catalog import stored_statements
+from windowed_base.clients.sql.databases.names import TableName, fold, quote
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

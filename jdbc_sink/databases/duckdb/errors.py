@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.parts.errors import Errors, process_name
-from windowlog.access.sql.embedded.duckdb_engines import NEEDS_DEFAULT
+from windowed_base.clients.sql.embedded.duckdb_engines import NEEDS_DEFAULT
 
 if TYPE_CHECKING:
     from sqlalchemy import Engine

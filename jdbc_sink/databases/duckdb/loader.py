@@ -11,8 +11,8 @@ from sqlalchemy import event
 
 from jdbc_sink.databases.duckdb.sessions import DuckDbSessions
 from jdbc_sink.databases.parts.loader import RELATION, ROWS_PER_PIECE, Loader
-from windowlog.access.sql.databases.names import quote
-from windowlog.rows.pieces import piece_bytes, slices
+from windowed_base.clients.sql.databases.names import quote
+from windowed_base.rows.pieces import piece_bytes, slices
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

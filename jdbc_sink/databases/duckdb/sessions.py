@@ -19,11 +19,11 @@ from sqlalchemy import event
 from jdbc_sink.databases.duckdb import memory
 from jdbc_sink.databases.parts.sessions import Sessions
 from jdbc_sink.errors import TransactionOpen
-from windowlog.access.sql.databases.duckdb.catalog import WHERE_TABLE, table_parameters
-from windowlog.access.sql.databases.names import TableName
-from windowlog.access.sql.databases.types import Types
-from windowlog.access.sql.embedded.duckdb_engines import doublewrite_of, duckdb_engine
-from windowlog.access.sql.embedded.duckdb_recovery import sync_folder
+from windowed_base.clients.sql.databases.duckdb.catalog import WHERE_TABLE, table_parameters
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.clients.sql.databases.types import Types
+from windowed_base.clients.sql.embedded.duckdb_engines import doublewrite_of, duckdb_engine
+from windowed_base.clients.sql.embedded.duckdb_recovery import sync_folder
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine

@@ -8,10 +8,10 @@ import pyarrow
 
 from jdbc_sink.databases.duckdb.sessions import DuckDbSessions
 from jdbc_sink.databases.parts.statements import Merge, Statements
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.duckdb.types import COUNTERPARTS, DECIMAL_TYPE
-from windowlog.access.sql.databases.types import DECIMAL_DIGITS_MAX
-from windowlog.rows.conversion import is_text, leaves
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.duckdb.types import COUNTERPARTS, DECIMAL_TYPE
+from windowed_base.clients.sql.databases.types import DECIMAL_DIGITS_MAX
+from windowed_base.rows.conversion import is_text, leaves
 
 # With this many digits, it takes 10 billion summands to overflow 128 bits.
 _DECIMAL_DIGITS_SAFE = 28

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from jdbc_sink.databases.duckdb.sessions import protect_checkpoint
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.parts.transactions import Transactions
-from windowlog.access.sql.databases.duckdb.cache import forget_catalog
+from windowed_base.clients.sql.databases.duckdb.cache import forget_catalog
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -6,13 +6,13 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Form
+from jdbc_sink.casts.values import broken_text, first_beyond, leaves, maps, per_second, repeated_key
 from jdbc_sink.databases.parts.values import Values
-from jdbc_sink.values import broken_text, first_beyond, leaves, maps, per_second, repeated_key
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.duckdb.types import PROBE
-from windowlog.rows.conversion import first_failing, shown_value
-from windowlog.rows.special import without_infinities
-from windowlog.special_kinds import Special
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.duckdb.types import PROBE
+from windowed_base.model.special_kinds import Special
+from windowed_base.rows.conversion import first_failing, shown_value
+from windowed_base.rows.special import without_infinities
 
 # DuckDB's ranges. It uses the adjacent values for its infinities.
 _DAYS = (-(2**31) + 2, 2**31 - 2)

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.checks import Checks
-from windowlog.access.sql.databases.mysql.catalog import (
+from windowed_base.clients.sql.databases.mysql.catalog import (
     REFERRERS_QUERY,
     error_number,
     read_information_schema,
     tables_behind,
 )
-from windowlog.access.sql.databases.names import TableName, execute
+from windowed_base.clients.sql.databases.names import TableName, execute
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

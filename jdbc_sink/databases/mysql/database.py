@@ -11,9 +11,9 @@ from jdbc_sink.databases.mysql.sessions import MySqlSessions
 from jdbc_sink.databases.mysql.statements import MySqlStatements
 from jdbc_sink.databases.mysql.transactions import MySqlTransactions
 from jdbc_sink.databases.mysql.values import MySqlValues
-from windowlog.access.sql.databases.mysql.catalog import MySqlCatalog
-from windowlog.access.sql.databases.mysql.types import MySqlTypes
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.sql.databases.mysql.catalog import MySqlCatalog
+from windowed_base.clients.sql.databases.mysql.types import MySqlTypes
 
 
 @known_arguments

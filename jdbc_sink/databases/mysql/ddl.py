@@ -11,11 +11,11 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.parts.ddl import Ddl, Spelling
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.mysql.catalog import unique_indexes
-from windowlog.access.sql.databases.mysql.types import EXACT_COLLATION, TEXT, family
-from windowlog.access.sql.databases.names import TableName, execute, fold, quote
-from windowlog.rows.conversion import is_text
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.mysql.catalog import unique_indexes
+from windowed_base.clients.sql.databases.mysql.types import EXACT_COLLATION, TEXT, family
+from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
+from windowed_base.rows.conversion import is_text
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

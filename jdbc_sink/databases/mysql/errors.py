@@ -7,7 +7,7 @@ import re
 import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.errors import Errors
-from windowlog.access.sql.databases.mysql.catalog import error_number
+from windowed_base.clients.sql.databases.mysql.catalog import error_number
 
 _BAD_DATA = {
     *(1292, 1300, 1366, 1367, 3854, 3988),  # not a value of the type or character set

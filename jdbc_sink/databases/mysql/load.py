@@ -15,8 +15,8 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.values import json_texts, per_second
-from windowlog.rows.conversion import is_bytes, is_text
+from jdbc_sink.casts.values import json_texts, per_second
+from windowed_base.rows.conversion import is_bytes, is_text
 
 # The protocol's flag for a client that can answer LOAD DATA LOCAL, and its command for a query.
 _LOCAL_FILES = 128

@@ -9,13 +9,13 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.mysql.errors import explain_collision
 from jdbc_sink.databases.parts.sessions import Sessions
-from windowlog.access.sql.databases.mysql.keys import KEY_BYTES
-from windowlog.access.sql.databases.names import execute
+from windowed_base.clients.sql.databases.mysql.keys import KEY_BYTES
+from windowed_base.clients.sql.databases.names import execute
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from windowlog.access.sql.servers import Password
+    from windowed_base.clients.sql.servers import Password
 
 _MODES_ON = {"STRICT_ALL_TABLES", "NO_AUTO_VALUE_ON_ZERO", "NO_ENGINE_SUBSTITUTION"}
 _MODES_OFF = {"", "EMPTY_STRING_IS_NULL", "PAD_CHAR_TO_FULL_LENGTH", "ORACLE", "MAXDB"}

@@ -8,8 +8,8 @@ import pyarrow
 
 from jdbc_sink.databases.mysql.sessions import MySqlSessions
 from jdbc_sink.databases.parts.statements import Deletion, Merge, Statements
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.mysql.types import EXACT_COLLATION, INSTANT, TEXT, family
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.mysql.types import EXACT_COLLATION, INSTANT, TEXT, family
 
 # The server quotes at most 128 characters of a value.
 _SHOWN_KEY = 44

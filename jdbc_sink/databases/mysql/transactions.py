@@ -17,10 +17,10 @@ from jdbc_sink.databases.parts.transactions import (
     SERVER_BYTES_PER_INPUT_BYTE,
     Transactions,
 )
-from windowlog.access.sql.databases.mysql.catalog import error_number
-from windowlog.access.sql.databases.names import TableName, execute
-from windowlog.access.sql.server_errors import diagnose
-from windowlog.access.sql.servers import discard_connection, open_connection
+from windowed_base.clients.sql.databases.mysql.catalog import error_number
+from windowed_base.clients.sql.databases.names import TableName, execute
+from windowed_base.clients.sql.server_errors import diagnose
+from windowed_base.clients.sql.servers import discard_connection, open_connection
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -10,9 +10,7 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Form
-from jdbc_sink.databases.mysql.sessions import MySqlSessions
-from jdbc_sink.databases.parts.values import ValueCheck, Values
-from jdbc_sink.values import (
+from jdbc_sink.casts.values import (
     broken_text,
     first_beyond,
     is_name,
@@ -21,10 +19,18 @@ from jdbc_sink.values import (
     per_second,
     repeated_key,
 )
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.mysql.types import TEXT, UNTYPED, enum_members, family, sizes
-from windowlog.rows.conversion import is_text, shown_value
-from windowlog.special_kinds import Special
+from jdbc_sink.databases.mysql.sessions import MySqlSessions
+from jdbc_sink.databases.parts.values import ValueCheck, Values
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.mysql.types import (
+    TEXT,
+    UNTYPED,
+    enum_members,
+    family,
+    sizes,
+)
+from windowed_base.model.special_kinds import Special
+from windowed_base.rows.conversion import is_text, shown_value
 
 # (value, reason), or None if all values are good.
 Finding = tuple[str, str] | None

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from windowlog.access.sql.databases.catalog import Catalog, Column
-from windowlog.access.sql.databases.names import TableName, fold
+from windowed_base.clients.sql.databases.catalog import Catalog, Column
+from windowed_base.clients.sql.databases.names import TableName, fold
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

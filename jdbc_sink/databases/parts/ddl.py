@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING, Any, ClassVar, NamedTuple
 import pyarrow
 import pyarrow.types as arrow
 
-from windowlog.access.sql.databases.catalog import Catalog, Column
-from windowlog.access.sql.databases.names import TableName, execute, fold, quote
-from windowlog.access.sql.databases.types import Types
-from windowlog.errors import tell
+from windowed_base.clients.sql.databases.catalog import Catalog, Column
+from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
+from windowed_base.clients.sql.databases.types import Types
+from windowed_base.messages.errors import tell
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

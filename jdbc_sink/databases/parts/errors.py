@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sql
 
-from windowlog.access.urls import redacted
+from windowed_base.clients.urls import redacted
 
 if TYPE_CHECKING:
     from sqlalchemy import Engine

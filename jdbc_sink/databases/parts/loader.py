@@ -12,10 +12,10 @@ import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.sessions import Sessions
-from jdbc_sink.rows import batches_of
-from windowlog.access.sql.databases.catalog import Catalog
-from windowlog.access.sql.databases.names import TableName, escaped_percent, execute, quote
-from windowlog.access.sql.databases.types import Types
+from jdbc_sink.writing.rows import batches_of
+from windowed_base.clients.sql.databases.catalog import Catalog
+from windowed_base.clients.sql.databases.names import TableName, escaped_percent, execute, quote
+from windowed_base.clients.sql.databases.types import Types
 
 if TYPE_CHECKING:
     from types import ModuleType

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 import sqlalchemy as sql
 
-from windowlog.access.sql.databases.names import TableName
-from windowlog.access.sql.databases.types import Types
-from windowlog.access.sql.servers import Password, require_driver, server_engine
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.clients.sql.databases.types import Types
+from windowed_base.clients.sql.servers import Password, require_driver, server_engine
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine

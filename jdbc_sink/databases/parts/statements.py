@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 import pyarrow
 
 from jdbc_sink.databases.parts.sessions import Sessions
-from windowlog.access.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.catalog import Column
 
 
 @dataclass(frozen=True, slots=True)

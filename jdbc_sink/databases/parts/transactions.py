@@ -11,7 +11,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.parts.sessions import Sessions
-from windowlog.access.sql.databases.names import TableName, execute
+from windowed_base.clients.sql.databases.names import TableName, execute
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -7,11 +7,11 @@ from collections.abc import Callable
 import pyarrow
 
 from jdbc_sink.casts.rules import Form
+from jdbc_sink.casts.values import broken_text, leaves
 from jdbc_sink.databases.parts.sessions import Sessions
-from jdbc_sink.values import broken_text, leaves
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.types import Types
-from windowlog.special_kinds import NOT_FINITE, NOT_IN_PYTHON
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.types import Types
+from windowed_base.model.special_kinds import NOT_FINITE, NOT_IN_PYTHON
 
 # Returns (value, reason) for a value that cannot be stored unchanged.
 ValueCheck = Callable[[pyarrow.ChunkedArray], tuple[str, str] | None]

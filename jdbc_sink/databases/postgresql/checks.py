@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.checks import Checks, RowSecurity
-from windowlog.access.sql.databases.names import TableName, fold
-from windowlog.access.sql.databases.postgresql.catalog import (
+from windowed_base.clients.sql.databases.names import TableName, fold
+from windowed_base.clients.sql.databases.postgresql.catalog import (
     ask_about_table,
     indexes_of_key,
     table_query,
 )
-from windowlog.access.sql.databases.postgresql.types import long_name_findings
+from windowed_base.clients.sql.databases.postgresql.types import long_name_findings
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -15,10 +15,10 @@ import pyarrow.compute as compute
 import pyarrow.csv as csv
 import pyarrow.types as arrow
 
-from jdbc_sink.values import json_scalars, json_values, to_json
-from windowlog.access.sql.databases.postgresql.types import is_json
-from windowlog.rows.conversion import is_bytes, is_text
-from windowlog.rows.special import DAY_US, infinity, signs_of, units, without_infinities
+from jdbc_sink.casts.values import json_scalars, json_values, to_json
+from windowed_base.clients.sql.databases.postgresql.types import is_json
+from windowed_base.rows.conversion import is_bytes, is_text
+from windowed_base.rows.special import DAY_US, infinity, signs_of, units, without_infinities
 
 # About what a socket buffers, so the server stores one piece while the next is encoded.
 _ROWS_PER_PIECE = 8192

@@ -14,9 +14,9 @@ from jdbc_sink.databases.postgresql.sessions import PostgreSqlSessions
 from jdbc_sink.databases.postgresql.statements import PostgreSqlStatements
 from jdbc_sink.databases.postgresql.transactions import PostgreSqlTransactions
 from jdbc_sink.databases.postgresql.values import PostgreSqlValues
-from windowlog.access.sql.databases.postgresql.catalog import PostgreSqlCatalog
-from windowlog.access.sql.databases.postgresql.types import PostgreSqlTypes
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.sql.databases.postgresql.catalog import PostgreSqlCatalog
+from windowed_base.clients.sql.databases.postgresql.types import PostgreSqlTypes
 
 
 @known_arguments

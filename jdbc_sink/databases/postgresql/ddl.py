@@ -10,14 +10,14 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.ddl import Ddl
 from jdbc_sink.databases.postgresql import views
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.names import TableName, execute, quote
-from windowlog.access.sql.databases.postgresql.catalog import (
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.names import TableName, execute, quote
+from windowed_base.clients.sql.databases.postgresql.catalog import (
     ask_about_table,
     indexes_of_key,
     table_query,
 )
-from windowlog.access.sql.databases.postgresql.types import PLACEHOLDER, cast_sql
+from windowed_base.clients.sql.databases.postgresql.types import PLACEHOLDER, cast_sql
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

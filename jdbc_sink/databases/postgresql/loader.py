@@ -10,20 +10,20 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
+from jdbc_sink.casts.values import first_beyond, per_second, sqlite_values, to_json
 from jdbc_sink.databases.parts.loader import RELATION, FromItem, Loader
 from jdbc_sink.databases.postgresql import copy as postgresql_copy
 from jdbc_sink.databases.postgresql.sessions import driver_of
-from jdbc_sink.rows import batches_of
-from jdbc_sink.values import first_beyond, per_second, sqlite_values, to_json
-from windowlog.access.sql.databases.names import TableName, execute, quote
-from windowlog.access.sql.databases.postgresql.catalog import (
+from jdbc_sink.writing.rows import batches_of
+from windowed_base.clients.sql.databases.names import TableName, execute, quote
+from windowed_base.clients.sql.databases.postgresql.catalog import (
     COLUMNS_QUERY,
     ask_about_table,
     table_query,
 )
-from windowlog.access.sql.databases.postgresql.types import has_same_format, is_parsed_from
-from windowlog.rows.pieces import piece_bytes
-from windowlog.rows.spill import bytes_of
+from windowed_base.clients.sql.databases.postgresql.types import has_same_format, is_parsed_from
+from windowed_base.rows.pieces import piece_bytes
+from windowed_base.rows.spill import bytes_of
 
 if TYPE_CHECKING:
     from types import ModuleType

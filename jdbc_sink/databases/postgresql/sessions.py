@@ -6,8 +6,8 @@ from importlib.util import find_spec
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.parts.sessions import Sessions
-from windowlog.access.sql.servers import server_engine
-from windowlog.errors import BadArgument
+from windowed_base.clients.sql.servers import server_engine
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine

@@ -9,16 +9,16 @@ import pyarrow
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.parts.statements import Merge, Statements
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.postgresql.types import (
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.postgresql.types import (
     DOUBLE,
     PLACEHOLDER,
     SHAPES,
     arrow_type,
     cast_sql,
 )
-from windowlog.rows.conversion import is_text
-from windowlog.rows.special import has_infinity, infinity
+from windowed_base.rows.conversion import is_text
+from windowed_base.rows.special import has_infinity, infinity
 
 _HAS_MIN_AND_MAX = re.compile(r"TEXT|\w*INT|NUMERIC|REAL|DOUBLE|DATE$|TIME|.*\[\]$")
 _NO_EQUALITY = ("JSON", "XML", *SHAPES)

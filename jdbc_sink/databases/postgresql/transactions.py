@@ -17,9 +17,9 @@ from jdbc_sink.databases.parts.transactions import (
     Transactions,
 )
 from jdbc_sink.databases.postgresql.sessions import driver_of
-from windowlog.access.sql.databases.names import TableName, execute
-from windowlog.access.sql.databases.postgresql.catalog import ask_about_table, table_query
-from windowlog.access.sql.watching.engines import pooled_label
+from windowed_base.clients.sql.databases.names import TableName, execute
+from windowed_base.clients.sql.databases.postgresql.catalog import ask_about_table, table_query
+from windowed_base.clients.sql.watching.engines import pooled_label
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -10,8 +10,7 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.casts.rules import Form
-from jdbc_sink.databases.parts.values import ValueCheck, Values
-from jdbc_sink.values import (
+from jdbc_sink.casts.values import (
     broken_text,
     first_beyond,
     is_name,
@@ -20,8 +19,9 @@ from jdbc_sink.values import (
     per_second,
     repeated_key,
 )
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.postgresql.types import (
+from jdbc_sink.databases.parts.values import ValueCheck, Values
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.postgresql.types import (
     PADDED_TYPES,
     TEXT_TYPES,
     TIME_OF_DAY,
@@ -31,9 +31,9 @@ from windowlog.access.sql.databases.postgresql.types import (
     is_parsed_from,
     split_type,
 )
-from windowlog.rows.conversion import is_text, shown_value
-from windowlog.rows.special import has_nul, without_infinities
-from windowlog.special_kinds import Special
+from windowed_base.model.special_kinds import Special
+from windowed_base.rows.conversion import is_text, shown_value
+from windowed_base.rows.special import has_nul, without_infinities
 
 _FRACTION_DIGITS = 6
 # Days since 1970. PostgreSQL's timestamps end later than 64 bits of microseconds do.

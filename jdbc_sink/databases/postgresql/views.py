@@ -10,8 +10,8 @@ import sqlalchemy as sql
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from windowlog.access.sql.databases.catalog import Column
-    from windowlog.access.sql.databases.names import TableName
+    from windowed_base.clients.sql.databases.catalog import Column
+    from windowed_base.clients.sql.databases.names import TableName
 
 # Each view comes after those that it reads. The names in the definitions are right for the present
 # search path. A new view gets the default privileges of its creator, so those are taken back.

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from jdbc_sink.databases.parts.checks import Checks
 from jdbc_sink.databases.sqlite.times import respelled_sql
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.names import TableName, execute, fold, quote
-from windowlog.access.sql.databases.sqlite.catalog import index_columns, read_pragma
-from windowlog.access.sql.databases.sqlite.types import SHORT_TIMES, TIME_FORMS
-from windowlog.wiring import ROWS_COUNTED_MAX
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
+from windowed_base.clients.sql.databases.sqlite.catalog import index_columns, read_pragma
+from windowed_base.clients.sql.databases.sqlite.types import SHORT_TIMES, TIME_FORMS
+from windowed_base.model.wiring import ROWS_COUNTED_MAX
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

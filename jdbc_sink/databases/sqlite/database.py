@@ -11,9 +11,9 @@ from jdbc_sink.databases.sqlite.sessions import SqliteSessions
 from jdbc_sink.databases.sqlite.statements import SqliteStatements
 from jdbc_sink.databases.sqlite.transactions import SqliteTransactions
 from jdbc_sink.databases.sqlite.values import SqliteValues
-from windowlog.access.sql.databases.sqlite.catalog import SqliteCatalog
-from windowlog.access.sql.databases.sqlite.types import SqliteTypes
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
+from windowed_base.clients.sql.databases.sqlite.catalog import SqliteCatalog
+from windowed_base.clients.sql.databases.sqlite.types import SqliteTypes
 
 
 @known_arguments

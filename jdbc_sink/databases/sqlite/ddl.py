@@ -10,10 +10,10 @@ from jdbc_sink.databases.parts.loader import RELATION
 from jdbc_sink.databases.rebuilding import RebuildingDdl
 from jdbc_sink.databases.sqlite.decimals import FULL_TEXT, printed_sql
 from jdbc_sink.databases.sqlite.times import respelled_sql, with_zone_sql
-from windowlog.access.sql.databases.catalog import Column, Origin
-from windowlog.access.sql.databases.names import TableName, fold, quote
-from windowlog.access.sql.databases.sqlite.catalog import index_columns, read_pragma
-from windowlog.access.sql.databases.sqlite.types import (
+from windowed_base.clients.sql.databases.catalog import Column, Origin
+from windowed_base.clients.sql.databases.names import TableName, fold, quote
+from windowed_base.clients.sql.databases.sqlite.catalog import index_columns, read_pragma
+from windowed_base.clients.sql.databases.sqlite.types import (
     AS_NUMBER,
     AS_TEXT,
     SHORT_INSTANT,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from decimal import Context, Decimal, InvalidOperation, Rounded
 from typing import Any
 
-from windowlog.access.sql.databases.sqlite.types import DECIMAL_TYPE
+from windowed_base.clients.sql.databases.sqlite.types import DECIMAL_TYPE
 
 COLLATION = "windowed_decimal"
 DECIMAL_PLUS = "windowed_decimal_plus"

@@ -11,12 +11,12 @@ from typing import TYPE_CHECKING
 import pyarrow
 import sqlalchemy as sql
 
+from jdbc_sink.casts.values import sqlite_values
 from jdbc_sink.databases.parts.loader import RELATION, Loader
 from jdbc_sink.databases.sqlite.times import shorten_times, shortened_sql
-from jdbc_sink.rows import batches_of
-from jdbc_sink.values import sqlite_values
-from windowlog.access.sql.databases.names import TableName, execute, fold, quote
-from windowlog.access.sql.databases.sqlite.types import SHORT_TIMES
+from jdbc_sink.writing.rows import batches_of
+from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
+from windowed_base.clients.sql.databases.sqlite.types import SHORT_TIMES
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -11,9 +11,9 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.parts.sessions import Sessions
 from jdbc_sink.databases.sqlite.decimals import install_functions
-from windowlog.access.sql.databases.names import fold
-from windowlog.access.sql.embedded.sqlite_engines import sqlite_engine
-from windowlog.errors import BadArgument
+from windowed_base.clients.sql.databases.names import fold
+from windowed_base.clients.sql.embedded.sqlite_engines import sqlite_engine
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine

@@ -7,8 +7,8 @@ import pyarrow
 from jdbc_sink.databases.parts.statements import Deletion, Statements
 from jdbc_sink.databases.sqlite.decimals import COLLATION, DECIMAL_PLUS, DECIMAL_TOTAL, printed_sql
 from jdbc_sink.databases.sqlite.times import shortened_sql, with_zone_sql
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.sqlite.types import (
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.sqlite.types import (
     AS_NUMBER,
     DECIMAL_TYPE,
     SHORT_INSTANT,

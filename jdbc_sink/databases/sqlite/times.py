@@ -10,7 +10,7 @@ from __future__ import annotations
 import pyarrow
 import pyarrow.compute as compute
 
-from windowlog.access.sql.databases.sqlite.types import INSTANT_TYPES, SHORT_TIMES
+from windowed_base.clients.sql.databases.sqlite.types import INSTANT_TYPES, SHORT_TIMES
 
 _MIDNIGHT = "0000-00-00 00:00:00.000000"
 

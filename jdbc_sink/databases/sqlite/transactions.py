@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.databases.guard import Guard
 from jdbc_sink.databases.parts.transactions import Transactions
-from windowlog.access.sql.watching.engines import hook_dialect
-from windowlog.access.urls import redacted
-from windowlog.waiting import pause, waiting_for
+from windowed_base.clients.sql.watching.engines import hook_dialect
+from windowed_base.clients.urls import redacted
+from windowed_base.retries.waiting import pause, waiting_for
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

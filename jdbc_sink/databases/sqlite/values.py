@@ -6,10 +6,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from jdbc_sink.databases.parts.values import Values
-from jdbc_sink.databases.sqlite.decimals import FLOAT_DIGITS
-from jdbc_sink.rows import batches_of
-from jdbc_sink.values import (
+from jdbc_sink.casts.values import (
     broken_text,
     first_beyond,
     is_name,
@@ -19,10 +16,13 @@ from jdbc_sink.values import (
     repeated_key,
     sqlite_values,
 )
-from windowlog.access.sql.databases.catalog import Column
-from windowlog.access.sql.databases.sqlite.types import AS_NUMBER, AS_TEXT
-from windowlog.rows.conversion import is_text, shown_value
-from windowlog.special_kinds import NOT_IN_PYTHON, Special
+from jdbc_sink.databases.parts.values import Values
+from jdbc_sink.databases.sqlite.decimals import FLOAT_DIGITS
+from jdbc_sink.writing.rows import batches_of
+from windowed_base.clients.sql.databases.catalog import Column
+from windowed_base.clients.sql.databases.sqlite.types import AS_NUMBER, AS_TEXT
+from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
+from windowed_base.rows.conversion import is_text, shown_value
 
 _INTEGER_MAX = 2**63 - 1
 # 0000-01-01 and 9999-12-31, where SQLite's own functions end; and the seconds between them.

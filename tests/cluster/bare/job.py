@@ -16,11 +16,11 @@ from jdbc_sink import JdbcSink
 from lake_sink import DeltaSink, IcebergSink
 from tests.cluster.world import KIT
 from windowed import Listener, Pipeline
-from windowlog.spark import batches
+from windowed_base.spark import batches
 
 # With these, a few thousand rows make a large window. Everything else is as by default.
 THRESHOLDS = {
-    "windowlog.spark.tasks.TASK_BYTES_MIN": 2**14,
+    "windowed_base.spark.tasks.TASK_BYTES_MIN": 2**14,
     "connectors.files.planning.surveys.DRIVER_BYTES_MAX": 2**14,
     "connectors.files.reading.reader.DRIVER_BYTES_MAX": 2**14,
     "connectors.files.reading.scans.SCAN_BYTES_MIN": 2**14,

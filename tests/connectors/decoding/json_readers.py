@@ -11,7 +11,7 @@ from connectors.decoding.reason_arrays import reason_texts
 from connectors.decoding.text.notation import Guesses
 from connectors.files.formats._typed import Ambiguous
 from connectors.files.formats.json import FORMAT
-from windowlog.rows.schema import arrow_schema, arrow_type, schema_of
+from windowed_base.rows.schema import arrow_schema, arrow_type, schema_of
 
 
 def from_file(ddl, record, options, *, is_inferred=False, is_released=False):

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.json_values import JsonOptions
-from windowlog.rows.schema import schema_of
+from windowed_base.rows.schema import schema_of
 
 AT = datetime(2001, 7, 3, 4, 5, 6, 789000, UTC)
 MILLIS = 994133106789

@@ -13,7 +13,7 @@ from connectors.decoding.connect import MessageDecoder, Watch
 from connectors.decoding.connect_types import kind_of_schema
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.kinds import kind_to_ddl
-from windowlog.rows.schema import arrow_type, schema_of
+from windowed_base.rows.schema import arrow_type, schema_of
 
 DATA, TIME = "org.apache.kafka.connect.data.", "io.debezium.time."
 MONEY = {"type": "bytes", "name": f"{DATA}Decimal", "parameters": {"scale": "2"}}

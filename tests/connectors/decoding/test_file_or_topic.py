@@ -18,7 +18,7 @@ from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns
 from connectors.kafka.registry.client import Address, Registry, Stored
 from tests.connectors.kafka.registries import MONEY, logical, record
-from windowlog.rows.schema import arrow_schema, arrow_type, schema_of
+from windowed_base.rows.schema import arrow_schema, arrow_type, schema_of
 
 REFUSED = object()
 COLUMNS = [

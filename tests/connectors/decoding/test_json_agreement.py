@@ -19,7 +19,7 @@ from tests.connectors.decoding.json_readers import from_file, from_message
 from tests.connectors.decoding.test_envelopes import MONEY, envelope, struct
 from tests.connectors.decoding.test_json_batches import NUMBERS, OTHERS, TIMES, check
 from windowed import Pipeline
-from windowlog.rows.schema import schema_of
+from windowed_base.rows.schema import schema_of
 
 BAD = "bad"
 MILLIS = {"epochUnit": "ms"}

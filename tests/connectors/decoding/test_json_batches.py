@@ -18,8 +18,8 @@ from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.messages import as_structs
 from connectors.decoding.reason_arrays import reason_texts
 from tests.connectors.decoding import json_cases
-from windowlog.rows.schema import arrow_type, schema_of
-from windowlog.spark.shipping import pickled
+from windowed_base.rows.schema import arrow_type, schema_of
+from windowed_base.spark.shipping import pickled
 
 PLAIN = JsonOptions()
 NUMBERS = [

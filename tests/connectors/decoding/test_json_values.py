@@ -20,8 +20,8 @@ from connectors.decoding import times
 from connectors.decoding.json_decoder import JsonDecoder
 from connectors.decoding.json_values import JsonOptions
 from tests.connectors.decoding.json_cases import BAD, DDL, GOOD, LOCAL, SUMMER, row
-from windowlog.rows.schema import schema_of
-from windowlog.spark.shipping import pickled
+from windowed_base.rows.schema import schema_of
+from windowed_base.spark.shipping import pickled
 
 DECODER = JsonDecoder(schema_of(DDL), pairs=True)
 

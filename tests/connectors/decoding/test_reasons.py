@@ -11,7 +11,7 @@ from connectors.decoding.messages import as_structs, remedies_for
 from connectors.decoding.reason_arrays import reason_flaws, with_role
 from connectors.decoding.reasons import Flaw
 from connectors.files.formats import find_format
-from windowlog.rows.schema import arrow_type, schema_of
+from windowed_base.rows.schema import arrow_type, schema_of
 
 LONG = "9" * 100
 

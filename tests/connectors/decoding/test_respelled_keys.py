@@ -8,7 +8,7 @@ import pytest
 from connectors.decoding.connect import MessageDecoder
 from connectors.decoding.json_values import JsonOptions
 from connectors.decoding.messages import NoKeyMatches, ValueWarnings, as_structs
-from windowlog.rows.schema import arrow_type, schema_of
+from windowed_base.rows.schema import arrow_type, schema_of
 
 
 def notes_of(ddl, odd_one):

@@ -8,7 +8,7 @@ import pyarrow.parquet
 from connectors import FileInput
 from windowed import Pipeline, RetryPolicy, TargetColumns
 from windowed.testing import ListSink
-from windowlog.rows.schema import arrow_schema
+from windowed_base.rows.schema import arrow_schema
 
 
 class Target(ListSink):

@@ -12,7 +12,7 @@ from connectors import FileInput
 from connectors.files.planning.progress import FOLD_EVERY
 from tests.connectors.files.world import World
 from windowed.testing.input_contract import InputRun
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 WRONG = [
     ("path", ""),

@@ -9,7 +9,7 @@ import pytest
 from connectors import FileInput
 from connectors.files.read_errors import ColumnsMismatch
 from tests.connectors.files.copying import Copy
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 FORMATS = ["csv", "json", "parquet"]
 NESTED = [

@@ -9,8 +9,8 @@ import pytest
 from connectors import FileInput
 from tests.connectors.files.bucket import Bucket, Recorder
 from tests.connectors.files.hdfs_world import HdfsWorld
-from windowlog.contracts import ExecutorNeeds
-from windowlog.spark.shipping import pickled
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.spark.shipping import pickled
 
 
 def test_the_driver_stands_in_unless_executors_must_read(tmp_path):

@@ -6,7 +6,7 @@ import deltalake
 import pyarrow
 import pytest
 
-from connectors.files.detection import LakeTable, lake_table_in
+from connectors.files.copies.detection import LakeTable, lake_table_in
 from connectors.files.errors import FileInDoubt
 from connectors.files.settings import filesystem_at
 from tests.connectors.files.bucket import Bucket, Recorder

@@ -13,7 +13,7 @@ from tests.connectors.files.bucket import Bucket, Recorder
 from tests.connectors.files.hdfs_world import HdfsWorld
 from tests.connectors.files.planning.test_edits import SCHEMA, csv, rows
 from windowed import Pipeline
-from windowlog.errors import KitError, SourceChanged
+from windowed_base.messages.errors import KitError, SourceChanged
 
 JOBS = {
     "reread": ({"on_change": "reread"}, lambda: upsert(key=["id"])),

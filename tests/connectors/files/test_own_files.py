@@ -12,7 +12,7 @@ from connectors import FileInput
 from connectors.files.errors import NotText
 from jdbc_sink import JdbcSink, append
 from windowed import Pipeline
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 @pytest.mark.parametrize(

@@ -20,10 +20,10 @@ from connectors.kafka.cluster import native, ranges
 from connectors.kafka.cluster.settings import Decoding, Settings, checked_settings
 from tests.connectors.kafka.broker import Broker
 from windowed.testing.input_contract import NAME, InputRun
-from windowlog.retry import RetryPolicy
-from windowlog.spark.shipping import pickled
-from windowlog.values import Skip
-from windowlog.window import Window
+from windowed_base.model.values import Skip
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.spark.shipping import pickled
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -156,7 +156,8 @@ def settings_of(**more: Any) -> Settings:
 def call_without_kit(function: Any, *arguments: Any) -> Any:
     """Ship a function to a process that cannot import the kit, and return its result."""
     script = (
-        "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
+        "import pickle, sys;"
+        "sys.modules.update(connectors=None, windowed_base=None, windowed_addons=None);"
         "function, arguments = pickle.load(sys.stdin.buffer);"
         "pickle.dump(function(*arguments), sys.stdout.buffer)"
     )

@@ -22,7 +22,7 @@ from connectors.kafka.errors import (
 from tests.connectors.kafka.broker import Broker, numbered, until
 from tests.connectors.kafka.inputs import readers, running, skipping, values
 from tests.connectors.kafka.pipelines import KafkaWorld, commands
-from windowlog.errors import BadArgument, SourceChanged
+from windowed_base.messages.errors import BadArgument, SourceChanged
 
 
 def caught(kind: type[Exception], work: Callable[[], Any], *words: object) -> list[str]:

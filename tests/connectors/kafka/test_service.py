@@ -20,9 +20,9 @@ from tests.connectors.kafka.broker import numbered, until
 from tests.connectors.kafka.inputs import begin_natively, running, settings_of, values
 from tests.proxy import Proxy
 from tests.windowed.outages.network import RESET, SILENCE, Network
-from windowlog.caller import calling
-from windowlog.errors import Outage
-from windowlog.waits import Stopped, Waits
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import Outage
+from windowed_base.messages.waits import Stopped, Waits
 
 # In this time, the libraries would try many logins. A busy machine can only make them fewer.
 IDLE_S = 1.2

@@ -15,8 +15,8 @@ from tests.connectors.kafka.pipelines import KafkaWorld
 from windowed import Pipeline
 from windowed.commands.app import main
 from windowed.testing import ListSink
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 
 
 def test_show_sums_up_what_its_table_has_no_room_for(

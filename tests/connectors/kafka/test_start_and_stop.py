@@ -26,7 +26,7 @@ from connectors.kafka.errors import (
 )
 from tests.connectors.kafka.broker import Broker, begin, numbered, until
 from tests.connectors.kafka.inputs import running, values
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 def kafka_input(run: Any) -> KafkaInput:

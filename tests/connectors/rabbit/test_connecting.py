@@ -18,8 +18,8 @@ from connectors.rabbit.errors import (
 from tests.connectors.rabbit.world import World, until
 from windowed import Pipeline, forever
 from windowed.testing import ListSink
+from windowed_base.messages.errors import BadArgument, Outage
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, Outage
 
 # Constructors never connect.
 URL = "amqp://broker.invalid"

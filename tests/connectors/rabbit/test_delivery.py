@@ -15,7 +15,7 @@ from windowed import Listener, forever, windows
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.testing import Crash
 from windowed.testing.faults import Fuse, fused
-from windowlog.errors import Fenced, RecordingLost
+from windowed_base.messages.errors import Fenced, RecordingLost
 
 
 @pytest.fixture(scope="module", autouse=True)

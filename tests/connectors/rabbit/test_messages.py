@@ -17,9 +17,9 @@ from connectors.rabbit.errors import (
 )
 from tests.connectors.decoding.upgrading import SCHEMA, check_upgrade
 from tests.connectors.rabbit.world import names
-from windowlog.errors import BadArgument
-from windowlog.spark.versions import to_arrow
-from windowlog.values import Part, Plan
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Part, Plan
+from windowed_base.spark.versions import to_arrow
 
 JSON = {"value": "json", "schema": "n int"}
 

@@ -3,9 +3,9 @@
 import pytest
 
 from tests.connectors.table.gear import Copy, ask, ids
-from windowlog.errors import BadArgument, KitError
+from windowed_base.messages.errors import BadArgument, KitError
 
-pytestmark = pytest.mark.filterwarnings("error::windowlog.errors.KitWarning")
+pytestmark = pytest.mark.filterwarnings("error::windowed_base.messages.errors.KitWarning")
 
 
 def fill(url):

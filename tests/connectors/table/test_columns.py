@@ -9,7 +9,7 @@ from connectors.table.settings import Position
 from jdbc_sink import JdbcSink, upsert
 from tests.connectors.table.gear import Copy, ask, ids, step
 from windowed import Pipeline
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 ORDERS = "CREATE TABLE orders (id integer PRIMARY KEY, version integer, state text, secret text)"
 TWO = "INSERT INTO orders VALUES (1, 1, 'new', 'x'), (2, 1, 'paid', 'y')"

@@ -6,7 +6,7 @@ from connectors.table.databases.parts import columns as source_columns
 from tests.connectors.table.gear import Copy, ask, url_of
 from tests.connectors.table.test_full_loads import frames_of
 from windowed.testing import ListSink
-from windowlog.rows.declared import declared_key, declared_type
+from windowed_base.rows.declared import declared_key, declared_type
 
 # Each type as it is written, and as the database prints it.
 TYPES = {

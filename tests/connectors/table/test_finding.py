@@ -8,7 +8,7 @@ from jdbc_sink import JdbcSink, overwrite
 from tests.connectors.table.gear import ask
 from tests.connectors.table.test_full_loads import frames_of
 from windowed import Pipeline
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 from windowlog.storage import DatabaseStorage
 
 

@@ -10,7 +10,7 @@ from connectors.table.errors import NullInOrder
 from tests import servers
 from tests.connectors.table.gear import Copy, Killed, ask, noted_lags, step, url_of
 from windowed import RetryPolicy, forever
-from windowlog.values import Lag
+from windowed_base.model.values import Lag
 
 STAMPED = "CREATE TABLE orders (id serial PRIMARY KEY, at timestamptz NOT NULL DEFAULT now())"
 NEW_ROW = "INSERT INTO orders DEFAULT VALUES"

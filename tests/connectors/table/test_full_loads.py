@@ -15,8 +15,8 @@ from tests.connectors.table.gear import Killed, ask
 from windowed import Pipeline, SinkIdentity, WindowLog
 from windowed.errors import DimensionNotChosen, WindowLacksSource
 from windowed.testing import ListSink, RowsInput
-from windowlog.errors import BadArgument, KitError
-from windowlog.rows.declared import declared_key
+from windowed_base.messages.errors import BadArgument, KitError
+from windowed_base.rows.declared import declared_key
 
 UNITS = "CREATE TABLE units (code varchar(5) PRIMARY KEY, size integer)"
 CORRECT = ("DELETE FROM units WHERE code = 'm'", "UPDATE units SET size = 3")

@@ -26,12 +26,12 @@ from tests.connectors.table.test_special_values import CREATE, TEXTS, insert, la
 from tests.pgbouncer import pooled
 from windowed import Pipeline, WindowLog
 from windowed.testing.services import PostgresService
-from windowlog.access.sql.login import Login
-from windowlog.access.sql.servers import server_engine
-from windowlog.errors import BadArgument
-from windowlog.spark.batches import estimated_bytes
-from windowlog.spark.shipping import pickled
-from windowlog.spark.versions import count_slots, to_arrow
+from windowed_base.clients.sql.login import Login
+from windowed_base.clients.sql.servers import server_engine
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.batches import estimated_bytes
+from windowed_base.spark.shipping import pickled
+from windowed_base.spark.versions import count_slots, to_arrow
 
 NUMBERS = list(range(1, 3001))
 UNITS = "CREATE TABLE units AS SELECT generate_series(1, 3000) AS n"
@@ -156,7 +156,7 @@ def test_tasks_have_the_role_and_settings_of_the_engine(spark, url, role, tasks,
 
 BARE_TASK = """
 import pickle, sys, pyarrow
-sys.modules.update(dict.fromkeys(["windowlog", "connectors", "sqlalchemy"]))
+sys.modules.update(dict.fromkeys(["windowed_base", "connectors", "sqlalchemy"]))
 for batch in pickle.load(sys.stdin.buffer)([pyarrow.record_batch({"reader": [0]})]):
     print(batch["kind"][0], sum(batch["row_count"].to_pylist()))
 """

@@ -8,8 +8,8 @@ from connectors.table.databases.parts.rows import Rows
 from connectors.table.link import Link
 from tests.connectors.table.gear import Copy, Killed, ask, ids, url_of
 from windowed import Listener
-from windowlog.access.sql.server_errors import UNREACHABLE
-from windowlog.access.sql.servers import server_engine
+from windowed_base.clients.sql.server_errors import UNREACHABLE
+from windowed_base.clients.sql.servers import server_engine
 
 # Ten rows make a window that is large enough.
 NOTE = "repeat('x', 220000)"

@@ -23,7 +23,7 @@ from tests import servers
 from tests.connectors.table.gear import Copy, ask, ids, url_of
 from tests.machine import absent
 from windowed import Pipeline, RetryPolicy, forever
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 ORDERS = "CREATE TABLE orders (id integer PRIMARY KEY, version integer, state text)"
 THREE = "INSERT INTO orders VALUES (1, 1, 'new'), (2, 2, 'new'), (3, 3, 'new')"
@@ -238,9 +238,9 @@ def test_a_wait_for_a_locked_table_is_told(postgresql_url, tmp_path, monkeypatch
     copy, told = Copy(postgresql_url, tmp_path, lock_wait_s=600), []
     with psycopg.connect(postgresql_url) as other:
         other.execute("LOCK TABLE orders")
-        monkeypatch.setattr("windowlog.retry.TOLD_S", 0.2)
+        monkeypatch.setattr("windowed_base.retries.retry.TOLD_S", 0.2)
         monkeypatch.setattr(
-            "windowlog.retry.tell", lambda line, *_: (told.append(line), other.commit())
+            "windowed_base.retries.retry.tell", lambda line, *_: (told.append(line), other.commit())
         )
         copy.run()
     assert copy.rows == [{"id": 1}]

@@ -9,7 +9,7 @@ from tests.connectors.table.gear import Copy, ask, step
 from windowed import Pipeline
 from windowed.engine.width import Width
 from windowed.testing import ListSink
-from windowlog.contracts import TakesWideWindows, WindowLimits
+from windowed_base.contracts import TakesWideWindows, WindowLimits
 
 
 class WideSink(ListSink, TakesWideWindows):

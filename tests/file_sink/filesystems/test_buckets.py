@@ -16,8 +16,8 @@ from windowed import Pipeline, write_once
 from windowed.testing import RowsInput, SinkContract, StartsOverContract
 from windowed.testing.faults import Crash, Fuse
 from windowed.testing.sink_story import frame
+from windowed_base.messages.errors import BadArgument, Fenced
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, Fenced
 from windowlog.storage import MemoryStorage
 
 ROWS = [("a", 1), ("b", 2), ("c", 3)]

@@ -34,8 +34,8 @@ from tests.windowlog.storage.hdfs_world import ask
 from tests.windowlog.storage.lossy_proxy import LossyProxy
 from windowed.testing.faults import Crash, Fuse
 from windowed.testing.sink_contract import SinkContract
-from windowlog.contracts import Sink
-from windowlog.errors import Fenced, StorageFailed
+from windowed_base.contracts import Sink
+from windowed_base.messages.errors import Fenced, StorageFailed
 from windowlog.storage import HdfsStorage
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.filesystems.hdfs import HdfsTree, Reading, Writing
-from windowlog.access.hdfs.paths import webhdfs_of
-from windowlog.errors import BadArgument
+from windowed_base.clients.hdfs.paths import webhdfs_of
+from windowed_base.messages.errors import BadArgument
 
 DATA = bytes(range(256))
 

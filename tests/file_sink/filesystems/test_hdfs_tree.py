@@ -12,9 +12,14 @@ from file_sink.filesystems.tree import Entry
 from tests.file_sink.hdfs_world import Place
 from tests.windowlog.storage.hdfs_world import ask, names_of
 from tests.windowlog.storage.lossy_proxy import LossyProxy, verbs
-from windowlog.access.hdfs.paths import HdfsPlace
-from windowlog.access.hdfs.webhdfs import WebHdfs
-from windowlog.errors import RecordExists, RecordNotFound, StorageFailed, StorageUnsuitable
+from windowed_base.clients.hdfs.paths import HdfsPlace
+from windowed_base.clients.hdfs.webhdfs import WebHdfs
+from windowed_base.messages.errors import (
+    RecordExists,
+    RecordNotFound,
+    StorageFailed,
+    StorageUnsuitable,
+)
 
 
 def test_a_look_says_what_stands_there(place: Place) -> None:

@@ -8,7 +8,12 @@ from file_sink.filesystems.tree import Entry
 from tests.file_sink.hdfs_world import Place
 from tests.windowlog.storage.hdfs_world import ask, names_of
 from tests.windowlog.storage.lossy_proxy import Loss, Request, verbs
-from windowlog.errors import RecordExists, RecordNotFound, StorageFailed, StorageUnsuitable
+from windowed_base.messages.errors import (
+    RecordExists,
+    RecordNotFound,
+    StorageFailed,
+    StorageUnsuitable,
+)
 
 RENAME = "RENAME at the name node"
 

@@ -17,8 +17,8 @@ from jdbc_sink import JdbcSink
 from lake_sink import DeltaSink, IcebergSink
 from windowed import Pipeline, exactly_once
 from windowed.testing import ListSink
+from windowed_base.messages.errors import BadArgument, StorageUnsuitable
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, StorageUnsuitable
 from windowlog.storage import LocalStorage
 
 ROWS = pyarrow.table({"n": [1]})

@@ -17,7 +17,7 @@ from file_sink.writing.writers import unreached_error
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from windowed.testing.sink_story import Story
-from windowlog.errors import BadArgument, StorageFailed, StorageUnsuitable
+from windowed_base.messages.errors import BadArgument, StorageFailed, StorageUnsuitable
 
 
 @pytest.mark.parametrize("name", ["out", "out.staging"])

@@ -15,8 +15,8 @@ from tests.file_sink.readers import asked_of_duckdb, rows_by_duckdb, rows_by_pya
 from tests.file_sink.variants import soak
 from tests.file_sink.world import World
 from windowed import write_once
-from windowlog.errors import BadArgument
-from windowlog.rows.conversion import cast_array
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.conversion import cast_array
 
 NOON = datetime(2024, 5, 1, 12, tzinfo=UTC)
 

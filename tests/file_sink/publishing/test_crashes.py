@@ -13,7 +13,7 @@ import pytest
 from tests.file_sink.variants import variants
 from tests.file_sink.world import LAYOUTS, World
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced, KitError, StorageFailed
+from windowed_base.messages.errors import Fenced, KitError, StorageFailed
 
 pytestmark = pytest.mark.usefixtures("no_fsync")
 MOMENTS_MAX = 10_000

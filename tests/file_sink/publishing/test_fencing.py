@@ -13,7 +13,7 @@ import pytest
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.world import WatchedTree
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     CommitUnknown,
     Fenced,
     NotHeld,

@@ -18,9 +18,9 @@ from tests.file_sink.readers import rows_by_pyarrow
 from windowed import Pipeline
 from windowed.errors import LedgerLost, TargetLost
 from windowed.testing import RowsInput
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import KitError
 from windowlog import WindowLog
-from windowlog.contracts import SinkContext
-from windowlog.errors import KitError
 
 
 @pytest.mark.parametrize("layout", ["windows", "files"])

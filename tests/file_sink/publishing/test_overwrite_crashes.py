@@ -19,8 +19,8 @@ from windowed import Pipeline, write_once
 from windowed.testing import RowsInput
 from windowed.testing.faults import Crash, Fuse
 from windowed.testing.sink_story import frame
+from windowed_base.messages.errors import Fenced
 from windowlog import WindowLog
-from windowlog.errors import Fenced
 from windowlog.storage import MemoryStorage
 
 pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_fsync")]

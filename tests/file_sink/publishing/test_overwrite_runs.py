@@ -14,8 +14,8 @@ from tests.file_sink.outputs import KINDS, Local, Pause, WithoutExchange, new_ou
 from windowed import write_once
 from windowed.testing.faults import Crash
 from windowed.testing.sink_story import frame
-from windowlog.errors import BadArgument, StorageFailed
-from windowlog.retry import RetryPolicy
+from windowed_base.messages.errors import BadArgument, StorageFailed
+from windowed_base.retries.retry import RetryPolicy
 
 WHOLE, BY_WORD = overwrite(), overwrite(by="word")
 

@@ -18,7 +18,7 @@ from tests.file_sink.bench import Bench, words
 from tests.file_sink.outputs import Local, Pause, new_output
 from windowed import Pipeline
 from windowed.testing import ListSink
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 from windowlog.storage import MemoryStorage
 
 pytestmark = pytest.mark.usefixtures("no_fsync")

@@ -9,7 +9,7 @@ from file_sink import FileSink
 from file_sink.errors import ReadersMayDiffer
 from tests.copying import Tables, copy, pipeline
 from tests.file_sink.readers import asked_of_duckdb
-from windowlog.contracts import SinkContext
+from windowed_base.contracts import SinkContext
 
 FIRST = {"id": [1], "shop": [None], "refund": [None], "tags": [[]]}
 SECOND = {"id": [2, 3], "shop": [7, 7], "refund": [9, 100], "tags": [["a"], []]}

@@ -9,7 +9,7 @@ import pytest
 from file_sink.filesystems.local import LocalTree
 from tests.file_sink.bench import OTHER_RUN, Bench, words
 from tests.file_sink.readers import rows_by_duckdb, rows_by_pyarrow
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 
 PART = "part-{0:08d}-00000-{1:03d}.snappy.parquet"
 

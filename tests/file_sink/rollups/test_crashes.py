@@ -16,7 +16,7 @@ from tests.file_sink.readers import paths
 from tests.file_sink.variants import variants
 from tests.file_sink.world import World
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced, KitError, StorageFailed
+from windowed_base.messages.errors import Fenced, KitError, StorageFailed
 
 pytestmark = pytest.mark.usefixtures("no_fsync")
 

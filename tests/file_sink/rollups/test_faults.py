@@ -23,7 +23,7 @@ from tests.file_sink.rollups.test_drivers import begun
 from tests.file_sink.rollups.test_joining import filled, roll_up, rows
 from tests.file_sink.rollups.test_runs import publish, threads
 from tests.file_sink.world import WatchedTree
-from windowlog.errors import StorageFailed
+from windowed_base.messages.errors import StorageFailed
 
 __all__ = ["threads"]  # a fixture
 

@@ -16,7 +16,7 @@ from tests.file_sink.bench import Bench, words
 from tests.file_sink.publishing.test_fencing import Paused, others
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.rollups.test_joining import filled, roll_up, rows
-from windowlog.errors import Fenced, KitError, StorageFailed
+from windowed_base.messages.errors import Fenced, KitError, StorageFailed
 
 
 def other(bench: Bench) -> Bench:

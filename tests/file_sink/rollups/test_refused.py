@@ -17,7 +17,7 @@ from file_sink.filesystems.local import LocalTree
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
 from tests.file_sink.rollups.test_joining import filled, roll_up, rows
-from windowlog.errors import BadArgument, StorageFailed
+from windowed_base.messages.errors import BadArgument, StorageFailed
 
 
 def test_avro_and_other_line_ends_are_refused(tmp_path: Path) -> None:

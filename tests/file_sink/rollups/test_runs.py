@@ -19,7 +19,7 @@ from tests.file_sink.rollups.test_joining import roll_up, rows
 from tests.file_sink.rollups.test_races import old_trees
 from tests.file_sink.test_commands import Place
 from windowed.commands.app import main
-from windowlog.errors import StorageFailed
+from windowed_base.messages.errors import StorageFailed
 
 
 @pytest.fixture

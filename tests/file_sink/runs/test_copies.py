@@ -12,7 +12,7 @@ from file_sink.errors import FolderTaken, FrameUnsuitable
 from tests.copying import Tables, copy, start_over
 from tests.file_sink.outputs import new_output
 from tests.file_sink.readers import paths
-from windowlog.rows.declared import with_key_position
+from windowed_base.rows.declared import with_key_position
 
 pytestmark = pytest.mark.usefixtures("no_fsync")
 

@@ -26,9 +26,9 @@ from windowed import Pipeline, write_once
 from windowed.errors import Refused
 from windowed.testing import KnowsColumnsContract, SinkContract, StartsOverContract
 from windowed.testing.faults import Crash, Fuse
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import BadArgument, Fenced
 from windowlog import WindowLog
-from windowlog.contracts import SinkContext
-from windowlog.errors import BadArgument, Fenced
 from windowlog.storage import MemoryStorage
 
 pytestmark = pytest.mark.usefixtures("no_fsync")

@@ -19,8 +19,8 @@ from tests.file_sink.world import Moment, WatchedStorage, WatchedTree
 from windowed import Pipeline, State
 from windowed.testing import ListSink, RowsInput
 from windowed.testing.fakes import ListStore
+from windowed_base.contracts import Storage
 from windowlog import WindowLog
-from windowlog.contracts import Storage
 from windowlog.storage import MemoryStorage
 
 ARROW = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])

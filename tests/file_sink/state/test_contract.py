@@ -16,7 +16,7 @@ from tests.file_sink.variants import quick_tests
 from tests.windowlog.storage.hdfs_world import ask
 from windowed.testing import StateContract
 from windowed.testing.fakes import parse_schema
-from windowlog.contracts import StateStore
+from windowed_base.contracts import StateStore
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

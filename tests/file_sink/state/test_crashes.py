@@ -16,7 +16,7 @@ from tests.file_sink.state.totals import checkpoints, states
 from tests.file_sink.variants import variants
 from windowed import State
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced, StorageFailed
+from windowed_base.messages.errors import Fenced, StorageFailed
 
 STEPS_MIN = 100
 # Every thirteenth step, or every step.

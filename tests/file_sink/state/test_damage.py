@@ -22,7 +22,7 @@ from tests.file_sink.state.totals import (
 from tests.file_sink.writing.test_spark import Elsewhere
 from windowed import State
 from windowed.testing import ListSink
-from windowlog.contracts import StateContext
+from windowed_base.contracts import StateContext
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

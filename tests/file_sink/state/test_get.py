@@ -44,8 +44,8 @@ RUNS = st.tuples(st.lists(STEPS, min_size=2, max_size=6), st.booleans(), st.bool
 def test_get_frame_and_a_dict_are_equal(
     tmp_path, indexed, monkeypatch, no_fsync, runs, every, expire_after_s
 ):
-    monkeypatch.setattr("windowed.engine.lookups.DRIVER_ROWS", 4)
-    monkeypatch.setattr("windowed.engine.layering.SCANNED_CHANGES_SHARE", 1 / 4)
+    monkeypatch.setattr("windowed.stateful.lookups.DRIVER_ROWS", 4)
+    monkeypatch.setattr("windowed.stateful.layering.SCANNED_CHANGES_SHARE", 1 / 4)
     job = Job(tmp_path / uuid4().hex, every=every, expire_after_s=expire_after_s)
     job.run(put=ALL)
     for steps, crash, loses_index in runs:
@@ -64,9 +64,9 @@ def test_get_frame_and_a_dict_are_equal(
     ("place", "merged_rows"), [("tmp_path", 8), soak("tmp_path", 0), soak("on_s3", 8)]
 )
 def test_spark_agrees_with_a_dict(request, spark, indexed, monkeypatch, place, merged_rows):
-    monkeypatch.setattr("windowed.engine.lookups.DRIVER_ROWS", 4)
-    monkeypatch.setattr("windowed.engine.layering.DRIVER_MERGE_ROWS", merged_rows)
-    monkeypatch.setattr("windowed.engine.layering.SCANNED_CHANGES_SHARE", 1 / 4)
+    monkeypatch.setattr("windowed.stateful.lookups.DRIVER_ROWS", 4)
+    monkeypatch.setattr("windowed.stateful.layering.DRIVER_MERGE_ROWS", merged_rows)
+    monkeypatch.setattr("windowed.stateful.layering.SCANNED_CHANGES_SHARE", 1 / 4)
     job = Job(request.getfixturevalue(place), spark, every=3, expire_after_s=10)
     with job.running(crash=True):
         job.step(put=ALL)
@@ -83,7 +83,7 @@ def test_spark_agrees_with_a_dict(request, spark, indexed, monkeypatch, place, m
 
 @pytest.mark.slow
 def test_rows_beyond_the_budget_give_the_same_state(tmp_path, indexed, tiny_budget, monkeypatch):
-    monkeypatch.setattr("windowed.engine.lookups.DRIVER_ROWS", 150)
+    monkeypatch.setattr("windowed.stateful.lookups.DRIVER_ROWS", 150)
     job = Job(tmp_path)
     with job.running():
         job.step(put=range(1500))

@@ -20,8 +20,8 @@ from tests.windowlog.storage.lossy_proxy import LossyProxy
 from windowed import Pipeline, windows
 from windowed.testing import RowsInput
 from windowed.testing.faults import Crash, Fuse
+from windowed_base.messages.errors import StorageFailed
 from windowlog import WindowLog
-from windowlog.errors import StorageFailed
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -9,7 +9,7 @@ from contextlib import closing
 import pytest
 
 from tests.file_sink.state.job import Job
-from windowlog.state import index
+from windowed_base.state import index
 
 KEYS = range(200)
 
@@ -119,7 +119,7 @@ def test_a_preview_builds_no_index(job, indexed):
 
 
 def test_a_run_without_a_cache_folder_says_how_to_get_one(tmp_path, monkeypatch, capsys):
-    monkeypatch.setattr("windowed.engine.lookups.SCANNED_ROWS", 2)
+    monkeypatch.setattr("windowed.stateful.lookups.SCANNED_ROWS", 2)
     job = Job(tmp_path)
     job.run(put=KEYS)
     (tmp_path / "file").touch()

@@ -13,9 +13,9 @@ from tests.file_sink.state.job import SCHEMA, Job, as_dict
 from tests.file_sink.state.test_contract import flipped
 from tests.file_sink.state.totals import made
 from windowed.testing import ListSink
-from windowlog.contracts import StateContext, StateStore
-from windowlog.contracts.base import required_methods
-from windowlog.errors import BadArgument, KitWarning
+from windowed_base.contracts import StateContext, StateStore
+from windowed_base.contracts.base import required_methods
+from windowed_base.messages.errors import BadArgument, KitWarning
 
 pytestmark = pytest.mark.usefixtures("no_fsync", "indexed")
 

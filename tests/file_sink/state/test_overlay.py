@@ -17,12 +17,12 @@ from tests.file_sink.state.totals import (
 )
 from tests.file_sink.variants import soak
 from tests.machine import on_spark_4
-from windowed.engine import lookups as module
 from windowed.errors import WrongOutputs
+from windowed.stateful import lookups as module
 from windowed.testing import ListSink
-from windowlog.errors import NotHeld
-from windowlog.spark.versions import to_arrow
-from windowlog.state.layers import Layer, Shape, merged
+from windowed_base.messages.errors import NotHeld
+from windowed_base.spark.versions import to_arrow
+from windowed_base.state.layers import Layer, Shape, merged
 
 pytestmark = pytest.mark.spark
 

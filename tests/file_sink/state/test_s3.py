@@ -18,8 +18,8 @@ from tests.windowlog.storage.s3_world import client, objects
 from windowed.errors import WrongOutputs
 from windowed.testing import ListSink, StateContract
 from windowed.testing.fakes import parse_schema
-from windowlog.contracts import StateContext
-from windowlog.errors import BadArgument, StorageFailed
+from windowed_base.contracts import StateContext
+from windowed_base.messages.errors import BadArgument, StorageFailed
 
 
 class TestOnS3(StateContract):

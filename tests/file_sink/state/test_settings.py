@@ -13,9 +13,9 @@ from file_sink.errors import FrameUnsuitable
 from tests.file_sink.state.totals import WINDOWS, made
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
+from windowed_base.contracts import StateContext, StateStore
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.contracts import StateContext, StateStore
-from windowlog.errors import BadArgument
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -9,7 +9,7 @@ from windowed import Pipeline
 from windowed.testing import RowsInput
 from windowed.testing.services import ServiceUnavailable
 from windowed.testing.services.daemon import fetch_jars
-from windowlog.spark.versions import (
+from windowed_base.spark.versions import (
     scala_module,
 )
 

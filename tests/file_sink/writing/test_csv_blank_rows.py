@@ -11,7 +11,7 @@ import pytest
 from file_sink.errors import FrameUnsuitable
 from tests.file_sink.bench import Bench
 from tests.file_sink.variants import soak
-from windowlog.spark.versions import (
+from windowed_base.spark.versions import (
     to_dataframe,
 )
 

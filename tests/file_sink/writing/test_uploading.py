@@ -11,7 +11,7 @@ from lake_sink import tasks
 from tests.file_sink.outputs import Local, OnS3
 from tests.file_sink.variants import soak, variants
 from windowed import exactly_once, write_once
-from windowlog.spark.shipping import pickled
+from windowed_base.spark.shipping import pickled
 
 FLAT = r"""SELECT * FROM VALUES
     (' a,"b"\n', 1e20, 1.50, date'1500-01-02', timestamp'2024-05-01 01:02:03.12', true, 'é '),
@@ -82,7 +82,9 @@ def test_files_stay_below_the_size_of_one_copy_and_keep_their_order(spark, out, 
 @pytest.mark.slow
 @pytest.mark.parametrize("task", [uploading._Task, tasks._task], ids=["files", "lake"])
 def test_a_task_loads_without_the_kit(task):
-    code = "import pickle, sys; sys.modules.update(file_sink=None, lake_sink=None, windowlog=None)"
+    code = (
+        "import pickle, sys; sys.modules.update(file_sink=None, windowed_base=None, lake_sink=None)"
+    )
     command = [sys.executable, "-c", f"{code}; pickle.load(sys.stdin.buffer)"]
     subprocess.run(command, input=pickled(task), check=True)
 

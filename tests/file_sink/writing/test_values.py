@@ -17,7 +17,7 @@ from tests.file_sink.limits import LIMITS, READERS, table_of, values_of
 from tests.file_sink.variants import soak, variants
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
-from windowlog.spark.versions import (
+from windowed_base.spark.versions import (
     spark_schema,
     to_arrow,
     to_dataframe,

@@ -13,7 +13,7 @@ from tests.jdbc_sink.connecting.conftest import either
 from tests.servers import ask
 from windowed import Pipeline, drained
 from windowed.testing import RowsInput
-from windowlog.errors import StorageUnsuitable
+from windowed_base.messages.errors import StorageUnsuitable
 
 
 @pytest.fixture

@@ -9,7 +9,7 @@ from tests.jdbc_sink.connecting.conftest import After, numbers
 from tests.servers import ask
 from windowed import Pipeline
 from windowed.testing import RowsInput
-from windowlog.errors import StorageFailed
+from windowed_base.messages.errors import StorageFailed
 from windowlog.storage import database_table
 from windowlog.storage.database import DatabaseStorage
 

@@ -16,7 +16,7 @@ from jdbc_sink.errors import DatabaseUnavailable, DatabaseUnusable
 from tests.jdbc_sink.connecting.conftest import After, User, changed, either, numbers
 from tests.servers import ask, connect
 from windowed import forever
-from windowlog.access.sql.servers import server_engine, task_login
+from windowed_base.clients.sql.servers import server_engine, task_login
 
 
 def test_a_jdbc_url_names_the_user_and_the_schema(postgresql_url, pipeline_on):
@@ -123,7 +123,7 @@ def test_the_next_host_is_tried(server_url, proxy, pipeline_on):
 
 @pytest.mark.parametrize("scheme", [pytest.param("postgresql", marks=pytest.mark.soak), "mysql"])
 def test_a_server_that_never_answers_is_given_up(scheme, story_on, monkeypatch):
-    monkeypatch.setattr("windowlog.access.sql.servers.CONNECT_TIMEOUT_S", 1)
+    monkeypatch.setattr("windowed_base.clients.sql.servers.CONNECT_TIMEOUT_S", 1)
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"{scheme}://u@127.0.0.1:{silent.getsockname()[1]}/d"
         with pytest.raises(DatabaseUnavailable, match=r"time.*Check the host.*lock_wait_s"):

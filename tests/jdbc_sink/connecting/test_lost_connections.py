@@ -24,7 +24,7 @@ from tests.servers import QUICK_POSTGRESQL, ask
 from windowed import Listener, forever
 from windowed.testing.services import PostgresService
 from windowed.testing.sink_story import SCHEMA, hold
-from windowlog.errors import CommitUnknown, NotHeld, PreviousFailure
+from windowed_base.messages.errors import CommitUnknown, NotHeld, PreviousFailure
 
 
 @pytest.mark.soak

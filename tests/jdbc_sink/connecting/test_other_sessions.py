@@ -14,8 +14,8 @@ from tests.proxy import LIMIT_S
 from tests.servers import ask, connect
 from windowed import RetryPolicy
 from windowed.testing.sink_story import SCHEMA, Story, hold
-from windowlog.contracts import SinkContext
-from windowlog.errors import Fenced, NotHeld
+from windowed_base.contracts import SinkContext
+from windowed_base.messages.errors import Fenced, NotHeld
 
 SUMS = accumulate(["word"], add=["n"])
 

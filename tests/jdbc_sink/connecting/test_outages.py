@@ -10,13 +10,13 @@ from pymysql.constants import ER
 
 from connectors.table.link import Link
 from tests.jdbc_sink.connecting.conftest import changed
-from windowlog.access.sql.server_errors import diagnose
-from windowlog.access.sql.servers import server_engine
-from windowlog.access.urls import make_engine
-from windowlog.caller import calling
-from windowlog.errors import KitError, Outage
+from windowed_base.clients.sql.server_errors import diagnose
+from windowed_base.clients.sql.servers import server_engine
+from windowed_base.clients.urls import make_engine
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import KitError, Outage
+from windowed_base.messages.waits import Waits
 from windowlog.storage.database import DatabaseStorage
-from windowlog.waits import Waits
 
 
 def read_table(url):

@@ -24,18 +24,18 @@ from tests.proxy import LIMIT_S, Proxy
 from tests.servers import ask, connect, run
 from tests.windowed.outages.network import Network
 from windowed.testing.sink_story import SCHEMA, hold
-from windowlog.access.sql.servers import (
+from windowed_base.clients.sql.servers import (
     discard_connection,
     open_connection,
     server_engine,
     task_login,
 )
-from windowlog.access.sql.watching.drivers import WATCHES
-from windowlog.access.sql.watching.sessions import Activity, MySqlSession, PostgreSqlSession
-from windowlog.caller import calling
-from windowlog.errors import NotHeld
-from windowlog.spark.shipping import pickled
-from windowlog.waits import Stopped, Waits
+from windowed_base.clients.sql.watching.drivers import WATCHES
+from windowed_base.clients.sql.watching.sessions import Activity, MySqlSession, PostgreSqlSession
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import NotHeld
+from windowed_base.messages.waits import Stopped, Waits
+from windowed_base.spark.shipping import pickled
 
 SHORT_S = 0.1
 LONG_S = 0.5
@@ -91,8 +91,8 @@ def once_waiting(waits, reason, action):
 @pytest.fixture
 def stop(waits, monkeypatch):
     """Stops the run with little grace. Until then, the server is asked at every opportunity."""
-    monkeypatch.setattr("windowlog.waits.STOP_GRACE_S", SHORT_S)
-    monkeypatch.setattr("windowlog.access.sql.watching.watch._LONGEST_INQUIRY_PAUSE_S", 0)
+    monkeypatch.setattr("windowed_base.messages.waits.STOP_GRACE_S", SHORT_S)
+    monkeypatch.setattr("windowed_base.clients.sql.watching.watch._LONGEST_INQUIRY_PAUSE_S", 0)
     return waits.stop.set
 
 
@@ -109,7 +109,7 @@ def impatient(monkeypatch):
         check(replace(waits, silence_timeout_s=SHORT_S) if is_request else waits, wait)
 
     monkeypatch.setattr(Waits, "check_request", check_request)
-    monkeypatch.setattr("windowlog.access.sql.watching.watch._LONGEST_INQUIRY_PAUSE_S", 0)
+    monkeypatch.setattr("windowed_base.clients.sql.watching.watch._LONGEST_INQUIRY_PAUSE_S", 0)
 
 
 # ----------------------------------------------------------------------------
@@ -303,7 +303,7 @@ def test_a_long_statement_goes_on_at_its_own_host(server_url, driver, user, open
 
 def test_a_task_needs_no_kit_to_wait_for_a_long_statement(server_url):
     task = (
-        "import pickle, sys; sys.modules['windowlog'] = None;"
+        "import pickle, sys; sys.modules['windowed_base'] = None;"
         "connection = pickle.load(sys.stdin.buffer).connect();"
         "connection.cursor().execute(sys.argv[1])"
     )
@@ -393,7 +393,7 @@ def test_hidden_statistics_end_no_long_statement(server_url, statistics, user, o
 def test_a_request_that_nobody_may_see_gets_more_time_at_each_attempt(
     server_url, user, opened, waits, monkeypatch
 ):
-    monkeypatch.setattr("windowlog.access.sql.watching.watch._given_up_unseen", {})
+    monkeypatch.setattr("windowed_base.clients.sql.watching.watch._given_up_unseen", {})
     if either(server_url, True, False):
         hide(server_url, FUNCTION)
     else:
@@ -447,7 +447,7 @@ def test_sqlite_commits_after_its_readers(read_file, waits):
 
 def test_a_reader_does_not_make_sqlite_fill_the_memory(read_file, monkeypatch):
     monkeypatch.setattr("jdbc_sink.databases.sqlite.loader.UNWRITTEN_BYTES_MAX", 2**20)
-    monkeypatch.setattr("jdbc_sink.rows.ROWS_PER_BATCH", 10)
+    monkeypatch.setattr("jdbc_sink.writing.rows.ROWS_PER_BATCH", 10)
     story, reader = read_file
     window = story.window()
     rows = [(WORD * 5000, n) for n in range(100)]

@@ -10,7 +10,7 @@ from tests.copying import Tables, copy
 from tests.jdbc_sink.connecting.conftest import either
 from tests.servers import ask
 from windowed import RetryPolicy
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 ONCE = RetryPolicy(run_attempts=1, window_attempts=1, request_timeout_s=0)
 

@@ -10,7 +10,7 @@ from jdbc_sink.errors import DatabaseUnusable
 from tests.authority import Authority
 from tests.jdbc_sink.connecting.conftest import User, changed, either
 from tests.servers import ask
-from windowlog.access.sql.servers import server_engine
+from windowed_base.clients.sql.servers import server_engine
 
 
 @contextmanager

@@ -12,7 +12,7 @@ from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import BadValue, TargetUnsuitable, TransactionEnded
 from tests.jdbc_sink.windows import Bench, ask
 from windowed.testing.sink_contract import SinkContract
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 MODULE = """
 from jdbc_sink.databases.base import Database

@@ -13,9 +13,9 @@ from jdbc_sink import accumulate
 from jdbc_sink.dialects import database_of
 from jdbc_sink.generic.modes import Target
 from jdbc_sink.generic.types import DialectTypes
-from jdbc_sink.ledger import Ledger
+from jdbc_sink.ledgers.ledger import Ledger
 from jdbc_sink.modes import with_statements
-from windowlog.access.sql.databases.names import TableName
+from windowed_base.clients.sql.databases.names import TableName
 
 NOON = datetime.fromisoformat("2024-01-01 12:00")
 

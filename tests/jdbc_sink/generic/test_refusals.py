@@ -7,7 +7,7 @@ import sqlalchemy
 
 from jdbc_sink import JdbcSink, accumulate, call, upsert
 from jdbc_sink.errors import DatabaseUnusable, TargetUnsuitable, TransactionEnded
-from windowlog.errors import BadArgument, NotHeld
+from windowed_base.messages.errors import BadArgument, NotHeld
 
 on_postgresql = pytest.mark.parametrize("other", ["postgresql"], indirect=True)
 on_mariadb = pytest.mark.parametrize("other", ["mariadb"], indirect=True)

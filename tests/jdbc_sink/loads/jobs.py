@@ -16,7 +16,7 @@ from tests.jdbc_sink.loads.world import Driver, staging_tables
 from tests.servers import ask
 from windowed import local_session
 
-HIDDEN = ("jdbc_sink", "windowlog", "windowed", "sqlalchemy")
+HIDDEN = ("jdbc_sink", "windowed_base", "windowed_addons", "windowlog", "windowed", "sqlalchemy")
 
 
 def session(folder, options):

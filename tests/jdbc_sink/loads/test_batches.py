@@ -12,7 +12,7 @@ from tests.jdbc_sink.loads.world import words
 from tests.servers import ask
 from windowed import Pipeline, RetryPolicy
 from windowed.testing import ListSink, RowsInput
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 from windowlog.log import WindowLog
 
 ROWS = [(f"word {n:02}", n) for n in range(12)]

@@ -14,10 +14,10 @@ from tests.proxy import Proxy
 from tests.servers import ask
 from windowed import write_once
 from windowed.testing.sink_story import frame
-from windowlog.errors import Fenced, NotHeld, StorageFailed
-from windowlog.rows import spill
-from windowlog.spark import batches as spark_batches
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import Fenced, NotHeld, StorageFailed
+from windowed_base.rows import spill
+from windowed_base.spark import batches as spark_batches
+from windowed_base.spark.versions import to_arrow
 
 pytestmark = pytest.mark.spark
 ROWS = [(f"w{number}", number) for number in range(9)]

@@ -11,7 +11,7 @@ from jdbc_sink.writing.writer import Writer
 from tests.jdbc_sink.loads.world import Tasks, words
 from tests.servers import ask
 from windowed.testing.sink_story import frame
-from windowlog.access.sql.servers import server_engine
+from windowed_base.clients.sql.servers import server_engine
 
 pytestmark = pytest.mark.slow
 ROWS = [("a", 1), ("b", 2), ("c", 3)]

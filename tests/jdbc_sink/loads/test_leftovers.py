@@ -17,9 +17,9 @@ from tests.machine import absent
 from tests.pgbouncer import pooled
 from tests.servers import ask
 from windowed.jobs.runs import BATCH_JOB
-from windowlog.errors import NotHeld
-from windowlog.spark.versions import to_arrow
-from windowlog.values import Plan
+from windowed_base.messages.errors import NotHeld
+from windowed_base.model.values import Plan
+from windowed_base.spark.versions import to_arrow
 
 NOBODY = 65534
 

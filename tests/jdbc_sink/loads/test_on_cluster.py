@@ -22,9 +22,9 @@ from tests.jdbc_sink.loads.world import Tasks, staging_tables, words
 from tests.servers import ask
 from windowed import Pipeline
 from windowed.testing.sink_story import frame
-from windowlog.access.sql.login import Login
-from windowlog.errors import NotHeld
-from windowlog.values import Part, Plan
+from windowed_base.clients.sql.login import Login
+from windowed_base.messages.errors import NotHeld
+from windowed_base.model.values import Part, Plan
 
 pytestmark = [pytest.mark.spark, pytest.mark.usefixtures("as_cluster")]
 MIB = 2**20

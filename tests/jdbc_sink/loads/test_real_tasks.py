@@ -10,7 +10,7 @@ import pytest
 
 from tests.jdbc_sink.loads.world import staging_tables, words
 from tests.servers import ask
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 pytestmark = pytest.mark.spark
 VALUES = (

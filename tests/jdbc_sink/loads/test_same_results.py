@@ -15,7 +15,7 @@ from tests.jdbc_sink.loads.world import Driver, Tasks, words
 from tests.servers import ask
 from windowed import Protection
 from windowed.testing.sink_story import frame
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 # A staging table has a column `place` of its own.
 SCHEMA = pyarrow.schema({"word": "string", "n": "int64", "place": "float64"})

@@ -17,8 +17,8 @@ from tests.pgbouncer import pooled
 from tests.proxy import Proxy
 from tests.servers import ask
 from windowed.testing.sink_story import frame
-from windowlog.errors import Fenced, NotHeld
-from windowlog.values import Plan
+from windowed_base.messages.errors import Fenced, NotHeld
+from windowed_base.model.values import Plan
 
 ROWS = [("a", 1), ("b", 2), ("c", 3)]
 APPENDED = [("a", 1), ("a", 5), ("a", 5), ("b", 2), ("c", 3)]

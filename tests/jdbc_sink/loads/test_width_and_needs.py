@@ -12,8 +12,8 @@ from jdbc_sink.loads import server_limit
 from tests.jdbc_sink.loads.world import Tasks
 from tests.servers import ask
 from windowed.testing.sink_story import frame
-from windowlog.errors import BadArgument
-from windowlog.spark.shipping import pickled
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.shipping import pickled
 
 MIB = 2**20
 GIB = 2**30

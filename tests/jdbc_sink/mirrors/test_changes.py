@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from jdbc_sink import JdbcSink, apply_changes
 from jdbc_sink.errors import AmbiguousKey, BadValue, TargetUnsuitable
 from windowed import write_once
-from windowlog.rows.changes import net_effect, with_change_columns
+from windowed_addons.mirrors.changes import net_effect, with_change_columns
 
 SCHEMA = pyarrow.schema({"id": "int64", "body": "string"})
 KEYS = st.integers(0, 4)
@@ -22,7 +22,7 @@ BUDGETS = st.sampled_from([2, 100, 1000, 3000, 2**25])
 
 
 def budget(size_bytes):
-    return patch("windowlog.rows.spill.MEMORY_BYTES", size_bytes)
+    return patch("windowed_base.rows.spill.MEMORY_BYTES", size_bytes)
 
 
 def changes(*rows):

@@ -1,4 +1,4 @@
-"""history and apply_changes on all databases. tests/windowlog/rows/ has the rules."""
+"""history and apply_changes on all databases. tests/windowed_base/rows/ has the rules."""
 
 import random
 import threading
@@ -15,10 +15,10 @@ from tests.jdbc_sink.mirrors.test_changes import happened
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.test_deletes import DIALECTS
 from tests.jdbc_sink.windows import DATABASES, SERVERS, soak
-from tests.windowlog.rows.test_history import BY_TIME, model, plain, timed
+from tests.windowed_addons.mirrors.test_history import BY_TIME, model, plain, timed
 from windowed import exactly_once, write_once
-from windowlog.errors import NotHeld
-from windowlog.rows.changes import with_change_columns
+from windowed_addons.mirrors.changes import with_change_columns
+from windowed_base.messages.errors import NotHeld
 
 VERSIONS = "SELECT id, body, valid_from, valid_to FROM t ORDER BY id, valid_from"
 TIMES = "valid_from {0}, valid_to {0}, _confirmed_at {0}, _digest CHAR(32), UNIQUE (id, valid_from)"

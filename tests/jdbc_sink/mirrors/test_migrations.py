@@ -12,7 +12,7 @@ import sqlalchemy as sql
 from jdbc_sink.errors import DatabaseLocked, NotFollowed, TargetUnsuitable
 from tests.jdbc_sink.windows import Bench, ask, everywhere, sink_on
 from tests.migrating import Follower
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 
 AB = {"id": "integer", "a": "text", "b": "text"}
 SWAP = {"a": "b", "b": "a"}
@@ -94,7 +94,7 @@ def test_rewritten_columns_get_their_types_with_the_old_rows_in_place(tmp_path, 
 
 
 @everywhere
-@pytest.mark.filterwarnings("ignore::windowlog.errors.ColumnBecomesText")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.ColumnBecomesText")
 def test_limits_go_that_the_frames_types_do_not_show(tmp_path, database):
     table = Table(tmp_path, database)
     table.write({"id": "integer", "a": "jsonb", "b": "numeric(8,2)"}, (1, "[1]", Decimal("1.25")))

@@ -10,10 +10,10 @@ from jdbc_sink import overwrite, upsert
 from tests.jdbc_sink.oracle.test_jobs import Shop, session_in
 from tests.jdbc_sink.runs import on
 from windowed import KitError, once
-from windowed.writers.formats import translate_write
-from windowed.writers.refusals import AppendInDoubt, TargetExists
-from windowed.writers.rules import forget_appends
-from windowlog.declarations.writes import NotHonoured, WriteRequest
+from windowed.jobs.writers.formats import translate_write
+from windowed.jobs.writers.refusals import AppendInDoubt, TargetExists
+from windowed.jobs.writers.rules import forget_appends
+from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 only_postgresql = pytest.mark.parametrize("server_url", ["postgresql"], indirect=True)

@@ -8,11 +8,11 @@ import pyarrow
 import pytest
 
 from jdbc_sink import JdbcSink
+from jdbc_sink.casts.policy import checked_zone
 from jdbc_sink.casts.times import local
-from jdbc_sink.policy import checked_zone
 from tests.jdbc_sink.databases.mysql.conftest import shop
 from tests.jdbc_sink.windows import Bench, everywhere
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 __all__ = ["shop"]
 BERLIN = "Europe/Berlin"

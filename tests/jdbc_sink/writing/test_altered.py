@@ -11,7 +11,7 @@ from jdbc_sink import append, upsert
 from jdbc_sink.errors import TargetUnsuitable
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.windows import DATABASES, EVERYWHERE, Bench, ask, everywhere
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 
 def rows(word: str, n: float) -> pyarrow.Table:

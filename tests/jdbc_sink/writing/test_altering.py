@@ -14,10 +14,10 @@ from jdbc_sink.errors import NotFollowed, TargetUnsuitable
 from tests.jdbc_sink.mirrors.test_migrations import Killed, before_alter, kill
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.windows import Copy, ask, everywhere
-from windowlog.errors import ColumnBecomesText
-from windowlog.ownership.guesses import Preview
-from windowlog.rows.declared import Declared, with_declared
-from windowlog.rows.widening import widen_values
+from windowed_base.messages.errors import ColumnBecomesText
+from windowed_base.rows.declared import Declared, with_declared
+from windowed_base.rows.guesses import Preview
+from windowed_base.rows.widening import widen_values
 
 
 def decimal(text, precision, scale):

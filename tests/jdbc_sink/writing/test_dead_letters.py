@@ -15,7 +15,7 @@ from jdbc_sink.writing.rejects import sift
 from tests.jdbc_sink.typed import INT64, STRING
 from tests.jdbc_sink.windows import EVERYWHERE, Bench, ask, sink_on, url_of
 from windowed.testing.sink_story import Story, frame
-from windowlog.errors import BadArgument, Fenced, NotHeld
+from windowed_base.messages.errors import BadArgument, Fenced, NotHeld
 
 CHECKED = "CREATE TABLE words (word VARCHAR(50), n BIGINT CHECK (n < 100))"
 UNIQUE = "CREATE TABLE words (word VARCHAR(50) UNIQUE, n BIGINT)"

@@ -27,10 +27,10 @@ from tests.jdbc_sink.loads.conftest import start
 from tests.jdbc_sink.loads.world import Tasks, staging_tables
 from tests.servers import ask
 from windowed import RetryPolicy, write_once
-from windowlog.access.sql.databases.names import TableName
-from windowlog.errors import NotHeld
-from windowlog.rows.changes import with_change_columns
-from windowlog.rows.news import FrameNews, SinkNews, TableCopy
+from windowed_addons.mirrors.changes import with_change_columns
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.contracts.news import FrameNews, SinkNews, TableCopy
+from windowed_base.messages.errors import NotHeld
 
 __all__ = ["start"]
 

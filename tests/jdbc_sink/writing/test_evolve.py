@@ -12,7 +12,7 @@ from jdbc_sink import JdbcSink, accumulate, append, replace_window, sql, upsert
 from jdbc_sink.errors import DatabaseFailed, TargetUnsuitable
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.windows import Bench, everywhere
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 FRAME = pyarrow.table({"word": ["a"], "n": [1], "new": [2], 'la"ter': [3]})
 

@@ -9,7 +9,7 @@ import pytest
 
 from jdbc_sink.errors import TargetUnsuitable
 from tests.jdbc_sink.windows import DATABASES, Copy, ask, everywhere
-from windowlog.rows.declared import with_key_position
+from windowed_base.rows.declared import with_key_position
 
 
 @pytest.fixture

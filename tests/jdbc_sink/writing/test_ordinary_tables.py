@@ -9,8 +9,8 @@ from jdbc_sink import accumulate, append, overwrite, upsert
 from jdbc_sink.errors import BadValue, DeadLetterCut, TargetUnsuitable
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.windows import SERVERS, Bench, everywhere
-from windowlog.errors import NotHeld
-from windowlog.wiring import RowCounts
+from windowed_base.messages.errors import NotHeld
+from windowed_base.model.wiring import RowCounts
 
 IGNORE = append(on_conflict="ignore")
 IDS = {

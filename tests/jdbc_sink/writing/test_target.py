@@ -12,7 +12,7 @@ from jdbc_sink.errors import TargetUnsuitable
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.windows import DATABASES, SERVERS, Bench, everywhere, sink_on, table_names
 from windowed.testing.sink_story import SCHEMA
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 COUNT = accumulate(["word"], add=["n"])
 

@@ -14,7 +14,7 @@ from jdbc_sink.errors import BadValue, TargetUnsuitable
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.windows import Bench
 from windowed.testing.sink_story import SCHEMA, frame
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 COUNT = accumulate(["word"], add=["n"])
 NEWEST = upsert(["word"], order_by="n")

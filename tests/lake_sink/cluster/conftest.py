@@ -9,7 +9,7 @@ def all_large(as_cluster, monkeypatch):
     """Make any window large, and divide its work among both slots."""
     monkeypatch.setattr("lake_sink.cluster.writer.DRIVER_BYTES_MAX", -1)
     monkeypatch.setattr("lake_sink.cluster.writer.DRIVER_RECORDS_MAX", -1)
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 100)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MIN", 100)
 
 
 @pytest.fixture

@@ -14,11 +14,11 @@ from lake_sink.delta.table import Delta
 from lake_sink.errors import WrittenByDriver
 from tests.lake_sink.lakes import IcebergLake
 from windowed.testing.sink_story import Story, frame
-from windowlog.errors import KitWarning
-from windowlog.spark.shipping import pickled
-from windowlog.spark.versions import to_dataframe
-from windowlog.values import Plan
-from windowlog.width import DRIVER_WINDOW_BYTES
+from windowed_base.messages.errors import KitWarning
+from windowed_base.model.values import Plan
+from windowed_base.model.width import DRIVER_WINDOW_BYTES
+from windowed_base.spark.shipping import pickled
+from windowed_base.spark.versions import to_dataframe
 
 
 def write(story, rows, size_bytes=None):

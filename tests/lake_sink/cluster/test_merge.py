@@ -21,7 +21,7 @@ from tests.lake_sink.test_spark import COLUMNS, REST
 from windowed import Pipeline, Protection, write_once
 from windowed.testing import RowsInput
 from windowed.testing.sink_story import frame
-from windowlog.spark.versions import to_dataframe
+from windowed_base.spark.versions import to_dataframe
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow, pytest.mark.usefixtures("all_large")]
 KEY = ["a", "b"]
@@ -115,7 +115,7 @@ def test_tasks_merge_as_the_model_does(spark, lake, kind, seed, monkeypatch, dri
     if kind in ("plain", "new_keys"):
         window = 2 * list({key_of(row): row for row in window}.values())
     driver_writes.clear()
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", draw.randrange(2000, 6000))
+    monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", draw.randrange(2000, 6000))
     monkeypatch.setattr("lake_sink.cluster.scattered._PARCEL_BYTES", 300)
     halves = (pyarrow.Table.from_pylist(window)[half] for half in (slice(40), slice(40, None)))
     first, second = (to_dataframe(spark, half) for half in halves)

@@ -3,9 +3,9 @@
 import pytest
 
 from connectors import DeltaInput
-from connectors.lake.errors import LakeUnreadable
+from connectors.lakes.errors import LakeUnreadable
 from lake_sink import apply_changes
-from tests.connectors.lake.delta.tables import counted, opened, signed_rows
+from tests.connectors.lakes.delta.tables import counted, opened, signed_rows
 from tests.lake_sink.lakes import DeltaLake
 from windowed import Pipeline
 
@@ -36,7 +36,7 @@ def mirror_into(target, source):
     Pipeline("shop", inputs={"orders": source}, sinks=sinks, log=f"{target.url}-log").run()
 
 
-@pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.KitWarning")
 def test_a_mirror_follows_a_series_of_statements(delta, tmp_path):
     folder = tmp_path / "the source"
     delta.create(

@@ -10,10 +10,10 @@ import pytest
 
 from benchmarks.lakes.lake_spark import catalog_properties
 from connectors import IcebergInput
-from connectors.lake.errors import CopiedAgain, LakeUnreadable
-from connectors.lake.iceberg.table import IcebergTable
+from connectors.lakes.errors import CopiedAgain, LakeUnreadable
+from connectors.lakes.iceberg.table import IcebergTable
 from jdbc_sink import JdbcSink
-from tests.connectors.lake.iceberg.tables import all_rows
+from tests.connectors.lakes.iceberg.tables import all_rows
 from tests.lake_sink import iceberg_oracle
 from windowed import Pipeline
 
@@ -105,7 +105,7 @@ def test_imported_files_and_far_dates_are_read_as_spark_reads_them(iceberg, tmp_
 
 @pytest.mark.parametrize("as_on_connect", [False, True])
 def test_orc_files_are_refused_until_they_are_rewritten(iceberg, monkeypatch, as_on_connect):
-    monkeypatch.setattr("connectors.lake.iceberg.spark.is_connect", lambda _: as_on_connect)
+    monkeypatch.setattr("connectors.lakes.iceberg.spark.is_connect", lambda _: as_on_connect)
     table = IcebergTable(None, iceberg.name, 0)
     with pytest.raises(LakeUnreadable, match="it does not exist"):
         table.head()

@@ -15,7 +15,7 @@ from lake_sink.spark.table import SparkTable
 from windowed import Pipeline, exactly_once, write_once
 from windowed.testing import RowsInput
 from windowed.testing.sink_story import Story, frame, hold
-from windowlog.errors import CommitUnknown, Fenced
+from windowed_base.messages.errors import CommitUnknown, Fenced
 
 WORDS = "word string, n bigint"
 SUMS = {"mode": accumulate("word", add="n")}

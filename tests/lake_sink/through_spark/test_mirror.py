@@ -7,11 +7,11 @@ from deltalake import DeltaTable
 
 from benchmarks.lakes import lake_spark
 from lake_sink import IcebergSink, apply_changes, history
-from tests.connectors.table.changes.conftest import logical, mirror, source  # noqa: F401 (fixtures)
-from tests.connectors.table.changes.gear import Mirror
-from tests.connectors.table.changes.test_mirror import insert
+from tests.connectors.table.mirrors.conftest import logical, mirror, source  # noqa: F401 (fixtures)
+from tests.connectors.table.mirrors.gear import Mirror
+from tests.connectors.table.mirrors.test_mirror import insert
 from tests.lake_sink.lakes import DeltaLake, mirrored
-from tests.lake_sink.test_mirror import CHANGES, add_all_types, check, current, run
+from tests.lake_sink.mirrors.test_mirror import CHANGES, add_all_types, check, current, run
 from tests.lake_sink.test_stored_rows import versions
 
 # ruff: noqa: F811 (the fixtures are imported)

@@ -10,7 +10,7 @@ from lake_sink.sink import LakeSink
 from tests.docs.blocks import module_of
 from tests.lake_sink.through_spark.conftest import NamedTable
 from windowed import KitError, once
-from windowed.writers.rules import forget_appends
+from windowed.jobs.writers.rules import forget_appends
 
 FIRST = "SELECT * FROM VALUES (1, 'mon'), (2, 'tue'), (3, NULL) t(id, day)"
 LATER = "SELECT * FROM VALUES (4, 'tue'), (5, NULL) t(id, day)"

@@ -6,7 +6,7 @@ import pytest
 
 from tests.lake_sink.through_spark.conftest import NamedTable
 from windowed import once
-from windowed.writers.rules import forget_appends
+from windowed.jobs.writers.rules import forget_appends
 
 READS = {
     "name": lambda spark, name, folder: spark.table(name),

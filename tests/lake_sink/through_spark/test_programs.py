@@ -5,12 +5,12 @@ from uuid import uuid4
 
 import pytest
 
-from tests.windowed.writers.daily_jobs import Job, check, draw_jobs
-from tests.windowed.writers.programs import search
-from tests.windowed.writers.worlds import CatalogWorld, FolderWorld
+from tests.windowed.jobs.writers.daily_jobs import Job, check, draw_jobs
+from tests.windowed.jobs.writers.programs import search
+from tests.windowed.jobs.writers.worlds import CatalogWorld, FolderWorld
 from windowed import once
 from windowed.errors import AppendInDoubt
-from windowed.writers.rules import forget_appends
+from windowed.jobs.writers.rules import forget_appends
 
 
 class LakeTables:

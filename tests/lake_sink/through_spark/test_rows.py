@@ -8,7 +8,7 @@ from lake_sink import accumulate, upsert
 from lake_sink.errors import RowsUnsuitable, TableUnsuitable
 from windowed import Pipeline
 from windowed.testing import RowsInput
-from windowlog.errors import ColumnBecomesText
+from windowed_base.messages.errors import ColumnBecomesText
 
 
 def test_a_merge_as_in_sql_keeps_other_columns_and_older_rows_lose(lake):

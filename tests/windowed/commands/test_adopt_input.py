@@ -13,7 +13,7 @@ from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.worlds import Numbers, RowsWorld, command
 from windowed import Refused
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced, SourceChanged
+from windowed_base.messages.errors import Fenced, SourceChanged
 
 MORE = "line6 word"
 

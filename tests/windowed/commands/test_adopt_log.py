@@ -16,7 +16,7 @@ from tests.windowed.worlds import RowsWorld, command
 from windowed import Pipeline, Refused, windows
 from windowed.engine.run import OwnRun
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 from windowlog.storage.memory import MemoryStorage
 
 

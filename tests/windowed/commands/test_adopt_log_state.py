@@ -13,8 +13,8 @@ from windowed import Pipeline, Refused
 from windowed.testing import StorageState
 from windowed.testing.fakes import ListStore
 from windowed.testing.faults import Crash, Fuse
-from windowlog.contracts import StateContext
-from windowlog.errors import Fenced
+from windowed_base.contracts import StateContext
+from windowed_base.messages.errors import Fenced
 
 BEFORE = [(1, 0), (2, 1), (3, 2)]
 

@@ -13,7 +13,7 @@ from tests.windowed.file_world import FileWorld, count_words, counted
 from tests.windowed.worlds import RUNNING, Interloper, RowsWorld, command
 from windowed import Pipeline
 from windowed.testing import RowsInput
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 
 
 @pytest.fixture

@@ -15,7 +15,8 @@ from lake_sink import DeltaSink, IcebergSink
 from tests.windowed.snapshots import ONCE, agreed, ask, dump, files, texts
 from tests.windowed.test_duck_typed import INPUT, SINK, STORAGE, duck
 from tests.windowed.worlds import command
-from windowed import Pipeline, RetryPolicy, WindowLog, check, checking, write_once
+from windowed import Pipeline, RetryPolicy, WindowLog, check, write_once
+from windowed.checks import checking
 from windowed.testing import ListSink, RowsInput
 from windowlog.storage.memory import MemoryStorage
 
@@ -152,7 +153,7 @@ def test_an_older_sink_keeps_its_own_method_named_preflight():
 
 
 def iceberg():
-    from windowlog.access.lakes.iceberg.catalog import open_catalog
+    from windowed_addons.lakes.iceberg.catalog import open_catalog
 
     catalog = {"type": "sql", "uri": "sqlite:///catalog.db", "warehouse": "lake"}
     open_catalog(catalog).close()

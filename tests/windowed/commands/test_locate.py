@@ -10,10 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.windowed.worlds import command
+from windowed.checks.validation import check_may_run
 from windowed.commands._common import locate
 from windowed.errors import NotLocated
-from windowed.validation import check_may_run
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 JOB = """
 from windowed import Pipeline

@@ -8,7 +8,7 @@ from tests.windowed.worlds import Interloper, RowsWorld
 from windowed import Pipeline, Refused
 from windowed.errors import SinkRenamed
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 
 
 def _renamed(name: str) -> RowsWorld:

@@ -14,7 +14,7 @@ from tests.windowed.worlds import command
 from windowed import Pipeline
 from windowed.errors import MemoryLost
 from windowed.testing.faults import Crash, Fuse, fused
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 
 MORE = "line6 word"
 THIRD = f"a.txt@{2 * (len(LINES[0]) + 1)}"

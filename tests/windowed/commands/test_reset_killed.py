@@ -14,7 +14,7 @@ from tests.windowed.cases import LINES, begin_purged
 from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.worlds import RUNNING, command
 from windowed.testing.faults import Crash, Fuse, fused
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 from windowlog.records import LogMemory
 
 LATER = ["later1", "later2"]

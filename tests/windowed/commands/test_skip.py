@@ -13,9 +13,9 @@ from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.worlds import command
 from windowed import Listener
 from windowed.commands.skip import amount_of
-from windowlog.errors import SourceChanged
-from windowlog.values import Part, Plan
-from windowlog.window import Window
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.model.values import Part, Plan
+from windowed_base.model.window import Window
 
 LINES = ["line1 word", "line2 word", "line3 word"]
 PART = "b.txt@0"

@@ -11,8 +11,8 @@ import pytest
 from tests.windowed.worlds import RowsWorld
 from windowed import Listener
 from windowed.testing.faults import Crash, Fuse
-from windowlog.errors import Fenced
-from windowlog.window import Window
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.window import Window
 
 SKIP = ("2", "rows", "--part", "rows[1]", "--reason", "it is poison", "--apply")
 

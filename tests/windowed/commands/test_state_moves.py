@@ -13,7 +13,7 @@ from tests.windowed.state_world import StateWorld
 from tests.windowed.worlds import command
 from windowed import Refused
 from windowed.testing.fakes import ListStore
-from windowlog.errors import SourceChanged
+from windowed_base.messages.errors import SourceChanged
 
 
 @pytest.fixture

@@ -14,7 +14,7 @@ from connectors import FileInput
 from jdbc_sink import JdbcSink
 from tests.windowed.commands.copies import ORDERS, copy, need_password, reporting, windowed
 from windowed.monitoring.health import JobState
-from windowlog.values import Lag
+from windowed_base.model.values import Lag
 
 # The headline, and the exit status of `status`.
 VERDICTS = {

@@ -11,8 +11,8 @@ import pytest
 from tests.windowed.cases import LINES, begin
 from tests.windowed.file_world import FileWorld
 from tests.windowed.worlds import command
-from windowlog import codec
-from windowlog.values import Json
+from windowed_base.model import codec
+from windowed_base.model.values import Json
 
 
 @pytest.fixture

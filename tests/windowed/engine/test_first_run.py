@@ -12,7 +12,7 @@ from tests.windowed.made import pipeline, rows, words
 from tests.windowed.worlds import command
 from windowed.errors import TargetChanged, TargetNotEmpty
 from windowed.testing import ListSink
-from windowlog.wiring import TargetState
+from windowed_base.model.wiring import TargetState
 
 pytestmark = pytest.mark.filterwarnings("error::windowed.errors.TargetNotEmpty")
 

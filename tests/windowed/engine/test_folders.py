@@ -12,7 +12,7 @@ from file_sink import FileSink
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from windowed import Listener, Pipeline, RetryPolicy, forever
 from windowed.testing import ListSink, ManualClock
-from windowlog.errors import FolderAway, StorageFailed
+from windowed_base.messages.errors import FolderAway, StorageFailed
 
 WAITS = 3
 
@@ -161,7 +161,7 @@ def test_an_empty_folder_is_awaited_and_named_once(capsys, monkeypatch):
     assert capsys.readouterr().err.count("source/in yet. The job waits for one.") == 1
 
 
-@pytest.mark.filterwarnings("ignore::windowlog.errors.TargetNotEmpty")
+@pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.TargetNotEmpty")
 def test_a_full_load_keeps_its_target_until_the_first_file(tmp_path):
     lake = DeltaLake(tmp_path)
     lake.append({"id": [7], "item": ["ink"]})

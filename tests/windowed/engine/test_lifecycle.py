@@ -8,16 +8,16 @@ import pytest
 
 from tests.windowed.made import HeardInput, HeardSink, pipeline, rows
 from tests.windowlog.drafts import begun, records
-from windowed.components import Parts
 from windowed.engine import lifecycle
 from windowed.errors import LedgerLost, LogMismatch
+from windowed.model.components import Parts
 from windowed.recovery.facts import ReadOnlyMemory
 from windowed.testing.fakes import ListSink, ListStore
 from windowed.testing.faults import STORAGE_VERBS, Crash, Fuse, Seam
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.wiring import Held
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.wiring import Held
 
 PIPELINE = "counts"
 

@@ -10,7 +10,7 @@ from tests.windowed.made import HeardSink, On, pipeline, rows
 from tests.windowed.state.world import World
 from windowed import RetryPolicy, forever
 from windowed.testing import ManualClock
-from windowlog.errors import CommitUnknown, NotHeld
+from windowed_base.messages.errors import CommitUnknown, NotHeld
 
 NOT_HELD = NotHeld(sink="out", window_id=1, reason="cannot insert 'confidential'")
 UNKNOWN = CommitUnknown(sink="out", window_id=1, reason="the server is gone")

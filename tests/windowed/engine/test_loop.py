@@ -17,11 +17,11 @@ from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowed.testing import Crash, StorageState
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
-from windowlog.contracts import ChecksReplays, DropsDuplicates, Input, Lag
-from windowlog.errors import Fenced
+from windowed_base.contracts import ChecksReplays, DropsDuplicates, Input, Lag
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.window import Window
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.window import Window
 
 FENCED = Fenced(pipeline="made", evidence="the ledger moved")
 

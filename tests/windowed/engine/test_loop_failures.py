@@ -11,7 +11,7 @@ from windowed.errors import InUse
 from windowed.pipeline import Pipeline
 from windowed.testing.fakes import CRASH, ListSink, ListStore, ManualClock, RowsInput
 from windowed.testing.faults import Crash, crash_everywhere
-from windowlog.errors import CommitUnknown, Fenced, NotHeld
+from windowed_base.messages.errors import CommitUnknown, Fenced, NotHeld
 from windowlog.log import WindowLog
 
 NOT_HELD = NotHeld(sink="b", window_id=1, reason="a reader locks the table")

@@ -6,9 +6,9 @@ import pyarrow
 
 from windowed import Listener, Pipeline
 from windowed.testing import ListSink, RowsInput
+from windowed_base.model.window import Window
 from windowlog import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.window import Window
 
 
 class _Closing(MemoryStorage):

@@ -6,7 +6,7 @@ from pyspark.errors import PySparkRuntimeError
 
 from windowed import Pipeline, RetryPolicy, write_once
 from windowed.testing import ListSink, ManualClock, RowsInput
-from windowlog.errors import ExecutorLost
+from windowed_base.messages.errors import ExecutorLost
 
 
 def test_a_drain_gives_up_after_the_attempts_of_a_run_and_can_run_again(tmp_path):

@@ -8,8 +8,8 @@ from tests.windowed.engine.test_restarts import Recovered, failing, follow
 from tests.windowed.made import SCHEMA, On, pipeline, rows, words
 from windowed import Fenced, RetryPolicy, drained, every, forever, windows
 from windowed.testing import ListSink, ManualClock, RowsInput
-from windowlog.errors import BadArgument
-from windowlog.values import Bounds
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Bounds
 
 FENCED = Fenced(pipeline="made", evidence="it was first")
 FINAL = BadArgument(argument="position", value=0, allowed="Its data is gone")

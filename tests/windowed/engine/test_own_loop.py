@@ -13,8 +13,8 @@ from windowed.errors import OutOfTurn, WrongOutputs
 from windowed.pipeline import Pipeline
 from windowed.testing.fakes import CRASH, START, ListSink, ManualClock
 from windowed.testing.faults import Crash
+from windowed_base.messages.errors import BadArgument
 from windowlog import records
-from windowlog.errors import BadArgument
 from windowlog.log import WindowLog
 
 

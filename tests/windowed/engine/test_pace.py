@@ -12,7 +12,7 @@ from tests.windowed.made import On, pipeline
 from windowed import every, forever, windows
 from windowed.engine.polling import Pauses
 from windowed.testing import ListSink, ManualClock
-from windowlog.contracts import NeedsRest
+from windowed_base.contracts import NeedsRest
 
 
 class Enough(Exception):

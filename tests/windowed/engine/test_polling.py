@@ -9,7 +9,7 @@ from tests.windowed.engine.test_run import Arriving
 from tests.windowed.made import Ear, pipeline
 from windowed import every, forever, windows
 from windowed.engine.polling import CpuMeter, Pauses
-from windowed.stopping import SystemClock
+from windowed.model.stopping import SystemClock
 from windowed.testing import ListSink, ManualClock
 
 

@@ -10,12 +10,12 @@ import pytest
 from tests.windowed.made import rows, words
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
+from windowed_base.messages.errors import BadArgument, KitError
+from windowed_base.model.values import Plan, Skip
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, KitError
-from windowlog.values import Plan, Skip
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 LOG = WindowLog.in_memory
 

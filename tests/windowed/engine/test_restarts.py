@@ -13,7 +13,7 @@ from jdbc_sink import JdbcSink, sql
 from tests.windowed.made import HeardSink, On, pipeline, rows, words
 from windowed import RetryPolicy, forever
 from windowed.testing import ListSink, ManualClock
-from windowlog.errors import (
+from windowed_base.messages.errors import (
     CommitUnknown,
     ExecutorLost,
     NotHeld,

@@ -11,8 +11,8 @@ from tests.windowed.made import HeardSink, On, pipeline, rows, words
 from tests.windowed.state.world import World
 from windowed import RetryPolicy, forever
 from windowed.testing import ListSink, ManualClock
-from windowlog.errors import BadArgument, CommitUnknown, NotHeld
-from windowlog.retry import Backoff
+from windowed_base.messages.errors import BadArgument, CommitUnknown, NotHeld
+from windowed_base.retries.retry import Backoff
 
 NOT_HELD = NotHeld(sink="out", window_id=1, reason="locked")
 UNKNOWN = CommitUnknown(sink="out", window_id=1, reason="the server is gone")

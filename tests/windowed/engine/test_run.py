@@ -12,8 +12,8 @@ from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, words
 from windowed import Listener, RetryPolicy, drained, every, forever, windows
 from windowed.errors import TimedOut
 from windowed.testing.fakes import ListSink, ManualClock, RowsInput
-from windowlog.errors import CommitUnknown, NotHeld, PreviousFailure, StorageFailed
-from windowlog.values import Bounds
+from windowed_base.messages.errors import CommitUnknown, NotHeld, PreviousFailure, StorageFailed
+from windowed_base.model.values import Bounds
 
 UNKNOWN = CommitUnknown(sink="s", window_id=1, reason="the server is gone")
 

@@ -116,7 +116,7 @@ def test_two_signals_in_one_window_interrupt_it() -> None:
 
 def test_a_second_signal_ends_the_thread_that_works_too(monkeypatch: pytest.MonkeyPatch) -> None:
     """An interpreter that ends while DuckDB works in another thread is aborted."""
-    monkeypatch.setattr("windowed.stopping.INTERRUPT_S", PATIENCE_S)
+    monkeypatch.setattr("windowed.model.stopping.INTERRUPT_S", PATIENCE_S)
     begun = threading.Event()
 
     def endless(lines: Any) -> Any:

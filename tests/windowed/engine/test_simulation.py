@@ -25,11 +25,11 @@ from windowed.errors import LedgerLost, LogMismatch, PlansPurged, Refused, Targe
 from windowed.pipeline import Pipeline
 from windowed.testing.fakes import ListSink, ListStore, ManualClock
 from windowed.testing.faults import Crash, Fault, ForgetfulStorage, Fuse, fused
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.wiring import TargetState
 from windowlog import records
-from windowlog.contracts import Storage
-from windowlog.errors import Fenced
 from windowlog.log import WindowLog
-from windowlog.wiring import TargetState
 
 pytestmark = pytest.mark.slow
 

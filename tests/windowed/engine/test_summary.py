@@ -15,9 +15,9 @@ from windowed import Pipeline, Run, Summary, drained, forever
 from windowed.errors import WrongOutputs
 from windowed.progress import Listener
 from windowed.testing import ListSink, RowsInput
+from windowed_base.messages.errors import CommitUnknown
+from windowed_base.model.window import Window
 from windowlog import WindowLog
-from windowlog.errors import CommitUnknown
-from windowlog.window import Window
 
 UNKNOWN = CommitUnknown(sink="s", window_id=1, reason="the server is gone")
 
@@ -208,7 +208,7 @@ def test_an_error_after_a_signal_is_an_error_where_spark_is_there(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """It has nothing to do with it."""
-    monkeypatch.setattr("windowed.stopping.GONE_S", 0.3)
+    monkeypatch.setattr("windowed.model.stopping.GONE_S", 0.3)
 
     def transform(lines: Any) -> Any:
         signal.raise_signal(signal.SIGTERM)

@@ -10,10 +10,10 @@ from file_sink import FileSink
 from windowed import Pipeline, windows
 from windowed.engine import width
 from windowed.testing import ListSink, ManualClock, RowsInput
+from windowed_base.contracts import Bounds, Plan, TakesWideWindows, WindowLimits
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Part
 from windowlog import WindowLog
-from windowlog.contracts import Bounds, Plan, TakesWideWindows, WindowLimits
-from windowlog.errors import BadArgument
-from windowlog.values import Part
 
 MIB = 2**20
 

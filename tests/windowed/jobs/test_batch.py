@@ -30,8 +30,8 @@ from windowed import Listener, Pipeline, Refused, RetryPolicy, write_once
 from windowed.errors import JobNameTaken, JobSinkChanged, RedoUnsupported, RetryDiffers
 from windowed.testing import Crash, ListSink, RowsInput
 from windowed.testing.faults import SINK_METHODS, Fuse, Seam
+from windowed_base.messages.errors import BadArgument, CommitUnknown, NotHeld, StorageFailed
 from windowlog import WindowLog
-from windowlog.errors import BadArgument, CommitUnknown, NotHeld, StorageFailed
 
 AT_ONCE = RetryPolicy(max_pause_s=0)
 

@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 
 from jdbc_sink import JdbcSink, append, overwrite
 from tests.windowed.jobs import targets
-from tests.windowed.writers.places import DAYS, WHOLE, Target, make_place
+from tests.windowed.jobs.writers.places import DAYS, WHOLE, Target, make_place
 from windowed import write_once
 from windowed.errors import RetryDiffers, RetryInDoubt
 from windowed.jobs import fingerprints
+from windowed.jobs.writers.rules import forget_appends
 from windowed.testing import Crash, ListSink
-from windowed.writers.rules import forget_appends
-from windowlog.errors import BadArgument, CommitUnknown
-from windowlog.retry import RetryPolicy
+from windowed_base.messages.errors import BadArgument, CommitUnknown
+from windowed_base.retries.retry import RetryPolicy
 
 SCHEMA = pyarrow.schema({"n": "int64", "note": "string", "day": "int64"})
 rows_of_a_day = st.lists(

@@ -7,12 +7,12 @@ import pytest
 from pyspark.sql import Observation, functions
 
 from file_sink import FileSink
-from tests.windowed.writers.places import make_place
+from tests.windowed.jobs.writers.places import make_place
 from windowed import once, write_once
 from windowed.errors import RetryDiffers, RetryInDoubt
 from windowed.jobs.fingerprints import compute_fingerprints
+from windowed.jobs.writers.rules import forget_appends
 from windowed.testing import ListSink
-from windowed.writers.rules import forget_appends
 
 pytestmark = pytest.mark.slow
 

@@ -21,7 +21,7 @@ from tests.windowed.jobs.queries import Query, offered
 from tests.windowed.jobs.test_stream import Failing, old_code, published
 from windowed import Listener, RetryPolicy, errors
 from windowed.testing import Crash, ListSink
-from windowlog.errors import BadArgument, NotHeld
+from windowed_base.messages.errors import BadArgument, NotHeld
 
 ONCE = RetryPolicy(window_attempts=1)
 

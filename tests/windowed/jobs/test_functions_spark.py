@@ -14,8 +14,8 @@ from tests.windowed.jobs.test_stream import Failing, old_code
 from tests.windowed.jobs.test_stream_spark import CONTINUOUSLY, HANG_S, process
 from windowed import errors
 from windowed.testing import ListSink
-from windowlog.errors import NotHeld
-from windowlog.spark import versions as spark_versions
+from windowed_base.messages.errors import NotHeld
+from windowed_base.spark import versions as spark_versions
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
 

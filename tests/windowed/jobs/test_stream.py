@@ -17,7 +17,7 @@ from tests import servers
 from tests.windowed.jobs.queries import Query, offered
 from windowed import Listener, Pipeline, RetryPolicy, errors, exactly_once
 from windowed.testing import ListSink, RowsInput
-from windowlog.errors import BadArgument, CommitUnknown, NotHeld
+from windowed_base.messages.errors import BadArgument, CommitUnknown, NotHeld
 
 AT_ONCE = RetryPolicy(max_pause_s=0, window_attempts=2, run_attempts=4)
 

@@ -18,9 +18,9 @@ from tests.windowed.jobs.queries import SparkQuery, offered
 from tests.windowed.jobs.test_stream import Failing, old_code, published
 from windowed import Listener, Pipeline, RetryPolicy, errors, write_once
 from windowed.testing import ListSink, RowsInput
-from windowlog.errors import BadArgument, NotHeld
-from windowlog.spark import versions as spark_versions
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument, NotHeld
+from windowed_base.spark import versions as spark_versions
+from windowed_base.spark.versions import to_arrow
 
 pytestmark = pytest.mark.spark
 

@@ -10,8 +10,8 @@ from lake_sink import DeltaSink, IcebergSink
 from tests.machine import on_spark_4
 from tests.windowed.jobs.queries import SparkQuery
 from windowed.errors import CountsTwice
+from windowed.jobs import classic
 from windowed.jobs.totals import sinks_with_sums
-from windowed.spark import classic
 
 SUMS = accumulate(["n"], add=["count"])
 

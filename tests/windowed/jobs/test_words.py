@@ -19,8 +19,8 @@ from tests.windowed.jobs.test_stream import AT_ONCE, Failing
 from windowed import Pipeline, errors, write_once
 from windowed.jobs.words import job_words
 from windowed.testing import RowsInput
-from windowlog.caller import calling
-from windowlog.errors import CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import CommitUnknown, Fenced, KitError, NotHeld, RecordingLost
 
 MODULES = connectors.kafka.sink_errors, file_sink.errors, jdbc_sink.errors, lake_sink.errors
 KINDS = [

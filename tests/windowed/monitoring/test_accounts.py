@@ -9,11 +9,11 @@ from prometheus_client import CollectorRegistry
 from jdbc_sink import JdbcSink
 from tests.windowed.jobs.queries import Query
 from windowed import Pipeline, RunResult, write_once
-from windowed.accounts import NOTICE_EVERY_S, Account
+from windowed.model.accounts import NOTICE_EVERY_S, Account
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.monitoring.json_lines import read_events
 from windowed.testing import ListSink, RowsInput
-from windowlog.wiring import RowCounts
+from windowed_base.model.wiring import RowCounts
 
 
 class Picky(ListSink):

@@ -7,7 +7,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from windowed.monitoring.backlog import Backlog
-from windowlog.values import Lag, Part, Plan
+from windowed_base.model.values import Lag, Part, Plan
 
 
 def commit(backlog, now_s, lag, **size):

@@ -25,9 +25,9 @@ from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.monitoring.health_file import read_health
 from windowed.monitoring.tracker import HealthTracker
 from windowed.testing import ManualClock
-from windowlog.errors import FolderAway, Outage, StorageUnsuitable
-from windowlog.values import Lag
-from windowlog.waits import Waits
+from windowed_base.messages.errors import FolderAway, Outage, StorageUnsuitable
+from windowed_base.messages.waits import Waits
+from windowed_base.model.values import Lag
 
 
 def metric(registry, name, **labels):

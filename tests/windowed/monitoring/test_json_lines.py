@@ -12,7 +12,7 @@ from tests.machine import absent
 from tests.windowed.monitoring.jobs import lines_of, run, write
 from windowed.monitoring import JsonLinesListener, json_lines
 from windowed.monitoring.json_lines import read_events
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 HISTORY = Path("log/.history.jsonl")
 

@@ -12,7 +12,7 @@ from connectors.files.filesystems.local import LocalFileSystem
 from tests.windowed.monitoring.jobs import Heard, build, run, write
 from windowed import Listener, WindowMetrics, forever
 from windowed.progress import Listeners
-from windowlog.values import Lag
+from windowed_base.model.values import Lag
 
 
 def test_each_window_is_measured_from_a_single_listing(monkeypatch):

@@ -15,7 +15,7 @@ from tests.windowed.monitoring.jobs import build, lines_of, run, write
 from windowed import Refused
 from windowed.commands.app import main
 from windowed.monitoring import JsonLinesListener
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 HISTORY = Path("log/.history.jsonl")
 

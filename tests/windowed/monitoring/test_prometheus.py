@@ -17,7 +17,7 @@ from tests.windowed.monitoring.jobs import lines_of, run, write
 from windowed import write_once
 from windowed.monitoring import JsonLinesListener, PrometheusListener
 from windowed.testing.services.daemon import free_port
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 def scrape(port, pipeline):

@@ -18,7 +18,7 @@ from tests.windowed.monitoring.troubles import (
 from windowed.monitoring.monitor import HealthMonitor
 from windowed.monitoring.server import Endpoint, StatusSite, serving
 from windowed.monitoring.tracker import HealthTracker
-from windowlog.waits import Waits
+from windowed_base.messages.waits import Waits
 
 ANY_PORT = Endpoint("127.0.0.1", 0)
 

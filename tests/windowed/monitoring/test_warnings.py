@@ -15,8 +15,8 @@ from windowed import KitWarning, Listener, check, write_once
 from windowed.errors import TargetNotEmpty
 from windowed.monitoring import PrometheusListener
 from windowed.testing import ListSink
-from windowlog.access.threads import ThreadPool
-from windowlog.errors import RedoOfOlderRun, warn
+from windowed_base.messages.errors import RedoOfOlderRun, warn
+from windowed_base.retries.threads import ThreadPool
 
 URL = "sqlite:///out.db"
 ROWS = pyarrow.table({"n": [1]})

@@ -10,8 +10,8 @@ import pytest
 from tests.connectors.kafka.broker import until
 from windowed import Pipeline, RetryPolicy, forever
 from windowed.testing import ListSink, RowsInput
-from windowlog.values import Lag, Plan
-from windowlog.waiting import waiting_for
+from windowed_base.model.values import Lag, Plan
+from windowed_base.retries.waiting import waiting_for
 
 HELD_BACK = "Transaction 7 is open. End it."
 PRIVATE = "a private row"
@@ -82,5 +82,9 @@ def skip_time(monkeypatch, seconds):
     ahead = SimpleNamespace(
         monotonic=lambda: time.monotonic() + seconds, time=lambda: time.time() + seconds
     )
-    for module in ("windowed.monitoring.tracker", "windowlog.waits", "prometheus_client.metrics"):
+    for module in (
+        "windowed.monitoring.tracker",
+        "windowed_base.messages.waits",
+        "prometheus_client.metrics",
+    ):
         monkeypatch.setattr(f"{module}.time", ahead)

@@ -13,7 +13,7 @@ from tests.windowed.recorded.shop import DiesAfter, ask, never, tickets
 from windowed import Listener, RetryPolicy, exactly_once, write_once
 from windowed.errors import DecisionRefused
 from windowed.testing import Crash, ListSink
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 class Job:

@@ -8,10 +8,10 @@ from file_sink import FileSink
 from tests.windowed.recorded.shop import DiesAfter, never
 from tests.windowed.recorded.test_spark import TYPES, pipeline
 from windowed.testing import Crash, ListSink
+from windowed_base.rows import spill
+from windowed_base.spark import batches as spark_batches
+from windowed_base.spark import frames as spark_frames
 from windowlog import recordings
-from windowlog.rows import spill
-from windowlog.spark import batches as spark_batches
-from windowlog.spark import frames as spark_frames
 
 pytestmark = pytest.mark.spark
 

@@ -12,7 +12,7 @@ from windowed.engine import loop as loop_module
 from windowed.errors import DecisionRefused
 from windowed.testing import Crash, ListSink, RowsInput, StorageState, crash_everywhere
 from windowed.testing.fakes import ListStore
-from windowlog.errors import BadArgument, Fenced, KitError, NotHeld
+from windowed_base.messages.errors import BadArgument, Fenced, KitError, NotHeld
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.windowed.conditions import ALog, AnInput, ASink, facts_of
-from windowlog.values import Skip
+from windowed_base.model.values import Skip
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import pytest
 
 from tests.windowed.conditions import ACheckpoint, ALog, AnInput, ASink, AState, facts_of
 from windowed.recovery.facts import Facts
-from windowlog.contracts import Checkpoint
+from windowed_base.contracts import Checkpoint
 
 
 def _facts(

@@ -8,12 +8,12 @@ from tests.windowed.made import HeardInput, HeardSink
 from tests.windowlog.drafts import PIPELINE, begun, draft, opened, tear
 from windowed.recovery.facts import Facts, read_facts
 from windowed.testing.fakes import ListSink
-from windowlog import codec
-from windowlog.contracts import SinkContext
+from windowed_base.contracts import SinkContext
+from windowed_base.model import codec
+from windowed_base.model.window import to_json
+from windowed_base.model.wiring import Adoption, Held, InputIdentity
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.window import to_json
-from windowlog.wiring import Adoption, Held, InputIdentity
 
 HERE = InputIdentity("rows", "word, count")
 

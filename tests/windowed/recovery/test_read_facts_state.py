@@ -11,11 +11,11 @@ from windowed.recovery.facts import Facts, read_facts
 from windowed.recovery.table import TABLE
 from windowed.testing import StorageState
 from windowed.testing.fakes import ListSink
-from windowlog import codec
-from windowlog.contracts import SinkContext, StateContext
+from windowed_base.contracts import SinkContext, StateContext
+from windowed_base.model import codec
+from windowed_base.model.wiring import Adoption, Held, InputIdentity
 from windowlog.log import WindowLog
 from windowlog.storage.memory import MemoryStorage
-from windowlog.wiring import Adoption, Held, InputIdentity
 
 EMPTY = InputIdentity("state", "empty")
 

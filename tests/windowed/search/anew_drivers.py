@@ -8,15 +8,15 @@ from functools import partial
 from tests.windowed.search.drivers import INPUT, PIPELINE, identified
 from tests.windowed.search.numbers import Numbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
-from windowed.components import Parts
-from windowed.engine import starting_over
+from windowed.copies import starting_over
 from windowed.engine.loop import Loop, opened_loop
+from windowed.model.components import Parts
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import ListSink, ListStore, ManualClock
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
+from windowed_base.model.wiring import SinkIdentity, TargetState
 from windowlog.log import WindowLog
-from windowlog.wiring import SinkIdentity, TargetState
 
 # Kept beside the ledger: the type of the table's column, for as long as the table exists.
 TABLE = ("table", "type")

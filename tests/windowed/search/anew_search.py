@@ -33,7 +33,7 @@ from tests.windowed.search.tracks import Place
 from tests.windowed.search.world import World, cut_power
 from windowed.recovery.refusals import LogMismatch, Refused, TargetChanged
 from windowed.testing.fakes import ListSink
-from windowlog.errors import Fenced, KitError
+from windowed_base.messages.errors import Fenced, KitError
 
 
 @dataclass(frozen=True)

@@ -18,18 +18,18 @@ from file_sink.manifests import Rolled
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
-from windowed import components
-from windowed.components import Parts
 from windowed.engine import loop as loop_module
 from windowed.engine.loop import Loop, opened_loop
+from windowed.model import components
+from windowed.model.components import Parts
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import START, ListSink, ManualClock, StorageState
+from windowed_base.contracts import Sink
+from windowed_base.messages.errors import RecordExists, RecordNotFound
+from windowed_base.model.window import Window
 from windowlog import records as records_module
-from windowlog.contracts import Sink
-from windowlog.errors import RecordExists, RecordNotFound
 from windowlog.log import WindowLog
-from windowlog.window import Window
 
 PIPELINE = "searched"
 INPUT = "numbers"

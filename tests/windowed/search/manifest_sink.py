@@ -17,13 +17,13 @@ import pyarrow
 
 from file_sink.manifests import Manifest, Manifests, Staged, StagedFile
 from file_sink.publishing.committing import Committing
-from windowlog import codec
-from windowlog.errors import Fenced, KitError, RecordExists, RecordNotFound
-from windowlog.wiring import Held, SinkIdentity, TargetState
+from windowed_base.messages.errors import Fenced, KitError, RecordExists, RecordNotFound
+from windowed_base.model import codec
+from windowed_base.model.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, SinkContext, Storage
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame, SinkContext, Storage
+    from windowed_base.model.window import Window
 
 # What a dead driver has staged stays, because no reader sees it.
 _NO_SWEEPING: Any = SimpleNamespace(number=None, sweep=lambda floor, kept: None)
@@ -35,7 +35,7 @@ class RowsLost(KitError):
 
 
 class ManifestSink:
-    """Obeys windowlog.contracts.Sink. A subclass may bring other `manifests`, or roll-ups."""
+    """Obeys windowed_base.contracts.Sink. A subclass may bring other `manifests`, or roll-ups."""
 
     manifests: type[Manifests] = Manifests
     rolling: Any = None

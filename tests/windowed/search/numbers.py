@@ -7,10 +7,10 @@ from collections.abc import Sequence
 
 import pyarrow
 
-from windowlog.contracts import Frame, InputContext
-from windowlog.errors import BadArgument
-from windowlog.values import Bounds, Json, Part, Plan, Seek, Skip
-from windowlog.wiring import InputIdentity
+from windowed_base.contracts import Frame, InputContext
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Bounds, Json, Part, Plan, Seek, Skip
+from windowed_base.model.wiring import InputIdentity
 
 
 class Numbers:

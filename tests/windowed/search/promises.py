@@ -9,8 +9,9 @@ from dataclasses import dataclass, field, replace
 from tests.windowed.search.drivers import INPUT, PIPELINE, Setting, drive
 from tests.windowed.search.world import Action, Record, World, act, damaged
 from windowed.testing.fakes import ListSink
-from windowlog import codec, records
-from windowlog.errors import Fenced, KitError, RecordTorn
+from windowed_base.messages.errors import Fenced, KitError, RecordTorn
+from windowed_base.model import codec
+from windowlog import records
 
 PLAIN_TAKE = 1
 PURGED = "purged"

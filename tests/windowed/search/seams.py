@@ -9,18 +9,18 @@ import pyarrow
 
 from tests.windowed.search.world import Action
 from windowed.testing.fakes import ListSink, ListStore
+from windowed_base.model.wiring import Held, SinkIdentity, TargetState
 from windowlog.records import ADOPTIONS, PAIRINGS, REDOS, SKIPS
-from windowlog.wiring import Held, SinkIdentity, TargetState
 
 if TYPE_CHECKING:
-    from windowlog.contracts import Frame, SinkContext
-    from windowlog.window import Window
+    from windowed_base.contracts import Frame, SinkContext
+    from windowed_base.model.window import Window
 
 Perform: TypeAlias = Callable[[Action], Any]
 
 
 class SeamStorage:
-    """windowlog.contracts.Storage, step by step. Every step may be the last thing a driver does."""
+    """A Storage, step by step. Every step may be the last thing a driver does."""
 
     QUIET: tuple[str, ...] = (SKIPS, ADOPTIONS, PAIRINGS, REDOS)
 

@@ -9,7 +9,7 @@ import pytest
 
 from tests.windowed.search.manifest_sink import ManifestSink
 from windowed.testing import SinkContract
-from windowlog.contracts import Sink, Storage
+from windowed_base.contracts import Sink, Storage
 from windowlog.storage.memory import MemoryStorage
 
 

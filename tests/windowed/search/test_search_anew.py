@@ -18,7 +18,7 @@ from tests.windowed.search.anew_search import (
 from tests.windowed.search.drivers import PIPELINE, prepared
 from tests.windowed.search.promises import Alone
 from tests.windowed.search.world import Record, World
-from windowed.engine import starting_over
+from windowed.copies import starting_over
 from windowed.recovery.facts import HOLDS_NOTHING, LOADS_IN_FULL, STARTS_OVER, fence_purpose
 from windowlog import records
 

@@ -20,16 +20,17 @@ from tests.windowed.search.numbers import Numbers
 from tests.windowed.search.promises import Alone, broken, stuck
 from tests.windowed.search.seams import LedgerSeam, SeamStorage
 from tests.windowed.search.world import World, cut_power
-from windowed.components import Parts
 from windowed.engine.redo import Redoer
 from windowed.errors import RedoInterrupted, RedoRefused
+from windowed.model.components import Parts
 from windowed.state import Made
 from windowed.testing.fakes import ListSink
-from windowlog import codec, records
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
+from windowed_base.model import codec
+from windowed_base.model.wiring import StoredRows
+from windowlog import records
 from windowlog.log import WindowLog
 from windowlog.redos import Redos
-from windowlog.wiring import StoredRows
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowed.errors.RedoUnfinished")
 

@@ -10,8 +10,8 @@ import pytest
 from tests.windowed.search.promises import Alone
 from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action, World, act, cut_power
-from windowlog.contracts import Storage
-from windowlog.errors import KitError
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import KitError
 from windowlog.storage.memory import MemoryStorage
 
 NAMES = ("one", "two", "three")

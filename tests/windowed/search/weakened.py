@@ -12,19 +12,19 @@ from tests.windowed.search.drivers import ReadSink
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action
-from windowed.components import Parts
 from windowed.engine import lifecycle
 from windowed.engine.loop import Loop
+from windowed.model.components import Parts
 from windowed.recovery.facts import Facts
 from windowed.testing.fakes import ListSink
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound
+from windowed_base.model.window import Draft, Window
+from windowed_base.model.wiring import Held
 from windowlog import log as log_module
 from windowlog import records
-from windowlog.contracts import Storage
-from windowlog.errors import KitError, RecordExists, RecordNotFound
 from windowlog.log import WindowLog
 from windowlog.records import LogMemory, Marks
-from windowlog.window import Draft, Window
-from windowlog.wiring import Held
 
 
 class AnyDigest(ListSink):

@@ -1,10 +1,9 @@
 """Beginning anew with one safeguard taken out. Each function applies its patch."""
 
 from tests.windowed.search.anew_drivers import TableSeam, TableSink
-from windowed.engine import starting_over
-from windowed.recovery import anew
+from windowed.copies import anew, starting_over
 from windowed.recovery.facts import HOLDS_NOTHING, STARTS_OVER, fence_entry
-from windowlog.errors import Fenced
+from windowed_base.messages.errors import Fenced
 from windowlog.log import WindowLog
 
 

@@ -8,10 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from windowed.components import Parts
 from windowed.engine import loop as loop_module
-from windowed.engine.keeper import Keeper
+from windowed.model.components import Parts
 from windowed.recovery.facts import Facts, Restart
+from windowed.stateful.keeper import Keeper
 from windowed.testing import fakes
 from windowlog.records import staged_window
 
@@ -23,7 +23,7 @@ def only_the_newest(patch: pytest.MonkeyPatch) -> None:
 
 def no_copies(patch: pytest.MonkeyPatch) -> None:
     """Nobody notices that two checkpoints have the same file."""
-    patch.setattr("windowed.engine.keeper._folders", lambda _: set())
+    patch.setattr("windowed.stateful.keeper._folders", lambda _: set())
 
 
 def any_digest(patch: pytest.MonkeyPatch) -> None:

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from windowed.testing.fakes import ListStore
-from windowlog.errors import KitError, RecordExists, RecordNotFound
+from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound
 from windowlog.records import CHECKPOINTS, WINDOWS
 
 

@@ -9,7 +9,7 @@ import pytest
 from file_sink import FileSink
 from windowed import Pipeline, check
 from windowed.testing import ListSink, RowsInput
-from windowlog.contracts import ExecutorNeeds, UsesExecutors
+from windowed_base.contracts import ExecutorNeeds, UsesExecutors
 
 pytestmark = pytest.mark.slow
 

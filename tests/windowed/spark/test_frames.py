@@ -13,7 +13,7 @@ from tests.windowed.made import pipeline, rows, words
 from windowed.errors import WrongOutputs
 from windowed.spark.frames import arrow_schema, computed_once, is_frame, outputs_by_sink
 from windowed.testing.fakes import ListSink, RowsInput
-from windowlog.spark.versions import to_arrow
+from windowed_base.spark.versions import to_arrow
 
 if TYPE_CHECKING:
     from pathlib import Path

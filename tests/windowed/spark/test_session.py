@@ -19,7 +19,7 @@ from tests.speed import java_options
 from windowed import local_session
 from windowed.spark.class_archive import find_archive, spark_home
 from windowed.spark.session import SettingsIgnored
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 HANG_S = 600
 JOB = """

@@ -13,10 +13,10 @@ from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowed.state import State
 from windowed.testing.fakes import ListStore, RowsInput, StorageState
-from windowlog.contracts import Checkpoint, Frame, InputContext, Staged, StateContext, Storage
+from windowed_base.contracts import Checkpoint, Frame, InputContext, Staged, StateContext, Storage
+from windowed_base.model.values import Plan, Skip
+from windowed_base.model.window import Window
 from windowlog.log import WindowLog
-from windowlog.values import Plan, Skip
-from windowlog.window import Window
 
 Heard = list[str]
 

@@ -14,8 +14,8 @@ from file_sink import FileSink
 from tests.windowed.state.world import SCHEMA, World, count
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput, StorageState
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 
 
 class _Placed(StorageState):

@@ -14,7 +14,7 @@ from windowed.engine.run import windows
 from windowed.progress import Listener
 from windowed.state import State
 from windowed.testing.faults import Crash
-from windowlog.window import Window
+from windowed_base.model.window import Window
 
 
 class _Saved(Listener):

@@ -11,7 +11,7 @@ import pytest
 
 from windowed.testing import ForgetfulStorage, StateContract, StorageState
 from windowed.testing.state_contract import SCHEMA
-from windowlog.contracts import StateStore, Storage
+from windowed_base.contracts import StateStore, Storage
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
 

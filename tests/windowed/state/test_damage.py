@@ -11,10 +11,10 @@ from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, by_hand, words
 from windowed.engine.run import windows
 from windowed.errors import LogCorrupted, StateLost
+from windowed_base.model.wiring import Adoption, InputIdentity
 from windowlog.log import WindowLog
 from windowlog.records import record_name
 from windowlog.storage.memory import MemoryStorage
-from windowlog.wiring import Adoption, InputIdentity
 
 TEXTS = ("a b", "b", "!a c", "c a", "b b", "!c", "a c", "d")
 HOW = ("record", "rows", "lost rows")

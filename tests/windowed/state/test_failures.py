@@ -13,8 +13,8 @@ from windowed.engine.run import forever
 from windowed.progress import Listener, Summary, Tally
 from windowed.state import State
 from windowed.testing.fakes import ManualClock
-from windowlog.errors import CommitUnknown, NotHeld, SourceChanged
-from windowlog.window import Window
+from windowed_base.messages.errors import CommitUnknown, NotHeld, SourceChanged
+from windowed_base.model.window import Window
 
 
 def _not_held() -> NotHeld:

@@ -10,7 +10,7 @@ from tests.windowed.state.world import World, by_hand, count, table, words
 from windowed.errors import OutOfTurn, WrongOutputs
 from windowed.state import State
 from windowed.testing.faults import Crash
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 def _own(world: World, every: int = 1, stop: int | None = None) -> None:

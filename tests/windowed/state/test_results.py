@@ -12,8 +12,8 @@ from tests.windowed.state.world import SCHEMA, World, count, table
 from windowed.errors import WrongOutputs
 from windowed.state import State
 from windowed.testing import StorageState
-from windowlog.contracts import Checkpoint, StateContext
-from windowlog.errors import BadArgument
+from windowed_base.contracts import Checkpoint, StateContext
+from windowed_base.messages.errors import BadArgument
 
 LONG = pyarrow.int64()
 

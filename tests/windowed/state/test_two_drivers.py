@@ -10,11 +10,11 @@ import pytest
 
 from tests.windowed.state.world import SCHEMA, World, by_hand, count, table
 from tests.windowed.state_world import StateWorld, counting
-from windowed.engine.keeper import Keeper
 from windowed.engine.run import windows
+from windowed.stateful.keeper import Keeper
 from windowed.testing.fakes import StorageState
-from windowlog.contracts import StateContext, Storage
-from windowlog.errors import Fenced
+from windowed_base.contracts import StateContext, Storage
+from windowed_base.messages.errors import Fenced
 from windowlog.log import WindowLog
 from windowlog.records import parse_record_name, record_name
 from windowlog.storage.memory import MemoryStorage

@@ -18,11 +18,11 @@ from windowed.pipeline import Pipeline
 from windowed.state import NextState, State
 from windowed.testing.fakes import ListSink, ListStore, RowsInput, StorageState
 from windowed.testing.faults import Crash
-from windowlog.contracts import Sink, Storage
+from windowed_base.contracts import Sink, Storage
+from windowed_base.model.window import Window
 from windowlog.log import WindowLog
 from windowlog.records import parse_record_name, record_name
 from windowlog.storage.memory import MemoryStorage
-from windowlog.window import Window
 
 SCHEMA = "word string, n bigint"
 _ARROW = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])

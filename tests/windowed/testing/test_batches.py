@@ -12,7 +12,7 @@ from lake_sink import DeltaSink
 from tests.windowed.jobs.test_stream import published
 from windowed import exactly_once, write_once
 from windowed.testing import ListSink, run_batches
-from windowlog.errors import BadArgument, NotHeld
+from windowed_base.messages.errors import BadArgument, NotHeld
 
 FRAMES = [pyarrow.table({"key": ["a"], "n": [n]}) for n in (1, 2, 3)]
 

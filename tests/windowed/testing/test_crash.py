@@ -13,9 +13,9 @@ from tests.windowed.made import pipeline, rows
 from windowed import Pipeline
 from windowed.testing import ListSink, crash_everywhere
 from windowed.testing.faults import SINK_METHODS, Fuse, Seam
+from windowed_base.contracts import Sink
+from windowed_base.messages.errors import KitError
 from windowlog import WindowLog
-from windowlog.contracts import Sink
-from windowlog.errors import KitError
 
 
 def build() -> Pipeline:

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from windowed.testing.faults import Crash, Fault, ForgetfulStorage, Moment, every_fault
-from windowlog.contracts import Storage
-from windowlog.errors import RecordNotFound, StorageFailed
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import RecordNotFound, StorageFailed
 from windowlog.storage import MemoryStorage
 
 

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from windowed.testing.faults import ForgetfulStorage, History
-from windowlog.errors import RecordExists, RecordNotFound
+from windowed_base.messages.errors import RecordExists, RecordNotFound
 
 
 def _newest(path: str, history: History) -> bytes | None:

@@ -8,7 +8,7 @@ import pytest
 
 from windowed.testing import InputContract, RowsInput, input_contract
 from windowed.testing.input_contract import InputRun
-from windowlog.values import Bounds, Json, Plan
+from windowed_base.model.values import Bounds, Json, Plan
 
 
 class _Again(RowsInput):

@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from windowed.testing import InputContract, RowsInput
-from windowlog.contracts import Input
-from windowlog.errors import BadArgument
-from windowlog.values import Bounds
+from windowed_base.contracts import Input
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Bounds
 
 ROWS_IN_A_WINDOW = 7
 

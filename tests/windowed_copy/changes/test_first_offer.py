@@ -13,7 +13,10 @@ import pytest
 from tests.windowed_copy.changes.jobs import CAVEAT, Copy, Totals
 
 # A small file that has lost its time is recognised with a warning, as is a table that has rows.
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.KitWarning"),
+]
 
 # ----------------------------------------------------------------------------
 # Histories

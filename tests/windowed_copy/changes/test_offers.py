@@ -13,7 +13,10 @@ from tests.connectors.table.gear import ask
 from tests.windowed_copy.changes.jobs import CAVEAT, Copy, Totals
 from tests.windowed_copy.gear import FIRST, LITE, ORDERS, put, rows
 
-pytestmark = [pytest.mark.slow, pytest.mark.filterwarnings("ignore::windowlog.errors.KitWarning")]
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.filterwarnings("ignore::windowed_base.messages.errors.KitWarning"),
+]
 
 
 def begun(job):

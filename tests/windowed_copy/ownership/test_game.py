@@ -5,7 +5,7 @@ import pytest
 from tests.windowed_copy.ownership.game import Game, Violation
 from tests.windowed_copy.ownership.openings import ChangedSource, EmptySource, OldRivals
 from tests.windowed_copy.ownership.stores import open_store
-from windowlog.ownership import guard
+from windowed_base.model import guard
 
 pytestmark = pytest.mark.filterwarnings("ignore::windowed.KitWarning")
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import sys
 
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 from windowlog.storage import LocalStorage
 
 NOBODY = 65534

@@ -6,7 +6,7 @@ import sys
 import time
 from pathlib import Path
 
-from windowlog.errors import RecordExists
+from windowed_base.messages.errors import RecordExists
 from windowlog.storage import LocalStorage
 
 NAMES = [f"{number:012d}.json" for number in range(1, 101)]

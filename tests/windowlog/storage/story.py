@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from windowlog.contracts import Storage
-from windowlog.errors import RecordExists, RecordNotFound
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import RecordExists, RecordNotFound
 
 
 @dataclass(frozen=True)

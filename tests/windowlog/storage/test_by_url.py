@@ -6,12 +6,12 @@ import pytest
 
 import windowlog.storage
 from tests.windowlog.drafts import begun
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 from windowlog.storage import HdfsStorage, open_storage
 
 NEW_FILE = """
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 from windowlog.storage.by_url import UrlStorage
 from windowlog.storage.local import LocalStorage
 

@@ -8,7 +8,7 @@ import pytest
 
 from windowed.testing.faults import Fault, FaultyStorage, ForgetfulStorage
 from windowed.testing.storage_contract import StorageContract
-from windowlog.contracts import Storage
+from windowed_base.contracts import Storage
 from windowlog.storage import LocalStorage, MemoryStorage, MirroredStorage
 
 

@@ -14,11 +14,17 @@ from tests.proxy import LIMIT_S, Proxy
 from tests.servers import ask, connect
 from tests.windowlog.drafts import begun, draft, opened
 from windowed.testing.storage_contract import StorageContract
+from windowed_base.clients.sql.servers import server_engine
+from windowed_base.clients.sql.servers import server_url as parsed
+from windowed_base.messages.errors import (
+    BadArgument,
+    Fenced,
+    RecordExists,
+    StorageFailed,
+    StorageUnsuitable,
+)
+from windowed_base.retries.retry import RetryPolicy
 from windowlog import WindowLog
-from windowlog.access.sql.servers import server_engine
-from windowlog.access.sql.servers import server_url as parsed
-from windowlog.errors import BadArgument, Fenced, RecordExists, StorageFailed, StorageUnsuitable
-from windowlog.retry import RetryPolicy
 from windowlog.storage import DatabaseStorage, database_table, open_storage
 
 
@@ -344,7 +350,7 @@ def test_a_killed_server_is_waited_for(kind, request, at, monkeypatch, capsys):
     server = request.getfixturevalue(kind).server
     storage = at(request.getfixturevalue(f"{kind}_url"), patience_s=600)
     storage.create("a", b"")
-    monkeypatch.setattr("windowlog.retry.TOLD_S", 0)
+    monkeypatch.setattr("windowed_base.retries.retry.TOLD_S", 0)
     _on_pause(monkeypatch, server.start)
     server.kill()
     storage.create("b", b"")

@@ -16,8 +16,13 @@ from tests.windowlog.storage.hdfs_world import ask, names_of
 from tests.windowlog.storage.lossy_proxy import LossyProxy
 from windowed.testing.services import HdfsService
 from windowed.testing.storage_contract import StorageContract
-from windowlog.contracts import Storage
-from windowlog.errors import RecordExists, RecordNotFound, StorageFailed, StorageUnsuitable
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import (
+    RecordExists,
+    RecordNotFound,
+    StorageFailed,
+    StorageUnsuitable,
+)
 from windowlog.storage import HdfsStorage, open_storage
 
 HOUR_MS = 3600 * 1000

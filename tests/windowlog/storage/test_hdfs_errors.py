@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from windowlog.access.hdfs.webhdfs import Refusal, Unanswered, Unavailable
-from windowlog.errors import KitError, StorageFailed, StorageUnsuitable
+from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable
+from windowed_base.messages.errors import KitError, StorageFailed, StorageUnsuitable
 from windowlog.storage.hdfs import explain_hdfs_error
 
 

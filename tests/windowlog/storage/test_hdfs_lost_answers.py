@@ -10,8 +10,8 @@ import pytest
 
 from tests.windowlog.storage.hdfs_world import reached_by, records_of
 from tests.windowlog.storage.lossy_proxy import Loss, LossyProxy, all_from, nth, verbs
-from windowlog.contracts import Storage
-from windowlog.errors import KitError, StorageFailed
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import KitError, StorageFailed
 
 # Less than this no verb needs, so that a test that fails does not pass by waiting.
 REQUESTS_MIN = 13

@@ -12,8 +12,8 @@ from tests.windowlog.storage.lossy_proxy import LossyProxy, verbs
 from windowed import Pipeline
 from windowed.testing.fakes import ListSink, ListStore, RowsInput
 from windowed.testing.storage_contract import StorageContract
-from windowlog.contracts import Storage
-from windowlog.errors import MirrorAway, MirrorBack, StorageFailed
+from windowed_base.contracts import Storage
+from windowed_base.messages.errors import MirrorAway, MirrorBack, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.storage import HdfsStorage, LocalStorage, MirroredStorage
 

@@ -30,8 +30,8 @@ from tests.windowlog.storage.hdfs_world import ask
 from windowed import Pipeline
 from windowed.testing import ListSink, RowsInput
 from windowed.testing.services import HdfsService
+from windowed_base.messages.errors import Fenced, StorageFailed, StorageUnsuitable
 from windowlog import WindowLog
-from windowlog.errors import Fenced, StorageFailed, StorageUnsuitable
 from windowlog.storage import HdfsStorage
 
 # Servers that come back do so within this, on a busy machine too; an answer at once is long before.
@@ -246,7 +246,7 @@ def test_the_error_names_safe_mode_whichever_attempt_is_the_last(
     storage = HdfsStorage(on_hdfs, patience_s=PATIENCE_S)
     storage.create("record", b"data")
     monkeypatch.setattr(
-        "windowlog.retry.Backoff.elapsed_s",
+        "windowed_base.retries.retry.Backoff.elapsed_s",
         property(lambda backoff: backoff.timeout_s if backoff.failures >= attempts else 0),
     )
     hdfs.safe_mode(True)

@@ -9,7 +9,12 @@ import pytest
 
 from tests.windowlog.storage.hdfs_world import ask, names_of, reached_by, records_of
 from tests.windowlog.storage.lossy_proxy import Loss, LossyProxy, Request, verbs
-from windowlog.errors import RecordExists, RecordNotFound, StorageFailed, StorageUnsuitable
+from windowed_base.messages.errors import (
+    RecordExists,
+    RecordNotFound,
+    StorageFailed,
+    StorageUnsuitable,
+)
 from windowlog.storage import HdfsStorage
 from windowlog.storage.hdfs import STALE_S
 

@@ -14,12 +14,18 @@ from pathlib import Path
 import pytest
 
 from tests.windowlog.storage import create_as_nobody, race
-from windowlog.access.folders import remember_folder
-from windowlog.caller import calling
-from windowlog.errors import BadArgument, FolderAway, RecordExists, StorageFailed, StorageUnsuitable
+from windowed_base.clients.folders import remember_folder
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import (
+    BadArgument,
+    FolderAway,
+    RecordExists,
+    StorageFailed,
+    StorageUnsuitable,
+)
+from windowed_base.messages.waits import Waits
 from windowlog.storage import LocalStorage
 from windowlog.storage.local import STALE_S
-from windowlog.waits import Waits
 
 RACERS = "abcd"
 

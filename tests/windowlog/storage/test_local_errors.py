@@ -12,7 +12,12 @@ import pytest
 
 from tests.windowlog.storage.story import STORY, Promises, go_on, tell
 from tests.windowlog.storage.watched_os import WatchedOs, root, watched
-from windowlog.errors import KitError, PreviousFailure, StorageFailed, StorageUnsuitable
+from windowed_base.messages.errors import (
+    KitError,
+    PreviousFailure,
+    StorageFailed,
+    StorageUnsuitable,
+)
 from windowlog.storage import LocalStorage
 
 pytestmark = pytest.mark.usefixtures("no_fsync")

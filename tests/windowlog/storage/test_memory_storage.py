@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 import pytest
 
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 from windowlog.storage import MemoryStorage
 
 

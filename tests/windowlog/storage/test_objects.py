@@ -12,15 +12,15 @@ import pytest
 from tests.windowlog.storage.s3_proxy import S3Proxy
 from tests.windowlog.storage.s3_world import client, objects
 from windowed.testing import StorageContract
-from windowlog.access.buckets import object_store
-from windowlog.errors import (
+from windowed_base.clients.buckets import object_store
+from windowed_base.messages.errors import (
     BadArgument,
     ObjectStoreRefused,
     RecordExists,
     StorageFailed,
     StorageUnsuitable,
 )
-from windowlog.retry import RetryPolicy
+from windowed_base.retries.retry import RetryPolicy
 from windowlog.storage import ObjectStorage, open_storage
 
 VERBS = {
@@ -229,8 +229,10 @@ def test_an_outage_fails_after_the_patience_or_is_waited_out(s3, on_s3, monkeypa
                 verb(storage)
         # The server comes back once the user has been told about the wait.
         told = []
-        monkeypatch.setattr("windowlog.retry.TOLD_S", 0)
-        monkeypatch.setattr("windowlog.retry.tell", lambda text: (told.append(text), s3.start()))
+        monkeypatch.setattr("windowed_base.retries.retry.TOLD_S", 0)
+        monkeypatch.setattr(
+            "windowed_base.retries.retry.tell", lambda text: (told.append(text), s3.start())
+        )
         with RetryPolicy(request_timeout_s=600).applied():
             storage.create("after", b"2")
     finally:

@@ -19,7 +19,7 @@ from tests.machine import absent
 from windowed.testing import StorageContract
 from windowed.testing.fakes import parse_schema
 from windowed.testing.services.daemon import FETCH_S_MAX, Daemon, cache_folder, free_port
-from windowlog.errors import ObjectStoreRefused
+from windowed_base.messages.errors import ObjectStoreRefused
 from windowlog.storage import ObjectStorage
 
 pytestmark = pytest.mark.soak

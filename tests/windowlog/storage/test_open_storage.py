@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 from windowlog.storage import LocalStorage, MemoryStorage, open_storage
 
 

@@ -9,7 +9,7 @@ import sys
 from pathlib import Path
 
 from windowed.testing.services.standing import SERVICES, start, stop
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 
 def main(arguments: list[str] | None = None) -> int:

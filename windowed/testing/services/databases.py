@@ -22,7 +22,7 @@ from windowed.testing.services import keeper
 from windowed.testing.services.daemon import Daemon, LocalService, free_port
 from windowed.testing.services.errors import ServiceUnavailable
 from windowed.testing.services.programs import find_program
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
 
 # ----------------------------------------------------------------------------
 # The folder that belongs to the server

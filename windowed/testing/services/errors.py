@@ -7,7 +7,7 @@ KitError
 
 from __future__ import annotations
 
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 
 class ServiceUnavailable(KitError):

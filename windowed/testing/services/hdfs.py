@@ -16,7 +16,7 @@ from xml.sax.saxutils import escape
 
 from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, find_java, free_port
 from windowed.testing.services.errors import ServiceFailed
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
 
 # ----------------------------------------------------------------------------
 # Configuration

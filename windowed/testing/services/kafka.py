@@ -11,8 +11,8 @@ from pathlib import Path
 
 from windowed.testing.services.daemon import Daemon, LocalService, fetch_jars, find_java, free_port
 from windowed.testing.services.errors import ServiceFailed
-from windowlog.arguments import known_arguments
-from windowlog.spark.versions import scala_module
+from windowed_base.arguments import known_arguments
+from windowed_base.spark.versions import scala_module
 
 # ----------------------------------------------------------------------------
 # Configuration

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 from windowed.testing.services.daemon import Daemon, LocalService, free_port
 from windowed.testing.services.errors import ServiceUnavailable
 from windowed.testing.services.programs import find_program
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
 
 if TYPE_CHECKING:
     from pika.adapters.blocking_connection import BlockingChannel

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from windowed.testing.services.daemon import Daemon, LocalService, free_port
 from windowed.testing.services.programs import fetch_program
-from windowlog.arguments import known_arguments
+from windowed_base.arguments import known_arguments
 
 # Versions before September 2024 ignore `If-None-Match: *`.
 _PACKAGE = "minio-server>=2024.12"

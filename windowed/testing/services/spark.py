@@ -17,8 +17,9 @@ from typing import Any
 from windowed.spark.class_archive import find_archive
 from windowed.spark.session import SHORT_LIVED, quoted
 from windowed.testing.services.daemon import READY_S_MAX, Daemon, LocalService, find_java, free_port
-from windowlog.arguments import check_count, known_arguments
-from windowlog.spark.versions import java_versions
+from windowed_base.arguments import check_count, known_arguments
+from windowed_base.packages import PACKAGES
+from windowed_base.spark.versions import java_versions
 
 _HOST = "127.0.0.1"
 # Spark runs a speculative task only on another host, and tells hosts apart by name.
@@ -55,15 +56,6 @@ _OPENED = (
 )
 _ON_ANY_JAVA = "-XX:+IgnoreUnrecognizedVMOptions " + " ".join(
     f"--add-opens=java.base/{package}=ALL-UNNAMED" for package in _OPENED
-)
-_KIT = (
-    "windowlog",
-    "connectors",
-    "jdbc_sink",
-    "file_sink",
-    "lake_sink",
-    "windowed",
-    "windowed_copy",
 )
 
 
@@ -304,7 +296,7 @@ def _python_without_kit(folder: Path) -> None:
     for place in sys.path:
         for entry in Path(place).glob("*") if place.endswith("-packages") else ():
             # An editable installation is a .pth file.
-            if entry.name not in _KIT and entry.suffix != ".pth":
+            if entry.name not in PACKAGES and entry.suffix != ".pth":
                 with contextlib.suppress(FileExistsError):
                     (packages / entry.name).symlink_to(entry)
 

@@ -1,1 +1,1 @@
-"""Locations in S3, Google Cloud Storage and Azure, and their clients."""
+"""Keeps released import paths working."""

@@ -1,1 +1,1 @@
-"""Connections to SQL databases: URLs, logins, rights and errors."""
+"""Keeps released import paths working."""

@@ -13,8 +13,8 @@ from connectors.table.databases.parts.rows import Rows
 from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Statements
 from connectors.table.settings import Limit, Settings, Value
-from windowlog.access.sql.databases.types import TEXT
-from windowlog.errors import KitWarning
+from windowed_base.clients.sql.databases.types import TEXT
+from windowed_base.messages.errors import KitWarning
 
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)

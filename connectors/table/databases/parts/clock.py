@@ -14,8 +14,8 @@ from connectors.table.databases.parts.rows import Rows
 from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import as_value, parse_value
 from connectors.table.settings import Settings, Value
-from windowlog.access.sql.databases.types import INSTANT, LOCAL_TIME, TEXT
-from windowlog.errors import BadArgument
+from windowed_base.clients.sql.databases.types import INSTANT, LOCAL_TIME, TEXT
+from windowed_base.messages.errors import BadArgument
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,13 +17,13 @@ from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Statements
 from connectors.table.errors import NullInOrder
 from connectors.table.settings import Settings
-from windowlog.access.sql.databases.catalog import Catalog, Select
-from windowlog.access.sql.databases.names import TableName
-from windowlog.access.sql.databases.types import ResultColumn, Types
-from windowlog.rows.declared import with_declared
-from windowlog.rows.pieces import map_slices
-from windowlog.rows.unfit import mixed_like
-from windowlog.words import Fix
+from windowed_base.clients.sql.databases.catalog import Catalog, Select
+from windowed_base.clients.sql.databases.names import TableName
+from windowed_base.clients.sql.databases.types import ResultColumn, Types
+from windowed_base.messages.words import Fix
+from windowed_base.rows.declared import with_declared
+from windowed_base.rows.pieces import map_slices
+from windowed_base.rows.unfit import mixed_like
 
 # The width of rows is unknown until the driver has returned them, so it is asked for few.
 ROWS_AT_ONCE = 32

@@ -20,9 +20,9 @@ from connectors.table.databases.parts.columns import (
 from connectors.table.databases.parts.errors import Errors
 from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Statements
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.types import ResultColumn
-from windowlog.rows.unfit import mixed, table_of
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.types import ResultColumn
+from windowed_base.rows.unfit import mixed, table_of
 
 # A statement's rows are converted to Arrow in pieces of about this size.
 PIECE_BYTES = 2**21

@@ -22,13 +22,13 @@ from connectors.table.databases.parts.fetcher import Fetcher
 from connectors.table.databases.parts.session import Session
 from connectors.table.databases.parts.statements import Expression, Statements, as_value
 from connectors.table.settings import Limit, Settings, Value
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.types import TEXT
-from windowlog.rows.pieces import slices
-from windowlog.rows.special import has_infinity, is_beyond_python, printed
-from windowlog.rows.spill import Spill
-from windowlog.rows.unfit import is_mixed, joined, unmixed
-from windowlog.width import WindowLimits
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.types import TEXT
+from windowed_base.model.width import WindowLimits
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.special import has_infinity, is_beyond_python, printed
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.unfit import is_mixed, joined, unmixed
 
 # A window is fetched in several statements. The first is small, to learn the width of the rows.
 _FIRST_ROWS = 1000

@@ -13,8 +13,8 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from connectors.table.settings import Settings, Value
-from windowlog.access.sql.databases.catalog import Select
-from windowlog.access.sql.databases.types import ResultColumn
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.types import ResultColumn
 
 _OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
 Expression = sql.ColumnElement[Any]

@@ -23,9 +23,9 @@ from tests.connectors.files.hdfs_world import HdfsWorld
 from tests.windowlog.storage.fake_name_node import nobody
 from tests.windowlog.storage.hdfs_world import ask
 from windowed.testing.input_contract import InputRun
-from windowlog.access.hdfs.paths import name_nodes
-from windowlog.access.hdfs.webhdfs import WebHdfs
-from windowlog.errors import SourceChanged, StorageFailed
+from windowed_base.clients.hdfs.paths import name_nodes
+from windowed_base.clients.hdfs.webhdfs import WebHdfs
+from windowed_base.messages.errors import SourceChanged, StorageFailed
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -23,9 +23,9 @@ from connectors.files.settings import checked_reader
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, accumulate
 from windowed import Pipeline
-from windowlog.access.hdfs.paths import name_nodes, parse_place
-from windowlog.access.hdfs.webhdfs import WebHdfs
-from windowlog.errors import BadArgument, StorageFailed, StorageUnsuitable
+from windowed_base.clients.hdfs.paths import name_nodes, parse_place
+from windowed_base.clients.hdfs.webhdfs import WebHdfs
+from windowed_base.messages.errors import BadArgument, StorageFailed, StorageUnsuitable
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -36,9 +36,14 @@ from windowed import Pipeline, windows
 from windowed.errors import TimedOut
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputContract
-from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.errors import BadArgument, ObjectStoreRefused, SourceChanged, StorageFailed
-from windowlog.spark.shipping import pickled
+from windowed_base.clients.buckets.object_store import ObjectPlace
+from windowed_base.messages.errors import (
+    BadArgument,
+    ObjectStoreRefused,
+    SourceChanged,
+    StorageFailed,
+)
+from windowed_base.spark.shipping import pickled
 
 _numbers = itertools.count()
 # Large enough that the digests of its first and last 4 KiB miss a change in the middle.
@@ -382,7 +387,7 @@ def test_tasks_need_no_module_of_the_kit(on_s3):
 
     class Strict(cloudpickle.pickle.Unpickler):
         def find_class(self, module, name):
-            assert not module.startswith(("connectors", "windowlog"))
+            assert not module.startswith(("connectors", "windowed_base"))
             return super().find_class(module, name)
 
     Strict(io.BytesIO(pickled(source))).load()

@@ -12,7 +12,7 @@ import pytest
 from connectors.files.errors import NothingMatches
 from connectors.files.filesystems.base import compile_pattern
 from tests.connectors.files.world import World
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 # Pattern -> paths that it takes, and paths that it leaves.
 TABLE = [

@@ -26,8 +26,8 @@ from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, WrongFo
 from file_sink import FileSink
 from windowed import Pipeline
 from windowed.testing.input_contract import InputRun
-from windowlog.errors import BadArgument
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.versions import to_arrow
 
 ROWS = [{"id": 1, "amount": 10}, {"id": 2, "amount": 300}]
 SCHEMA = "id bigint, amount bigint"

@@ -12,7 +12,7 @@ import pytest
 from connectors.decoding.text.notation import Guesses
 from connectors.files.formats import parquet
 from connectors.files.formats._typed import Ambiguous, WrongColumns
-from windowlog.rows.schema import arrow_schema
+from windowed_base.rows.schema import arrow_schema
 
 BAD = "a bad record"
 NOON = datetime.fromisoformat("2026-12-24 12:00")

@@ -6,7 +6,7 @@ from hypothesis import given, settings, strategies
 
 from connectors.files.formats._columns import match_columns
 from connectors.files.formats._typed import WrongColumns
-from windowlog.rows.schema import arrow_schema, to_ddl
+from windowed_base.rows.schema import arrow_schema, to_ddl
 
 SCHEMA = arrow_schema("order_id int not null, `café` string")
 

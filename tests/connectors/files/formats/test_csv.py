@@ -15,8 +15,8 @@ from connectors.files import FileInput
 from connectors.files.formats import _csv_cells, _csv_syntax
 from connectors.files.formats._typed import Ambiguous, NotThisFormat, WrongColumns
 from connectors.files.formats.csv import FORMAT
-from windowlog.errors import BadArgument
-from windowlog.rows.schema import arrow_schema
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.schema import arrow_schema
 
 ORDERS = "id bigint, name string, amount decimal(38,9)"
 SALES = "name string, amount int"

@@ -11,8 +11,8 @@ from connectors.files.errors import FileRewritten
 from connectors.files.planning import planner
 from tests.docs.blocks import DOCS
 from windowed.testing.input_contract import InputRun
-from windowlog.errors import BadArgument
-from windowlog.spark.shipping import pickled
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.shipping import pickled
 
 # Records of two bytes, without any separator.
 PAIRS = """
@@ -146,7 +146,8 @@ def test_executors_do_not_need_the_kit():
     lines = formats.find_format("lines")
     sent = pickled([source_for(lines, None), source_for(lines, {"user": "somebody"})])
     code = (
-        "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
+        "import pickle, sys;"
+        "sys.modules.update(connectors=None, windowed_base=None, windowed_addons=None);"
         " [source.file_format.open() for source in pickle.load(sys.stdin.buffer)]"
     )
     subprocess.run([sys.executable, "-c", code], input=sent, check=True)

@@ -17,7 +17,7 @@ from connectors.files.formats._typed import Ambiguous, NotThisFormat, WrongColum
 from connectors.files.formats.json import FORMAT
 from windowed import Pipeline
 from windowed.testing import ListSink
-from windowlog.rows.schema import arrow_schema, to_ddl
+from windowed_base.rows.schema import arrow_schema, to_ddl
 
 ROWS = [{"id": 1, "name": 'Zoë "]}\\'}, {"id": 2, "name": None}]
 ONE, TWO = (json.dumps(row, ensure_ascii=False) for row in ROWS)

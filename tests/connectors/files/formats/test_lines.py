@@ -15,8 +15,8 @@ from connectors.files.formats.lines import SCHEMA, split_range
 from connectors.tasks import as_dataframe
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
-from windowlog.contracts import InputContext
-from windowlog.spark.versions import to_arrow
+from windowed_base.contracts import InputContext
+from windowed_base.spark.versions import to_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -13,7 +13,7 @@ from connectors import FileInput
 from connectors.files.errors import FileIncomplete, InvalidText, NotText
 from connectors.files.filesystems import compression
 from connectors.files.formats import lines
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 PACK = {"gz": gzip.compress, "bz2": bz2.compress, "xz": lzma.compress}
 PACK["zst"] = lambda data: pyarrow.compress(data, "zstd", asbytes=True)

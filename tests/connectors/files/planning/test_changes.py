@@ -14,8 +14,8 @@ from connectors.files.filesystems import local as local_filesystem
 from connectors.files.planning import planner
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import NAME, World
-from windowlog.errors import SourceChanged
-from windowlog.values import Skip
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.model.values import Skip
 
 
 def test_a_file_deleted_before_it_is_read_stops_its_window(any_world: World) -> None:

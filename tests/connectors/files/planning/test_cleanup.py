@@ -18,7 +18,7 @@ from tests.connectors.files.hdfs_world import HdfsWorld
 from windowed import Pipeline, windows
 from windowed.commands.app import app
 from windowed.testing import ListSink, ManualClock, StorageState
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 class Killed(BaseException):

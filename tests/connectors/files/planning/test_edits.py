@@ -10,7 +10,7 @@ import pytest
 
 from connectors.files.errors import FileReplaced, FileRewritten
 from connectors.files.planning import edits
-from windowlog.errors import SourceChanged
+from windowed_base.messages.errors import SourceChanged
 
 pytestmark = pytest.mark.filterwarnings("error::connectors.files.errors.FileInDoubt")
 

@@ -5,8 +5,8 @@ import json
 from pathlib import Path
 
 from tests.connectors.files.world import NAME
-from windowlog.contracts import InputContext
-from windowlog.values import Part, Plan
+from windowed_base.contracts import InputContext
+from windowed_base.model.values import Part, Plan
 
 
 def test_a_released_index_and_plan_are_continued_after_a_restore_and_a_rotation(world):

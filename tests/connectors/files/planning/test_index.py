@@ -21,8 +21,8 @@ from connectors.files.planning.index import (
 )
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import NAME, World
-from windowlog.errors import NewerFormat, RecordTorn
-from windowlog.values import Plan
+from windowed_base.messages.errors import NewerFormat, RecordTorn
+from windowed_base.model.values import Plan
 
 ONE, TWO = FileId(1, 10, 100), FileId(1, 20, 200)
 

@@ -19,7 +19,7 @@ from tests.connectors.files.planning import test_rotation_model
 from tests.connectors.files.world import NAME, World
 from windowed import Pipeline
 from windowed.testing import ListSink
-from windowlog.errors import RecordTorn
+from windowed_base.messages.errors import RecordTorn
 
 pytestmark = pytest.mark.usefixtures("as_if_large")
 

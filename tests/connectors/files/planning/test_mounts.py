@@ -9,7 +9,7 @@ import pytest
 
 from tests.connectors.files.conftest import MakeWorld
 from tests.connectors.files.world import World
-from windowlog.errors import SourceChanged
+from windowed_base.messages.errors import SourceChanged
 
 
 def test_a_file_system_that_has_another_device_number_has_the_same_files(

@@ -8,9 +8,9 @@ import pytest
 from connectors import FileInput
 from connectors.files.errors import FileChanged, FileUnfinished, GroupsUnknown, TooManyFiles
 from connectors.files.planning import planner, scopes
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
-pytestmark = pytest.mark.filterwarnings("error::windowlog.errors.KitWarning")
+pytestmark = pytest.mark.filterwarnings("error::windowed_base.messages.errors.KitWarning")
 
 
 @pytest.fixture

@@ -47,8 +47,8 @@ from connectors.files.reading.windows import WindowReader
 from tests.connectors.files.bucket import Bucket, Recorder
 from tests.connectors.files.hdfs_world import HdfsWorld
 from windowed.testing.input_contract import InputRun
-from windowlog.spark.shipping import pickled
-from windowlog.width import WindowLimits
+from windowed_base.model.width import WindowLimits
+from windowed_base.spark.shipping import pickled
 
 CSV = {"format": "csv", "schema": "id bigint, note string"}
 ROWS = [{"id": number, "note": f"note\n{number}"} for number in range(1500)]
@@ -209,7 +209,8 @@ def test_a_task_needs_no_kit(cluster, tmp_path):
     cluster.start(tmp_path, **CSV).plan()
     [(function, works)] = cluster.jobs
     program = (
-        "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
+        "import pickle, sys;"
+        "sys.modules.update(connectors=None, windowed_base=None, windowed_addons=None);"
         "pickle.dump(list(map(*pickle.load(sys.stdin.buffer))), sys.stdout.buffer)"
     )
     command = [sys.executable, "-c", program]

@@ -11,7 +11,7 @@ from connectors.files.formats._encoding_guesses import guessed_encodings
 from connectors.files.read_errors import AmbiguousFile, EmptyTextLost, TooManyRejects
 from tests.connectors.files.copying import Copy
 from tests.connectors.files.world import World
-from windowlog.errors import KitError
+from windowed_base.messages.errors import KitError
 
 STATEMENT = (
     "Konto;DE02 1203\nZeitraum;Dezember\n\nTag;Empfänger;Betrag;Zweck\n"

@@ -13,7 +13,7 @@ from connectors.files.reading import probe, reader, scans
 from tests.connectors.files.slots import session_with
 from windowed import Pipeline
 from windowed.testing import ListSink
-from windowlog.access.buckets.object_store import ObjectPlace
+from windowed_base.clients.buckets.object_store import ObjectPlace
 
 
 def advice(folder, packages=()):

@@ -15,8 +15,8 @@ from tests.connectors.files.slots import divide
 from windowed import Pipeline, drained
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputRun
+from windowed_base.spark.tasks import TASK_BYTES_MAX
 from windowlog import WindowLog
-from windowlog.spark.tasks import TASK_BYTES_MAX
 
 MIB = 2**20
 

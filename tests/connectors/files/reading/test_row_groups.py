@@ -81,7 +81,7 @@ def test_a_damaged_file_is_left_to_one_task(tmp_path, monkeypatch, name):
 
 @pytest.mark.parametrize(("files", "slots"), [(2, 32), (2, 8), (3, 4), (5, 4)])
 def test_each_slot_gets_an_equal_part_of_the_row_groups(tmp_path, monkeypatch, files, slots):
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 1)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MIN", 1)
     for number in range(files):
         rows = pyarrow.table({"id": range(200)})
         pyarrow.parquet.write_table(rows, tmp_path / str(number), row_group_size=10)

@@ -29,9 +29,9 @@ from tests.connectors.files.slots import locator_of, session_with, whole_files
 from windowed import Pipeline
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputRun
-from windowlog.access.buckets.object_store import ObjectPlace
-from windowlog.errors import KitError
-from windowlog.spark.shipping import pickled
+from windowed_base.clients.buckets.object_store import ObjectPlace
+from windowed_base.messages.errors import KitError
+from windowed_base.spark.shipping import pickled
 
 
 class Tasks:
@@ -59,7 +59,7 @@ def tasks(monkeypatch):
     monkeypatch.setattr(scans, "run_in_tasks", found.run)
     monkeypatch.setattr(Reader, "scanner", lambda *given: found.scanner(given[-1].locator))
     monkeypatch.setattr(Reader, "read_ahead", lambda *_: None)  # as with executors
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 1)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MIN", 1)
     monkeypatch.setattr(planner, "PART_BYTES", 60)
     monkeypatch.setattr(samples, "SAMPLE_BYTES", 40)
     monkeypatch.setattr(widening, "RANGES_AFTER_CHANGE", 1)
@@ -212,7 +212,7 @@ def test_tasks_answer_without_the_kit(tasks, tmp_path):
     line_numbers.LineFinder().find_in_tasks(tasks.scanner(locator_of(shops)), records)
     code = """
 import pickle, sys
-sys.modules.update(connectors=None, windowlog=None)
+sys.modules.update(connectors=None, windowed_base=None, windowed_addons=None)
 for function, works, _ in pickle.load(sys.stdin.buffer):
     for answers, failure in pickle.loads(pickle.dumps(list(map(function, works)))):
         assert answers and not failure, (function, failure)

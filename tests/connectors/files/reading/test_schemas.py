@@ -25,7 +25,7 @@ from windowed.commands import _common
 from windowed.commands.app import main
 from windowed.testing import ListSink
 from windowed.testing.faults import crash_everywhere
-from windowlog.errors import Fenced, KitError
+from windowed_base.messages.errors import Fenced, KitError
 from windowlog.log import WindowLog
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from connectors.files.read_errors import AmbiguousFile, AmbiguousNumber, ColumnsMismatch
 from tests.connectors.files.copying import Copy
-from windowlog.rows.declared import declared_type
+from windowed_base.rows.declared import declared_type
 
 
 @pytest.fixture

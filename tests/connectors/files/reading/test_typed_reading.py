@@ -28,9 +28,9 @@ from windowed import Pipeline
 from windowed.commands.app import app
 from windowed.testing import ListSink
 from windowed.testing.input_contract import InputRun
-from windowlog.errors import BadArgument, SourceChanged
-from windowlog.spark.shipping import pickled
-from windowlog.values import Plan
+from windowed_base.messages.errors import BadArgument, SourceChanged
+from windowed_base.model.values import Plan
+from windowed_base.spark.shipping import pickled
 
 SCHEMA = "id int, name string"
 FAULTY = 'id,name\n1,"two\nlines"\n\nx,Bo\n3,Cy\n4.5,Di\n'
@@ -316,7 +316,7 @@ def test_executors_decode_without_the_kit():
         sources.append(source_for(Rows("rows", inner, {}, sets_aside=False), None))
     code = r"""
 import pickle, sys
-sys.modules.update(connectors=None, windowlog=None)
+sys.modules.update(connectors=None, windowed_base=None, windowed_addons=None)
 files = b"id;day\n1;24.12.2026\n", b'{"id": 1, "day": "24.12.2026"}\n'
 formats = [source.file_format.open() for source in pickle.load(sys.stdin.buffer)]
 for file_format, data in zip(formats, files):

@@ -4,7 +4,7 @@ import pyarrow
 import pytest
 
 from tests.connectors.files.copying import Copy
-from windowlog.rows.conversion import cast_table
+from windowed_base.rows.conversion import cast_table
 
 
 @pytest.fixture

@@ -17,8 +17,8 @@ from connectors.files.read_errors import AmbiguousFile, BadFileRecord
 from connectors.files.reading import samples, schemas
 from windowed import Pipeline, RetryPolicy
 from windowed.testing import ListSink
-from windowlog.errors import BadArgument
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.versions import to_arrow
 
 
 class Feed:

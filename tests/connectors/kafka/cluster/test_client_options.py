@@ -11,7 +11,7 @@ from connectors.kafka.cluster.offsets import position_from_json
 from connectors.kafka.errors import HeaderUnreadable
 from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.inputs import readers, running, skipping, values
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 
 @pytest.mark.parametrize(

@@ -51,9 +51,9 @@ from tests.kill.second_broker import second_broker
 from tests.machine import need_java
 from windowed.testing.services import KafkaService
 from windowed.testing.services.daemon import free_port
-from windowlog.errors import SourceChanged
-from windowlog.retry import RetryPolicy
-from windowlog.values import Bounds
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.model.values import Bounds
+from windowed_base.retries.retry import RetryPolicy
 
 
 @pytest.fixture(scope="module")

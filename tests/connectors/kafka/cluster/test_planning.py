@@ -25,7 +25,7 @@ from connectors.kafka.cluster.offsets import (
 )
 from connectors.kafka.cluster.settings import first_position, milliseconds
 from tests.connectors.kafka.inputs import settings_of
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 BIG = 10**9
 

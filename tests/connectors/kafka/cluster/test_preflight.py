@@ -16,7 +16,7 @@ from tests.authority import Authority
 from tests.connectors.kafka.inputs import BRIEF_RETRIES
 from tests.listeners import MECHANISMS, Listeners
 from windowed.testing.services import KafkaService
-from windowlog.errors import BadArgument, KitError
+from windowed_base.messages.errors import BadArgument, KitError
 
 Reported = Callable[..., str]
 

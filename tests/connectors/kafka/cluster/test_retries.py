@@ -13,7 +13,7 @@ from connectors.kafka.cluster.client import Connection
 from connectors.kafka.errors import BrokerUnavailable
 from tests.connectors.kafka.broker import until
 from tests.connectors.kafka.inputs import running, settings_of
-from windowlog.retry import RetryPolicy
+from windowed_base.retries.retry import RetryPolicy
 
 REFUSED = "a lookup failed with ConnectionRefusedError: no"
 
@@ -24,8 +24,8 @@ def pauses(monkeypatch):
     seconds = []
     clock = SimpleNamespace(monotonic=lambda: 1 + sum(seconds), sleep=seconds.append)
     monkeypatch.setattr("connectors.kafka.cluster.client.time", clock)
-    monkeypatch.setattr("windowlog.retry.time", clock)
-    monkeypatch.setattr("windowlog.waiting.time", clock)
+    monkeypatch.setattr("windowed_base.retries.retry.time", clock)
+    monkeypatch.setattr("windowed_base.retries.waiting.time", clock)
     return seconds
 
 
@@ -72,7 +72,7 @@ def test_the_error_reports_the_attempts_and_their_duration(pauses):
 
 def test_a_hanging_request_is_reported_and_a_long_read_is_not(monkeypatch, capsys, caplog):
     """A read may be slow because it is large, so it counts as waiting only after a failure."""
-    monkeypatch.setattr("windowlog.retry.TOLD_S", 0.05)
+    monkeypatch.setattr("windowed_base.retries.retry.TOLD_S", 0.05)
     connection = Connection(settings_of(stall_timeout_s=60), "orders")
     connection.call("a read", partial(time.sleep, 0.2))
     assert capsys.readouterr().err == ""

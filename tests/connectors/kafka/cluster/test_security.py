@@ -28,7 +28,7 @@ from tests.connectors.kafka.inputs import (
 from tests.connectors.kafka.reading.test_readers import plan_of
 from tests.listeners import Listeners
 from windowed.testing.services import KafkaService
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

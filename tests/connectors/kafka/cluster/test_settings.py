@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from connectors import KafkaInput
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 # Without a time zone a moment is none.
 NAIVE = datetime(2001, 2, 3)  # noqa: DTZ001

@@ -13,7 +13,7 @@ from tests.connectors.kafka.broker import until
 from tests.connectors.kafka.keyed.conftest import order
 from tests.connectors.kafka.registries import record
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 SCHEMA = "id bigint, status string not null"
 

@@ -25,8 +25,8 @@ from tests.authority import Authority
 from tests.connectors.kafka import registries
 from tests.connectors.kafka.inputs import BRIEF_RETRIES, ordered, readers, running
 from tests.connectors.kafka.registries import MONEY, Confluent, LoopbackRegistry, logical, record
-from windowlog.errors import BadArgument
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.versions import to_arrow
 
 registry, confluent = registries.registry, registries.confluent
 
@@ -342,7 +342,8 @@ def test_tasks_decode_without_the_kit(broker, troubled, spark, monkeypatch):
     with running(broker, topic, spark=spark, reader="spark", **options) as run:
         run.input.read(run.plan(), ())
     script = (
-        "import pickle, sys; sys.modules.update(connectors=None, windowlog=None);"
+        "import pickle, sys;"
+        "sys.modules.update(connectors=None, windowed_base=None, windowed_addons=None);"
         "decode, records = pickle.load(sys.stdin.buffer);"
         "print(next(decode(records))[1].to_pylist())"
     )

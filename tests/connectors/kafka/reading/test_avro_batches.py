@@ -25,8 +25,8 @@ from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns
 from connectors.kafka.registry import client
 from tests.connectors.kafka.registries import MONEY, LoopbackRegistry, logical, record
-from windowlog.rows.schema import arrow_type, schema_of
-from windowlog.spark.shipping import pickled
+from windowed_base.rows.schema import arrow_type, schema_of
+from windowed_base.spark.shipping import pickled
 
 PLACEHOLDER = b"__debezium_unavailable_value"
 TOPICS = (f"topic{n}" for n in count())
@@ -455,7 +455,8 @@ def test_a_logical_type_that_the_user_has_registered_is_heeded(registry, monkeyp
 def test_an_executor_needs_neither_the_kit_nor_numpy(registry, missing, left):
     topic = Topic(registry, ORDER)
     program = (
-        f"import pickle, sys; sys.modules.update(connectors=None, windowlog=None, {missing}=None)\n"
+        "import pickle, sys;"
+        f"sys.modules.update(connectors=None, windowed_base=None, {missing}=None)\n"
         "decoder, arrays = pickle.load(sys.stdin.buffer)\n"
         "print(decoder.natively(*arrays).null_count)"
     )

@@ -20,7 +20,7 @@ from connectors.kafka.errors import BadRecord, NewerSchema, SchemaDiffers
 from connectors.kafka.registry import client
 from tests.connectors.kafka.inputs import readers, running, values
 from tests.connectors.kafka.registries import MONEY, LoopbackRegistry, logical, record
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 ID = record(id="long")
 AT = datetime(2001, 7, 3, 4, 5, 6, 789000, UTC)

@@ -18,8 +18,8 @@ from tests.connectors.kafka import registries
 from tests.connectors.kafka.inputs import readers, running
 from tests.connectors.kafka.registries import record
 from windowed import Pipeline
-from windowlog.errors import BadArgument
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.versions import to_arrow
 
 registry, confluent = registries.registry, registries.confluent
 

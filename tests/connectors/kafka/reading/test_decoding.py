@@ -17,13 +17,13 @@ from tests.connectors.decoding.json_cases import BAD, DDL, GOOD, SUMMER
 from tests.connectors.kafka.broker import Broker
 from tests.connectors.kafka.inputs import Row, ordered, readers, running
 from windowed.testing.input_contract import InputRun
-from windowlog.errors import BadArgument
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.versions import to_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowlog.contracts import Frame
+    from windowed_base.contracts import Frame
 
 ASIDE: dict[str, Any] = {"on_bad_record": "set_aside"}
 JSON: dict[str, Any] = {"value": "json", "schema": DDL}

@@ -16,9 +16,9 @@ from tests.connectors.kafka import registries
 from tests.connectors.kafka.inputs import readers, running
 from tests.connectors.kafka.reading.test_decoding import settings
 from tests.connectors.kafka.registries import record
-from windowlog.errors import BadArgument, SourceChanged
-from windowlog.spark.sessions import _registered
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument, SourceChanged
+from windowed_base.spark.sessions import _registered
+from windowed_base.spark.versions import to_arrow
 
 registry, confluent = registries.registry, registries.confluent
 

@@ -9,7 +9,7 @@ from connectors import KafkaInput
 from connectors.decoding.messages import NoKeyMatches, ValueUnavailable
 from connectors.kafka.errors import BadRecord
 from tests.connectors.kafka.inputs import readers, running
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 DAY = {"field": "day", "type": "int32", "name": "io.debezium.time.Date"}
 

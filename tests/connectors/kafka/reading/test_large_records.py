@@ -94,8 +94,8 @@ def test_a_compressed_fetch_is_unpacked_in_steps(broker: Broker, monkeypatch) ->
 def test_few_large_records_are_read_in_tasks(broker, spark, monkeypatch, reader, estimate) -> None:
     """Also if the logged plan has no estimate, or a wrong one."""
     monkeypatch.setattr(readers, "DRIVER_BYTES_MAX", 500_000)
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 600_000)
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MAX", 700_000)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MIN", 600_000)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MAX", 700_000)
     with running(broker, compressed(broker, LARGE), spark=spark, reader=reader) as run:
         frame = run.input.read(replace(run.plan(), bytes=estimate), ())
         assert "kafka" in plan_of(frame).lower()

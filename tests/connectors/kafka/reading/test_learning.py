@@ -18,7 +18,7 @@ from tests.connectors.decoding.test_envelopes import envelope, struct
 from tests.connectors.kafka.cluster.test_client_options import Latin
 from tests.connectors.kafka.inputs import call_without_kit, running
 from tests.connectors.kafka.reading.test_columns import ADDS, FLAT, sent
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 FIELDS = {
     "number": st.sampled_from([1, 2**40, 1.5, "word"]),
@@ -91,7 +91,7 @@ def test_tasks_infer_without_the_kit():
 def large(as_cluster, monkeypatch):
     """Take any window for a large one."""
     monkeypatch.setattr("connectors.kafka.input._INFERRED_IN_DRIVER_MAX", 0)
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 1)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MIN", 1)
 
 
 @pytest.mark.spark

@@ -25,10 +25,10 @@ from connectors.kafka.reading.widths import divide_equally
 from tests.connectors.kafka.broker import Broker, numbered
 from tests.connectors.kafka.inputs import readers, running, settings_of, skipping, values
 from tests.machine import SCALA, on_spark_4
+from windowed_base.contracts import InputContext
+from windowed_base.messages.errors import BadArgument
+from windowed_base.spark.shipping import pickled
 from windowlog import WindowLog
-from windowlog.contracts import InputContext
-from windowlog.errors import BadArgument
-from windowlog.spark.shipping import pickled
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -18,8 +18,8 @@ from tests.connectors.kafka.pipelines import RUNNING, Died, commands
 from windowed import Pipeline, Summary
 from windowed.commands.app import main
 from windowed.testing import ListSink
+from windowed_base.messages.errors import BadArgument
 from windowlog import WindowLog
-from windowlog.errors import BadArgument
 
 FIVE = [b'{"id": 1}', b'{"id": 2}', b'{"id": "three"}', b'{"id": 4}', b'{"id": 5}']
 

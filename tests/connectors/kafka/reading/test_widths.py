@@ -10,8 +10,8 @@ from connectors.kafka.errors import TooManySetAside
 from connectors.kafka.reading.widths import widest_limits
 from tests.connectors.kafka.broker import numbered
 from tests.connectors.kafka.inputs import running, settings_of
+from windowed_base.contracts import InputContext, WindowLimits
 from windowlog import WindowLog
-from windowlog.contracts import InputContext, WindowLimits
 
 JSON = {"value": "json", "schema": "id int", "flatten": True}
 KEYED = JSON | {"primary_key": "id"}
@@ -104,8 +104,8 @@ def test_a_wide_window_is_replayed_with_as_many_rejects_as_its_usual_ones(
     [("executors", [800] * 3), ("spark", [800] * 3), ("spark", [2395, 1, 1, 1, 1, 1])],
 )
 def test_each_slot_gets_an_equal_part(broker, spark, monkeypatch, reader, lengths):
-    monkeypatch.setattr("windowlog.spark.tasks.count_slots", lambda _: 5)
-    monkeypatch.setattr("windowlog.spark.tasks.TASK_BYTES_MIN", 1)
+    monkeypatch.setattr("windowed_base.spark.tasks.count_slots", lambda _: 5)
+    monkeypatch.setattr("windowed_base.spark.tasks.TASK_BYTES_MIN", 1)
     topic = broker.create(len(lengths))
     for partition, length in enumerate(lengths):
         broker.send(topic, *numbered(length), partition=partition)

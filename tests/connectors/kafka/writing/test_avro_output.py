@@ -17,7 +17,7 @@ from tests.connectors.kafka import registries
 from tests.connectors.kafka.inputs import BRIEF_RETRIES, running
 from tests.connectors.kafka.registries import MONEY, LoopbackRegistry, logical, record
 from tests.connectors.kafka.sinks import PRODUCERS, Target
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 registry, confluent = registries.registry, registries.confluent
 

@@ -22,8 +22,8 @@ from windowed.errors import TargetLost
 from windowed.jobs.runs import JobSinkChanged
 from windowed.testing import SinkContract
 from windowed.testing.sink_story import Story, hold
-from windowlog.errors import BadArgument, NotHeld
-from windowlog.spark.versions import to_arrow
+from windowed_base.messages.errors import BadArgument, NotHeld
+from windowed_base.spark.versions import to_arrow
 
 MOMENT = datetime.now(UTC).replace(microsecond=123456)
 
@@ -150,7 +150,7 @@ def test_keys_go_where_javas_producer_sends_them_and_keep_their_order(spark, bro
 
 @pytest.mark.spark
 def test_a_large_window_waits_on_disk_and_keeps_its_order(spark, plain, small_results, monkeypatch):
-    monkeypatch.setattr("windowlog.rows.spill.MEMORY_BYTES", 2**16)
+    monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", 2**16)
     monkeypatch.setattr("connectors.kafka.writing.encode.PIECE_RECORDS", 100)
     frame = spark.range(1000, numPartitions=3).selectExpr("id", "repeat('x', 1000) AS text")
     story = Story(plain.sink(value="json"))

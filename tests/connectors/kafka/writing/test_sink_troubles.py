@@ -26,7 +26,7 @@ from windowed.commands.app import app
 from windowed.testing import RowsInput
 from windowed.testing.services import KafkaService
 from windowed.testing.services.daemon import free_port
-from windowlog.errors import CommitUnknown, NotHeld
+from windowed_base.messages.errors import CommitUnknown, NotHeld
 
 ONCE = RetryPolicy(window_attempts=1)
 ROWS = {"value": numbered(3)}

@@ -9,7 +9,7 @@ from connectors.kafka.writing.widths import widest_input_bytes
 from tests.connectors.kafka.broker import numbered
 from tests.connectors.kafka.sinks import Target
 from windowed import Pipeline
-from windowlog.values import Plan
+from windowed_base.model.values import Plan
 
 MIB = 2**20
 

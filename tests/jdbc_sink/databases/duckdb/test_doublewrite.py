@@ -16,9 +16,9 @@ from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import DatabaseFailed
 from tests.jdbc_sink.processes import another_process
 from tests.jdbc_sink.windows import Bench, ask
-from windowlog.access.sql.embedded import duckdb_recovery
-from windowlog.access.sql.embedded.duckdb_recovery import Doublewrite
-from windowlog.errors import NotHeld
+from windowed_base.clients.sql.embedded import duckdb_recovery
+from windowed_base.clients.sql.embedded.duckdb_recovery import Doublewrite
+from windowed_base.messages.errors import NotHeld
 
 HEADER, BLOCK, PAGE = 3 * 4096, 2**18, 4096
 TABLES = 12

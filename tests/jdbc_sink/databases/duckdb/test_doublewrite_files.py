@@ -17,7 +17,7 @@ from tests.jdbc_sink.databases.duckdb.test_doublewrite import (
     through_the_kit,
 )
 from tests.jdbc_sink.windows import Bench
-from windowlog.access.sql.embedded.duckdb_recovery import Doublewrite
+from windowed_base.clients.sql.embedded.duckdb_recovery import Doublewrite
 
 
 def rebuilt(path: Path, factor: int) -> Path:

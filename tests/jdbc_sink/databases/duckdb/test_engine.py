@@ -16,7 +16,7 @@ from jdbc_sink import JdbcSink
 from jdbc_sink.errors import DatabaseLocked, DatabaseUnusable, TransactionOpen
 from tests.jdbc_sink.windows import Bench
 from windowed.testing.sink_story import SCHEMA, Story, hold
-from windowlog.errors import BadArgument, Fenced
+from windowed_base.messages.errors import BadArgument, Fenced
 
 
 def enrolled(sink: JdbcSink) -> Story:

@@ -19,7 +19,7 @@ from jdbc_sink.errors import DatabaseUnusable
 from tests.jdbc_sink.processes import in_child
 from tests.jdbc_sink.windows import DATABASES, Bench, ask
 from windowed.testing.sink_story import frame
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 ENGINE = sqlalchemy.create_engine("duckdb:///:memory:")
 

@@ -7,9 +7,9 @@ import pytest
 
 from jdbc_sink import call
 from tests.jdbc_sink.runs import on
-from windowlog.access.sql.embedded.descriptors import borrow
-from windowlog.access.sql.embedded.duckdb_engines import duckdb_engine
-from windowlog.access.sql.servers import discard_connection
+from windowed_base.clients.sql.embedded.descriptors import borrow
+from windowed_base.clients.sql.embedded.duckdb_engines import duckdb_engine
+from windowed_base.clients.sql.servers import discard_connection
 
 pytestmark = on("duckdb")
 

@@ -13,7 +13,7 @@ import pytest
 from jdbc_sink import accumulate, append
 from jdbc_sink.databases.duckdb import loader as duckdb_loader
 from tests.jdbc_sink.windows import Bench, ask
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 WORDS = "SELECT word, count FROM words ORDER BY word"
 

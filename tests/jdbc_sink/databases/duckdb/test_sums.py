@@ -13,7 +13,7 @@ import pytest
 from jdbc_sink import accumulate
 from jdbc_sink.databases.duckdb.database import DuckDb
 from tests.jdbc_sink.windows import Bench
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 MOST = "9" * 38
 

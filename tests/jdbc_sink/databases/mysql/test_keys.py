@@ -8,8 +8,8 @@ from jdbc_sink import JdbcSink, overwrite, upsert
 from tests.connectors.table.gear import ask
 from tests.jdbc_sink.windows import Copy
 from windowed import Pipeline
-from windowlog.errors import NotHeld
-from windowlog.rows.declared import Declared, with_declared
+from windowed_base.messages.errors import NotHeld
+from windowed_base.rows.declared import Declared, with_declared
 
 # Each key's columns, with their type, the length of their prefix and their longest value.
 KEYS = {

@@ -7,8 +7,8 @@ import sqlalchemy
 
 from jdbc_sink import sql
 from jdbc_sink.databases.mysql import load as mysql_load
-from windowlog.access.sql.servers import server_engine
-from windowlog.errors import NotHeld
+from windowed_base.clients.sql.servers import server_engine
+from windowed_base.messages.errors import NotHeld
 
 
 def loads(shop):

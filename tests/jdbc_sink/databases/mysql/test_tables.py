@@ -4,7 +4,7 @@ import pytest
 
 from jdbc_sink import accumulate, append, upsert
 from jdbc_sink.errors import AmbiguousKey, BadValue, LedgerUnsuitable, TargetUnsuitable
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 COUNT = accumulate(["k"], add=["n"])
 LAX_KEY = "(k VARCHAR(9) COLLATE utf8mb4_general_ci PRIMARY KEY, n BIGINT)"

@@ -12,7 +12,7 @@ from jdbc_sink import call, sql
 from jdbc_sink.databases.mysql.transactions import ends_transaction
 from jdbc_sink.errors import DatabaseUnusable, TransactionEnded
 from tests.servers import connect
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 COPY = "INSERT INTO t SELECT * FROM {rows}"
 

@@ -11,7 +11,7 @@ from pyarrow import array
 
 from jdbc_sink import accumulate, append, upsert
 from jdbc_sink.errors import BadValue, JsonRounded, TargetUnsuitable
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 NOON = datetime.fromisoformat("2024-03-31 12:00:00")
 TEXTS = ["\\N", "NULL", "", "a\tb\nc\r\n", "\0\x1a", "\\", "'\"`),(", "%s :a", "é😀 ", "\\'", None]

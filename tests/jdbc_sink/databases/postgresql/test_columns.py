@@ -8,7 +8,7 @@ import pytest
 
 from jdbc_sink import accumulate, append, replace_window, upsert
 from jdbc_sink.errors import AmbiguousKey, BadValue, TargetUnsuitable
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 TYPES = """
 CREATE TYPE other."Mood" AS ENUM ('sad', 'glad');

@@ -7,7 +7,7 @@ import pytest
 
 from jdbc_sink import append, upsert
 from jdbc_sink.errors import DatabaseUnusable, LedgerUnsuitable, TargetUnsuitable
-from windowlog.errors import NotHeld
+from windowed_base.messages.errors import NotHeld
 
 both_paths = pytest.mark.parametrize("mode", [append(), upsert(["k"])], ids=["copy", "insert"])
 TRIGGER = """

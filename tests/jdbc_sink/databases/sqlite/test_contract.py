@@ -14,9 +14,9 @@ from jdbc_sink import JdbcSink, accumulate, call, replace_window, sql, upsert
 from jdbc_sink.modes import Mode
 from tests.jdbc_sink.windows import Bench, ask
 from windowed.testing.sink_contract import SinkContract
-from windowlog.contracts import Sink
-from windowlog.errors import NotHeld
-from windowlog.window import Window
+from windowed_base.contracts import Sink
+from windowed_base.messages.errors import NotHeld
+from windowed_base.model.window import Window
 
 
 def inserted(connection: sqlalchemy.Connection, rows: pyarrow.Table, window: Window) -> None:

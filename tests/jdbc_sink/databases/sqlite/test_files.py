@@ -20,7 +20,7 @@ from tests.jdbc_sink.processes import another_process, in_child
 from tests.jdbc_sink.windows import Bench, ask
 from tests.sleeps import instead_of_sleep
 from windowed.testing.sink_story import frame
-from windowlog.errors import Fenced, NotHeld
+from windowed_base.messages.errors import Fenced, NotHeld
 
 OTHER_RUN = "44444444-4444-4444-4444-444444444444"
 # A driver of SQLite that waits by itself; a busy machine is never as slow.

@@ -17,7 +17,7 @@ from jdbc_sink.databases.sqlite.sessions import flaw_of
 from jdbc_sink.errors import DatabaseUnusable
 from tests.jdbc_sink.windows import ask
 from windowed.testing.sink_story import Story, hold
-from windowlog.errors import BadArgument
+from windowed_base.messages.errors import BadArgument
 
 MADE: list[Engine] = []
 

@@ -14,7 +14,7 @@ from benchmarks.harness.memory import watched
 from jdbc_sink import JdbcSink
 from samples.session import local_session
 from windowed.testing.sink_story import Story
-from windowlog.spark.versions import to_arrow
+from windowed_base.spark.versions import to_arrow
 
 
 def main(path: str, load: str, rows: int) -> None:

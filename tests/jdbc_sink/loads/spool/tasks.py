@@ -12,7 +12,7 @@ import pytest
 from jdbc_sink.loads import spools
 from jdbc_sink.loads.spool_tasks import SpoolWriter, source_options
 from jdbc_sink.loads.spools import take_files
-from jdbc_sink.rows import Spool
+from jdbc_sink.writing.rows import Spool
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("n", pyarrow.int64())])
 MANIFEST = "counted.json"

@@ -11,7 +11,7 @@ import pyarrow.parquet
 import pytest
 
 from jdbc_sink.loads.spools import take_files
-from jdbc_sink.rows import Incomplete, Spool
+from jdbc_sink.writing.rows import Incomplete, Spool
 from tests.jdbc_sink.loads.spool.tasks import MANIFEST, SCHEMA, Frame, save, table, writer
 
 

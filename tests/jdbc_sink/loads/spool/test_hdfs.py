@@ -17,7 +17,7 @@ import pytest
 from jdbc_sink import JdbcSink
 from jdbc_sink.loads.spool_tasks import HdfsStore, SpoolWriter, source_options
 from jdbc_sink.loads.spools import HdfsSpool, HdfsSpools, take_files
-from jdbc_sink.rows import Incomplete
+from jdbc_sink.writing.rows import Incomplete
 from tests.file_sink.hdfs_world import files_of
 from tests.jdbc_sink.loads.spool.tasks import MANIFEST, SCHEMA, table
 from tests.jdbc_sink.windows import soak
@@ -25,9 +25,9 @@ from tests.windowlog.storage.fake_name_node import nobody
 from tests.windowlog.storage.hdfs_world import ask, names_of
 from windowed import Pipeline
 from windowed.testing import RowsInput
+from windowed_base.clients.hdfs.paths import parse_place
+from windowed_base.messages.errors import BadArgument, StorageFailed
 from windowlog import WindowLog
-from windowlog.access.hdfs.paths import parse_place
-from windowlog.errors import BadArgument, StorageFailed
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

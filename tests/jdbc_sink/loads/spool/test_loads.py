@@ -19,8 +19,8 @@ from tests.jdbc_sink.loads.spool.faults import Faults, failing
 from tests.jdbc_sink.loads.spool.tasks import SCHEMA, Frame, save, without_spark
 from tests.jdbc_sink.windows import soak
 from windowed.testing.sink_story import Story
-from windowlog.errors import Fenced
-from windowlog.window import Window
+from windowed_base.messages.errors import Fenced
+from windowed_base.model.window import Window
 
 ROWS = Frame([[("a", 1), ("b", 2)], [], [("c", 3)]])
 FAULTS_MAX = 200

@@ -14,8 +14,8 @@ from jdbc_sink import JdbcSink
 from jdbc_sink.loads.spools import MANIFEST, save_frame, take_files
 from windowed import Pipeline
 from windowed.testing import RowsInput
+from windowed_base.spark.versions import to_arrow
 from windowlog import WindowLog
-from windowlog.spark.versions import to_arrow
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

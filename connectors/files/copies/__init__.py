@@ -1,0 +1,1 @@
+"""The add-on for `windowed copy`: its declaration, and detecting a format."""

@@ -1,0 +1,1 @@
+"""The add-on with which `once` stands for Spark's Kafka writer."""

@@ -1,0 +1,1 @@
+"""The add-on that asks a source where its rows came from."""

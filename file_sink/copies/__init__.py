@@ -1,0 +1,1 @@
+"""The add-on for `windowed copy`, and for starting over."""

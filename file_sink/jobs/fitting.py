@@ -1,0 +1,99 @@
+"""Compares an append of `once` with the folder's first file, from which readers take the columns.
+
+The ledger cannot tell those columns, because Spark's writer may have refilled the folder.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+import pyarrow
+from pyarrow import types
+
+from file_sink.errors import FolderUnsuitable
+from file_sink.layout import join_path
+from file_sink.publishing.columns import inspect_file
+from file_sink.publishing.existing_files import is_data, visible_files
+from file_sink.settings import FORMATS
+from windowed_base.rows.conversion import leaves, normalized
+
+if TYPE_CHECKING:
+    from file_sink.filesystems.tree import Tree
+    from file_sink.settings import Settings
+
+_INSIST = "To write the rows as they are, pass sink_arguments={'evolve': 'any'}."
+
+
+def find_columns_to_fit(
+    tree: Tree, path: str, settings: Settings, sink: str, given: pyarrow.Schema
+) -> pyarrow.Schema | None:
+    """Return those given columns that the file has, with its types, or None if it does not tell.
+
+    Raises FolderUnsuitable if the file has another format or another CSV header.
+    """
+
+    def refuse(finding: str, remedy: str) -> FolderUnsuitable:
+        """Return the error about the first file."""
+        reason = f"its file {name} {finding}"
+        return FolderUnsuitable(sink=sink, path=path, reason=reason, remedy=f"{remedy}. {_INSIST}")
+
+    name = next((name for name in visible_files(tree, path) if _format_of(name, settings)), None)
+    if name is None:
+        return None
+    if (file_format := _format_of(name, settings)) != settings.format:
+        finding = f"is {file_format}, which readers cannot read together with {settings.format}"
+        raise refuse(finding, f"Write {file_format}, or choose another folder")
+    with_header = replace(settings, options={"header": "true"}).with_defaults(settings.options)
+    found = inspect_file(tree, join_path(path, name), with_header).schema
+    if not found:
+        return None
+    fields = [field for field in given if field.name not in settings.partition_by]
+    if settings.format != "csv":
+        stored = {field.name.lower(): normalized(field.type) for field in found}
+        shared = (field for field in fields if field.name.lower() in stored)
+        return pyarrow.schema(_as_stored(field, stored[field.name.lower()]) for field in shared)
+    has_header = settings.is_enabled("header")
+    if conflict := _find_header_conflict(found.names, fields, has_header=has_header):
+        raise refuse(*conflict)
+    return pyarrow.schema(fields[: len(found)]) if has_header else None
+
+
+def _format_of(path: str, settings: Settings) -> str | None:
+    """Return None for a file that is not data, such as `README.txt` among Parquet files."""
+    name = path.rpartition("/")[2]
+    if is_data(name, settings):
+        return settings.format
+    others = FORMATS if name.startswith("part-") else ()
+    return next((one for one in others if is_data(name, replace(settings, format=one))), None)
+
+
+def _as_stored(field: pyarrow.Field, stored: pyarrow.DataType) -> pyarrow.Field:
+    """Keep the field's own type where Spark may read the footer's type as just that."""
+    given = normalized(field.type)
+    if not (types.is_string(given) or types.is_string(stored)):
+        vague = ("time", "duration", "month", "uint", "fixed_size", "binary", "extension", "null")
+        if any(str(leaf).startswith(vague) for leaf in (*leaves(given), *leaves(stored))):
+            return field
+    return field.with_type(stored)
+
+
+def _find_header_conflict(
+    first_line: list[str], fields: list[pyarrow.Field], *, has_header: bool
+) -> tuple[str, str] | None:
+    """Return a finding and its remedy. Readers match CSV columns by position."""
+    theirs = [name.strip("\ufeff ").lower() for name in first_line]
+    ours = [field.name.strip().lower() for field in fields]
+    # A single value of a row may happen to be the name of a column.
+    is_header = 2 * len(set(theirs) & set(ours)) > len(theirs)
+    if not has_header:
+        finding = "has a header, so readers would skip the first row of each new file"
+        return (finding, "Pass header=True") if is_header else None
+    if ours[: len(theirs)] == theirs:
+        return None
+    header = f"the header {','.join(first_line)}" if is_header else "another header or none"
+    names = ",".join(field.name for field in fields)
+    return (
+        f"has {header}, so readers would misread files with the header {names}",
+        "Select the file's columns first and in their order, and use its options header and sep",
+    )

@@ -1,0 +1,245 @@
+"""Finds the folder that Spark means by a path, and how its session reaches that folder."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from windowed_addons.copies.declarations.writes import NotHonoured
+from windowed_base.spark.sessions import find_working_folder, hadoop_setting_reader
+
+# As in Hadoop, the characters %, ?, # and ~ belong to a name.
+_PATH = re.compile(r"(?s)(?:([A-Za-z][A-Za-z0-9+.-]*):)?(?://([^/]*))?(.*)")
+_SCHEMES = ("file", "hdfs", "s3", "s3a", "gs", "abfs", "abfss")
+_OWN_CLIENT = "the sink reaches the bucket without Hadoop"
+_PASS_OPTIONS = (
+    'Pass all settings of the bucket to once, as sink_arguments={"storage_options": {…}}.'
+    " See docs/operating/cloud.md."
+)
+
+
+class HadoopSettings:
+    """Hadoop's settings for one write, in which the writer's options override the session."""
+
+    def __init__(self, spark: Any, options: Mapping[str, str]) -> None:
+        self.spark = spark
+        self._options = options
+        self._read_session = hadoop_setting_reader(spark)
+
+    def get(self, *names: str) -> str:
+        """Return the value of the first of these settings that has one, or else ""."""
+        values = (self._options.get(name) or self._read_session(name) for name in names)
+        return next(filter(None, values), "").strip()
+
+    def refuse(self, patterns: Mapping[str, str], reason: str, remedy: str) -> None:
+        """Raise NotHonoured for a setting whose value matches its pattern."""
+        for name, pattern in patterns.items():
+            if re.fullmatch(pattern, self.get(name), re.IGNORECASE | re.DOTALL):
+                raise NotHonoured(setting=f"the setting {name}", reason=reason, remedy=remedy)
+
+
+def qualify_path(path: str, hadoop: HadoopSettings) -> str:
+    """Return the path as an absolute URL. What it leaves out comes from `fs.defaultFS`."""
+    scheme, authority, folder = _split_path(path)
+    if scheme != "file" and not (scheme and authority):
+        default_scheme, default_authority, _ = _split_path(hadoop.get("fs.defaultFS") or "file:")
+        if scheme in ("", default_scheme):
+            scheme = default_scheme
+            authority = authority or default_authority
+    if scheme not in _SCHEMES or (scheme == "file") == bool(authority):
+        raise NotHonoured(
+            setting=f"a path in {scheme}://{authority.rpartition('@')[2]}",
+            reason="the sink cannot reach that file system",
+            remedy="Pass file:///FOLDER, hdfs://NAMENODE/FOLDER, or a folder in a bucket (s3a://,"
+            " gs:// or abfss://).",
+        )
+    if not folder.startswith("/") and "//" not in path.removesuffix(folder):
+        folder = f"{_find_working_folder(scheme, hadoop)}/{folder}"
+    return f"{scheme}://{authority}{posixpath.normpath('/' + folder.lstrip('/'))}"
+
+
+def _split_path(path: str) -> tuple[str, str, str]:
+    parts = _PATH.fullmatch(path)
+    assert parts is not None, "all parts are optional"
+    return (parts[1] or "").lower(), parts[2] or "", parts[3]
+
+
+def _find_working_folder(scheme: str, hadoop: HadoopSettings) -> str:
+    if scheme == "file":
+        return find_working_folder(hadoop.spark)
+    if scheme != "hdfs":
+        raise NotHonoured(
+            setting="a relative path",
+            reason="fs.defaultFS is a bucket",
+            remedy="Pass an absolute path.",
+        )
+    [user] = hadoop.spark.sql("SELECT current_user() FROM VALUES (0)").first()
+    return f"{hadoop.get('dfs.user.home.dir.prefix') or '/user'}/{user}"
+
+
+def find_access_arguments(url: str, hadoop: HadoopSettings) -> dict[str, Any]:
+    """Return the sink's `storage` or `storage_options` for a result of `qualify_path`."""
+    scheme, authority, _ = _split_path(url)
+    if scheme == "file":
+        return {}
+    if scheme == "hdfs":
+        return {"storage": _find_webhdfs(authority, hadoop)}
+    if scheme == "gs":
+        options = _translate_google(hadoop)
+    elif scheme in ("abfs", "abfss"):
+        options = _translate_azure(authority.partition("@")[2], hadoop)
+    else:
+        options = _translate_s3(authority, hadoop)
+    return {"storage_options": {name: value for name, value in options.items() if value}}
+
+
+def _not_translated(setting: str) -> NotHonoured:
+    return NotHonoured(setting=f"the setting {setting}", reason=_OWN_CLIENT, remedy=_PASS_OPTIONS)
+
+
+# ----------------------------------------------------------------------------
+# HDFS
+
+_ANY_HOST = "0.0.0.0"
+# A name node on one of these ports most likely has the default web port too.
+_USUAL_PORTS = ("", "8020", "9000", "9820")
+
+
+def _find_webhdfs(authority: str, hadoop: HadoopSettings) -> str:
+    """Return the web address of the name nodes, through which the driver reaches HDFS."""
+    is_secure = hadoop.get("dfs.http.policy").upper() == "HTTPS_ONLY"
+    setting = f"dfs.namenode.{'https' if is_secure else 'http'}-address"
+    nodes = hadoop.get(f"dfs.ha.namenodes.{authority}").replace(",", " ").split()
+    if nodes:
+        addresses = [hadoop.get(f"{setting}.{authority}.{node}") for node in nodes]
+    else:
+        of_service = hadoop.get(f"{setting}.{authority}")
+        addresses = [of_service or _find_web_address(authority, hadoop.get(setting))]
+    if not all(addresses):
+        raise NotHonoured(
+            setting=f"a path in hdfs://{authority}",
+            reason=f"the session lacks {setting}, and the driver uses WebHDFS",
+            remedy='Pass sink_arguments={"storage": "webhdfs://NAMENODE:9870"} to once.',
+        )
+    has_kerberos = hadoop.get("hadoop.security.authentication").lower() == "kerberos"
+    url = f"{'swebhdfs' if is_secure else 'webhdfs'}://{','.join(addresses)}"
+    return f"{url}?kerberos=true" if has_kerberos else url
+
+
+def _find_web_address(authority: str, configured: str) -> str:
+    """The configured address may be that of another cluster, so the path gives the host."""
+    host, _, port = authority.partition(":")
+    web_host, _, web_port = configured.partition(":")
+    if web_host == host:
+        return configured
+    if port not in _USUAL_PORTS:
+        return ""
+    return f"{host}:{web_port}" if web_host == _ANY_HOST else host
+
+
+# ----------------------------------------------------------------------------
+# Buckets
+
+_AMAZON_ENDPOINT = re.compile(r"(?:https://)?s3(?:[.-]([a-z]{2}-[a-z-]+-\d))?\.amazonaws\.com/?")
+_ENCRYPTIONS = {"": "", "AES256": "AES256", "SSE-KMS": "aws:kms", "DSSE-KMS": "aws:kms:dsse"}
+# These are the beginnings of the class names of credential providers.
+_FROM_SESSION = ("SimpleAWS", "TemporaryAWS")
+_FROM_ENVIRONMENT = ("EnvironmentVariable", "Profile", "WebIdentityToken", "Default")
+_FROM_MACHINE = ("IAMInstance", "InstanceProfile", "Container", "EC2Container")
+
+
+def _translate_s3(bucket: str, hadoop: HadoopSettings) -> dict[str, object]:
+    def get(*names: str) -> str:
+        """A setting for this bucket wins over the general one."""
+        prefixes = (f"fs.s3a.bucket.{bucket}", "fs.s3a")
+        return hadoop.get(*(f"{prefix}.{name}" for prefix in prefixes for name in names))
+
+    for name in ("acl.default", "proxy.host", "accesspoint.arn", "encryption.context"):
+        if get(name):
+            raise _not_translated(f"fs.s3a.{name}")
+    encryption = get("encryption.algorithm", "server-side-encryption-algorithm").upper()
+    if encryption not in _ENCRYPTIONS:
+        raise _not_translated("fs.s3a.encryption.algorithm")
+    endpoint = get("endpoint")
+    region = get("endpoint.region")
+    if at_amazon := _AMAZON_ENDPOINT.fullmatch(endpoint):
+        endpoint = ""
+        region = region or at_amazon[1]
+    elif endpoint and "://" not in endpoint:
+        protocol = "http" if get("connection.ssl.enabled").lower() == "false" else "https"
+        endpoint = f"{protocol}://{endpoint}"
+    keys = {
+        "access_key_id": get("access.key"),
+        "secret_access_key": get("secret.key"),
+        "session_token": get("session.token"),
+    }
+    return {
+        "endpoint": endpoint,
+        "region": region,
+        "server_side_encryption": _ENCRYPTIONS[encryption],
+        "sse_kms_key_id": get("encryption.key", "server-side-encryption.key"),
+        "request_payer": get("requester.pays.enabled").lower() == "true",
+        **_choose_s3_login(get("aws.credentials.provider"), keys),
+    }
+
+
+def _choose_s3_login(providers: str, keys: Mapping[str, str]) -> Mapping[str, object]:
+    """Follow the first provider that has credentials. With none, the sink looks for its own."""
+    for provider in providers.replace(",", " ").split() or _FROM_SESSION:
+        name = provider.rpartition(".")[2]
+        if name.startswith(_FROM_ENVIRONMENT):
+            return {}
+        if name.startswith(_FROM_MACHINE):
+            return {"instance_credentials": True}
+        if name.startswith("Anonymous"):
+            return {"skip_signature": True}
+        if not name.startswith(_FROM_SESSION):
+            raise _not_translated("fs.s3a.aws.credentials.provider")
+        if keys["access_key_id"]:
+            return keys
+    return {}
+
+
+def _translate_google(hadoop: HadoopSettings) -> dict[str, object]:
+    unknown = (
+        "fs.gs.encryption.key",
+        "fs.gs.proxy.address",
+        "fs.gs.auth.impersonation.service.account",
+        "fs.gs.auth.service.account.private.key",
+        "fs.gs.auth.access.token.provider",
+        "fs.gs.auth.refresh.token",
+    )
+    hadoop.refuse(dict.fromkeys(unknown, ".+"), _OWN_CLIENT, _PASS_OPTIONS)
+    key_file = "auth.service.account.json.keyfile"
+    # The type COMPUTE_ENGINE is Hadoop's default, so it is no request for the machine's role.
+    return {
+        "base_url": hadoop.get("fs.gs.storage.root.url").rstrip("/"),
+        "application_credentials": hadoop.get(f"google.cloud.{key_file}", f"fs.gs.{key_file}"),
+        "skip_signature": hadoop.get("fs.gs.auth.type") == "UNAUTHENTICATED",
+    }
+
+
+def _translate_azure(host: str, hadoop: HadoopSettings) -> dict[str, object]:
+    def get(name: str) -> str:
+        """A setting for this account wins over the general one."""
+        return hadoop.get(f"fs.azure.{name}.{host}", f"fs.azure.{name}")
+
+    for name in ("encryption.encoded.client-provided-key", "abfs.endpoint"):
+        if get(name):
+            raise _not_translated(f"fs.azure.{name}")
+    login = get("account.auth.type") or "SharedKey"
+    if login == "SharedKey":
+        return {"account_key": get("account.key")}
+    if login == "SAS" and get("sas.fixed.token"):
+        return {"sas_key": get("sas.fixed.token")}
+    provider = get("account.oauth.provider.type") if login == "OAuth" else ""
+    client = {"client_id": get("account.oauth2.client.id")}
+    if provider.endswith(".MsiTokenProvider"):
+        return {**client, "instance_credentials": True}
+    endpoint = get("account.oauth2.client.endpoint")
+    tenant = re.match(r"https://login\.microsoftonline\.com/([^/]+)/", endpoint)
+    if not (provider.endswith(".ClientCredsTokenProvider") and tenant):
+        raise _not_translated("fs.azure.account.auth.type")
+    return {**client, "tenant_id": tenant[1], "client_secret": get("account.oauth2.client.secret")}

@@ -1,0 +1,253 @@
+"""The FileSink that `once` builds, and what it does for a batch write and for a stream."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from file_sink.errors import FolderUnsuitable, ReadersMayDiffer, RowsLost
+from file_sink.filesystems.buckets import BucketTree
+from file_sink.filesystems.hdfs import HdfsTree
+from file_sink.filesystems.tree import walk
+from file_sink.jobs.fitting import find_columns_to_fit
+from file_sink.jobs.own_reads import OwnReads
+from file_sink.jobs.receipts import Receipt, describe_files, find_files
+from file_sink.jobs.stream_log import StreamLog
+from file_sink.layout import FILES, append_window, join_path
+from file_sink.publishing.columns import FolderColumns
+from file_sink.publishing.existing_files import newest_window, visible_files
+from file_sink.publishing.overwriting import SUCCESS, mark_success
+from file_sink.runs.windows import SinkRun
+from file_sink.settings import ANY, FAIL
+from file_sink.sink import FileSink
+from windowed_base.contracts import Presence, TracesRows
+from windowed_base.messages.errors import RecordNotFound, tell, warn
+from windowed_base.spark.reads import reads_folder
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from file_sink.manifests import Manifest, Staged
+    from windowed_base.contracts import Frame, SinkContext
+    from windowed_base.model.values import Json
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import Held
+
+logger = logging.getLogger("file_sink.once.sink")
+
+
+class OnceSink(FileSink, TracesRows):
+    """Leaves what Spark's writer would in the folder `url`. Other arguments are FileSink's."""
+
+    # Spark's writer leaves nothing beside its folder, where a reader may look for the newest day.
+    _prefers_hidden_staging = True
+
+    def __init__(
+        self, url: str, *, is_stream: bool = False, marks_success: bool = True, **arguments: Any
+    ) -> None:
+        super().__init__(url.removeprefix("file://"), **arguments | {"layout": FILES})
+        self._url = url
+        self._reads = OwnReads(url)
+        self._settings = replace(
+            self._settings,
+            spark_writer="stream" if is_stream else "batch",
+            marks_success=marks_success,
+        )
+
+    def _choose_run(self, context: SinkContext) -> Callable[..., SinkRun]:
+        if self._settings.spark_writer == "batch":
+            return _BatchWrite
+        return _OnceRun if self._settings.overwrites else partial(_StreamWrite, self._stream_log())
+
+    def _stream_log(self) -> StreamLog:
+        return StreamLog(self._tree, self._places().path, self._url)
+
+    def path_exists(self) -> bool:
+        """Tell whether a folder or file is at the path. The sink must not be open."""
+        with closing(self._tree):
+            return self._tree.kind(self._places().path) is not None
+
+    def find_last_logged_batch(self) -> int | None:
+        """Return `StreamLog.find_last_batch`. The sink must not be open."""
+        with closing(self._tree):
+            return self._stream_log().find_last_batch()
+
+    def free_from(self) -> int:
+        """Return the window after the newest that is published, or that Spark's log lists."""
+        last_batch = self._stream_log().find_last_batch()
+        logged_window = 0 if last_batch is None else last_batch + 1
+        return max(logged_window, newest_window(self._tree, self._places(), FILES)) + 1
+
+    def has_rows(self) -> bool:
+        """Tell whether readers find any file in the folder."""
+        return any(visible_files(self._tree, self._places().path))
+
+    def make_receipt(self, run: str) -> str:
+        """Describe the staged files."""
+        assert isinstance(self._run, _BatchWrite), "only batch writes have receipts"
+        return self._run.make_receipt().encode()
+
+    def check_receipt(
+        self, window_id: int, receipt: str, others: Mapping[int, str] | None = None
+    ) -> Presence:
+        """Look for the window's files, and for newer ones that may have a copy of their rows."""
+        receipts = {**(others or {}), window_id: receipt}
+        decoded = {number: Receipt.decode(text) for number, text in receipts.items()}
+        return find_files(self._tree, self._places().path, window_id, decoded)
+
+    def has_published_earlier_rows(self) -> bool:
+        """Implement `TracesRows.has_published_earlier_rows`."""
+        return self._reads.missed_write
+
+
+class _OnceRun(SinkRun):
+    """Fits appends to the folder's files. Like Spark's writer, it takes no options from them."""
+
+    def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
+        settings = self._settings
+        columns = None
+        if schema and settings.evolve != ANY and not settings.overwrites:
+            path = self._places.path
+            columns = find_columns_to_fit(self._tree, path, settings, self._context.sink, schema)
+        if settings.evolve == FAIL:
+            columns = super()._find_columns(recorded, schema).schema or columns
+        return FolderColumns(columns)
+
+
+class _BatchWrite(_OnceRun):
+    """One batch write. The write before it may have had any mode, and may be unpublished.
+
+    Programs delete, move and refill such folders between their writes. So the names of appended
+    files are random, as Spark's are, and files of any window may be in the folder already.
+    """
+
+    def make_receipt(self) -> Receipt:
+        """Describe the staged files."""
+        assert self._staged is not None, "stage() comes first"
+        _, staged, _ = self._staged
+        return describe_files(self._tree, self._places, staged)
+
+    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+        """Accept any change of mode. `prepare` checks whether the folder suits the new one."""
+
+    def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
+        if self._reads.missed_write and reads_folder(frame, self._reads.path):
+            raise FolderUnsuitable(
+                sink=self._context.sink,
+                path=self._places.path,
+                reason="the frame was read from there while an earlier write was unfinished, so"
+                " writing it could lose or repeat rows",
+                remedy="That write is finished now. Run the job again, including its reads.",
+            )
+        if not self._settings.overwrites:
+            self._warn_of_unrecorded_appends(window.id)
+        if self._reads.outdated and not self._reads.may_be_read_by(frame):
+            self._reads.outdated.clear()
+        staged, columns = super()._write(window, frame)
+        if not (staged.files or self._settings.overwrites):
+            self._renew_success()  # There is nothing to publish.
+        return staged, columns
+
+    def _warn_of_unrecorded_appends(self, window_id: int) -> None:
+        if isinstance(self._tree, HdfsTree):
+            return  # Listing every partition would take too long.
+        names = [name for name, _ in walk(self._tree, self._places.path)]
+        newest_name = max(names, key=append_window, default="")
+        # The ledger is read after the listing, so it has the appends of simultaneous writers.
+        held = self.held() if append_window(newest_name) >= window_id else None
+        if held is not None and append_window(newest_name) > held.window_id:
+            text = (
+                f"{self._places.path}/{newest_name} is from an append that the ledger in"
+                f" {self._places.staging} does not record. If the ledger was restored from an older"
+                " backup, a retry of that append adds its rows again."
+            )
+            warn(ReadersMayDiffer(text))
+
+    def _as_overwrite(self, window: Window, staged: Staged) -> Staged:
+        self._refuse_outdated(staged)
+        return super()._as_overwrite(window, staged)
+
+    def _leaves_success(self) -> bool:
+        """Spark's overwrite of partitions neither creates nor deletes `_SUCCESS`."""
+        if self._settings.replaces_all:
+            return self._settings.marks_success
+        return any(entry.name == SUCCESS for entry in self._tree.list(self._places.path))
+
+    def _publish(self, manifest: Manifest) -> None:
+        if manifest.writer.run_id == self._context.run_id:
+            super()._publish(manifest)
+        elif isinstance(self._tree, BucketTree) or self._tree.kind(self._places.path):
+            self._finish_earlier_write(manifest)
+        # Otherwise the folder was deleted after that commit, and its rows went with it.
+
+    def _finish_earlier_write(self, manifest: Manifest) -> None:
+        # A retried overwrite may start from the rows before its first attempt.
+        if manifest.staged.overwrite is None or not self._settings.overwrites:
+            self._reads.missed_write |= bool(manifest.staged.files)
+        if manifest.staged.overwrite is not None:
+            self._reads.outdated.update(self._overwriting.unfinished(manifest, if_begun=True))
+        try:
+            super()._publish(manifest)
+        except RowsLost:
+            if not self._settings.replaces_all:
+                raise
+            text = (
+                f"An interrupted write to {self._places.path} cannot be finished, because its files"
+                " were deleted or changed. This overwrite replaces it."
+            )
+            tell(text, logger, logging.WARNING)
+
+    def _append(self, manifest: Manifest) -> None:
+        if manifest.staged.files:
+            with self._publishing.unless_past(manifest):
+                self._publishing.publish_files(manifest)
+                self._renew_success()
+
+    def _renew_success(self) -> None:
+        """Schedulers may go by the time of `_SUCCESS`, which Spark writes after each append."""
+        if self._settings.marks_success:
+            self._tree.remove(join_path(self._places.path, SUCCESS))
+            mark_success(self._tree, self._places.path)
+
+
+class _StreamWrite(_OnceRun):
+    """A stream that appends, and lists its files in `_spark_metadata` as Spark's file sink does."""
+
+    def __init__(self, log: StreamLog, *others: Any) -> None:
+        super().__init__(*others)
+        self._log = log
+
+    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+        super()._check_adoption(newest, held, after)
+        last_batch = self._log.find_last_batch()
+        if last_batch is not None and last_batch >= after.window_id:
+            raise self._taken(
+                f"its _spark_metadata lists batches up to {last_batch}, but the query would"
+                f" continue with batch {after.window_id}",
+                "Use the checkpoint of the query that wrote them, or choose another folder.",
+            )
+
+    def _append(self, manifest: Manifest) -> None:
+        super()._append(manifest)
+        sizes = {file.name: file.bytes for file in manifest.staged.files}
+        batch = manifest.window_id - 1
+        if batch < 0 or not self._log.is_wanted(batch, sizes):
+            return
+        scratch = self._places.staged(self._staging.new_folder(manifest.window_id))
+        try:
+            is_listed = self._log.add_batch(batch, sizes, scratch, self._context.spark)
+        except RecordNotFound:
+            if not self._is_past(manifest.number):
+                raise
+            return  # Another driver has listed the batch, and swept our folder.
+        if not is_listed:
+            raise RowsLost(
+                sink=self._context.sink,
+                window_id=manifest.window_id,
+                finding=f"another query has listed its own batch {batch} in _spark_metadata",
+                remedy="Stop that query, and give each query a folder of its own.",
+            )

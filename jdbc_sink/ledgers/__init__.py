@@ -1,0 +1,1 @@
+"""The ledger table, which says which window each sink holds."""

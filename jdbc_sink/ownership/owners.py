@@ -1,0 +1,350 @@
+"""Tells the guard whose rows a sink's tables have, and commits the sink's claims with its rows.
+
+An overwrite is judged before its transaction, where the rows can be counted. The ledgers are read
+again after the DELETE: a job whose rows that statement has seen has committed its ledger row too.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import replace
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+import sqlalchemy as sql
+
+from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
+from jdbc_sink.ownership.claims import read_claims, write_claims
+from jdbc_sink.writing.clearing import Clearing
+from jdbc_sink.writing.rows import ONLY
+from jdbc_sink.writing.server_rows import ServerRows
+from jdbc_sink.writing.writer import Writer
+from windowed_addons.ownership.groups import count_by_group
+from windowed_addons.ownership.rulings import (
+    Replacement,
+    Ruling,
+    may_follow_empty_table,
+    refuse_losses,
+    tell_of_loss,
+)
+from windowed_base.clients.sql.databases.catalog import Origin
+from windowed_base.clients.sql.locating import (
+    KnownDatabase,
+    find_views_of,
+    is_known_by_url,
+    locate_by_asking,
+    locate_by_url,
+)
+from windowed_base.contracts.claims import Claim
+from windowed_base.contracts.targets import Target, is_current
+from windowed_base.messages.errors import TableEmptied, warn
+
+if TYPE_CHECKING:
+    from sqlalchemy import Connection
+
+    from jdbc_sink.connections import Connections
+    from jdbc_sink.databases.base import Database
+    from jdbc_sink.ledgers.ledger import Ledger
+    from jdbc_sink.tables import Tables
+    from jdbc_sink.writing.rejects import Staged
+    from jdbc_sink.writing.rows import Rows
+    from jdbc_sink.writing.table import TargetTable
+    from windowed_base.clients.sql.databases.names import TableName
+    from windowed_base.contracts import SinkContext
+    from windowed_base.model.location import ResolvedLocation
+    from windowed_base.model.window import Window
+    from windowed_base.model.wiring import Held
+
+
+class Owners:
+    """The claims on the tables of one open sink. Tables are named by their frames."""
+
+    def __init__(
+        self,
+        context: SinkContext,
+        connections: Connections,
+        database: Database,
+        ledger: Ledger,
+        tables: Tables,
+    ) -> None:
+        self._context = context
+        self._connections = connections
+        self._database = database
+        self._ledger = ledger
+        self._tables = tables
+        self._known: KnownDatabase | None = None
+        # The tables whose claims stay as they are when a window adds rows.
+        self._current: set[str] = set()
+        self._judged: dict[str, tuple[Replacement, Ruling]] = {}
+        # The tables that have rows, and whose source tables have none.
+        self._drained: list[TableName] = []
+        # What the window's transaction has stored, until it is known to be committed.
+        self._sent: Mapping[str, Claim] = {}
+        self._sent_note: list[Any] | None = None
+
+    # ------------------------------------------------------------------------
+    # Facts
+
+    def locate(self) -> ResolvedLocation:
+        """Return the database. Call it outside transactions, since a server may refuse to say."""
+        engine = self._connections.engine
+        if self._known is None and not is_known_by_url(engine):
+            self._known = self._connections.run(locate_by_asking, reads=True)
+        return (self._known or locate_by_url(engine)).location
+
+    def survey(self, frames: Iterable[str]) -> dict[str, Target]:
+        """Describe tables, whose rows are counted on demand in a transaction of their own."""
+        if not (frames := list(frames)) or self._connections.missing:
+            return {}
+        found = self._connections.run(partial(self.survey_in, frames=frames), reads=True)
+        for frame, target in found.items():
+            count = partial(count_rows, table=self._tables.target_of(frame))
+            find_views = partial(find_views_of, table=target.location)
+            is_made_by_kit = partial(_is_made_by_kit, table=self._tables.target_of(frame))
+            found[frame] = replace(
+                target,
+                count_rows=cache(partial(self._try_count, count)),
+                find_views=partial(self._connections.run, find_views, reads=True),
+                is_made_by_kit=partial(self._connections.run, is_made_by_kit, reads=True),
+            )
+        return found
+
+    def survey_in(self, connection: Connection, frames: Iterable[str]) -> dict[str, Target]:
+        """Describe tables as this transaction sees them."""
+        self._ledger.locate(connection)
+        places = self._places(connection, frames)
+        own, others = read_claims(connection, self._database, self._ledger, places.values())
+        known = self._known or locate_by_url(self._connections.engine)
+        template = self._tables.template
+        targets = {}
+        for frame, place in places.items():
+            name, mode = self._tables.mode_of(frame)
+            targets[frame] = Target(
+                pipeline=self._context.pipeline,
+                sink=self._context.sink,
+                frame=frame or None,
+                name=str(name),
+                label=f"table {name}",
+                location=known.locate_table(str(place)),
+                mode=mode,
+                protection=self._context.protection,
+                is_by_template=template is not None and frame not in template.own_names,
+                other_rows=self._tables.shared.answer_for(str(name)),
+                claim=own.get(place),
+                others=others.get(place, ()),
+                find_source=partial(self._context.find_source, frame or None),
+                count_rows=partial(count_rows, connection, self._tables.target_of(frame)),
+            )
+        return targets
+
+    def name_writers(self, connection: Connection, table: TargetTable) -> list[str]:
+        """Name the other sinks that may have rows in a table."""
+        [target] = self.survey_in(connection, [self._frame_of(table.name)]).values()
+        return list(map(str, target.distinct_writers()))
+
+    def _frame_of(self, name: TableName) -> str:
+        return next(frame for frame, table in self._tables.targets.items() if table.name == name)
+
+    def survey_after_delete(
+        self, connection: Connection, frames: Iterable[str]
+    ) -> dict[str, Target]:
+        """Describe tables with every job whose rows this transaction may have deleted."""
+        if self._context.protection is None:
+            # A program's own engine may have no second connection for a newer view.
+            return self.survey_in(connection, frames)
+        with self._database.transactions.newest_view(connection) as newest:
+            return self.survey_in(newest, frames)
+
+    def _places(self, connection: Connection, frames: Iterable[str]) -> dict[str, TableName]:
+        names = {frame: self._tables.mode_of(frame)[0] for frame in frames}
+        return {
+            frame: self._database.catalog.place_of(connection, name)
+            for frame, name in names.items()
+        }
+
+    def _try_count(self, count: Callable[[Connection], int | None]) -> int | None:
+        with suppress(DatabaseUnusable, DatabaseFailed):  # An overwrite needs no right to read.
+            return self._connections.run(count, reads=True)
+        return None
+
+    # ------------------------------------------------------------------------
+    # Storing claims
+
+    def store(self, connection: Connection, claims: Mapping[str, Claim]) -> list[Any]:
+        """Put claims into the sink's ledger row. After the commit, pass the result to `stored`."""
+        own, _ = read_claims(connection, self._database, self._ledger, ())
+        places = self._places(connection, claims)
+        own |= {places[frame]: claim for frame, claim in claims.items()}
+        note = write_claims(own, self._home(connection))
+        self._ledger.note_claims(connection, note)
+        return note
+
+    def stored(self, note: list[Any]) -> None:
+        """Have later windows repeat the claims that were committed."""
+        self._ledger.notes = replace(self._ledger.notes, claims=note)
+
+    def note_for_adoption(
+        self, connection: Connection, before: Held, after: Held
+    ) -> list[Any] | None:
+        """Return the claims for a ledger that gets another log or target, or else None."""
+        if self._context.batch_run or (before.log_id, before.identity) == (
+            after.log_id,
+            after.identity,
+        ):
+            return None
+        self._current.clear()
+        own, _ = read_claims(connection, self._database, self._ledger, ())
+        paused = {place: claim.pause(before) for place, claim in own.items()}
+        return write_claims(paused, self._home(connection))
+
+    def _home(self, connection: Connection) -> str | None:
+        return self._database.catalog.place_of(connection, self._ledger.name).schema
+
+    # ------------------------------------------------------------------------
+    # A window
+
+    def judge_whole_tables(self, frames: Iterable[str]) -> None:
+        """Begin staging: judge the tables that lose all rows, or raise WouldDelete."""
+        whole = (frame for frame in frames if self._tables.mode_of(frame)[1].replaces_all)
+        self._judged = {}
+        self._judge({frame: Replacement(target) for frame, target in self.survey(whole).items()})
+
+    def judge_groups(self, staged: Mapping[str, Rows]) -> None:
+        """Judge the tables that lose the groups of these rows, or raise WouldDelete."""
+        grouped = (
+            f for f, rows in staged.items() if self._tables.mode_of(f)[1].by and rows.num_rows
+        )
+        replacements = {}
+        for frame, target in self.survey(grouped).items():
+            rows = staged[frame]
+            groups = None
+            if target.counts_groups and isinstance(rows, ServerRows):
+                groups = rows.groups
+            elif target.counts_groups and isinstance(rows, pyarrow.Table):
+                groups = count_by_group(rows.select(target.mode.by))
+            count = partial(
+                _count_stored_groups, writer=self._tables.ready.writers[frame], rows=rows
+            )
+            replacements[frame] = Replacement(target, groups, partial(self._try_count, count))
+        self._judge(replacements)
+
+    def _judge(self, replacements: Mapping[str, Replacement]) -> None:
+        self._judged |= {frame: (one, one.judge()) for frame, one in replacements.items()}
+        refuse_losses(ruling for _, ruling in self._judged.values())
+
+    def judge_empty_frames(self, connection: Connection, staged: Staged, window: Window) -> None:
+        """Decide which tables follow an empty source table. Raise OverwriteRefused for others."""
+        tables = self._tables
+        tables.emptied = set()
+        self._drained = []
+        frames = self._find_empty_source_tables(staged, window)
+        has_rows = any(rows.num_rows for rows in staged.rows.values())
+        for frame, target in self.survey_in(connection, frames).items() if frames else ():
+            if may_follow_empty_table(target, source_has_rows=has_rows):
+                table = tables.target_of(frame)
+                tables.emptied.add(table.name)
+                if table.may_have_rows(connection):
+                    self._drained.append(table.name)
+        tables.refuse_empty(connection, staged, window)
+
+    def _find_empty_source_tables(self, staged: Staged, window: Window) -> list[str]:
+        """A frame also has no rows after a transform or a skip, or if all rows were rejected."""
+        is_full = all(source.is_full for source in self._context.inputs.values())
+        if not (self._context.is_copy and is_full) or window.skips:
+            return []
+        rejecting = {reject.table for reject in staged.rejects}
+        return [
+            frame
+            for frame, rows in staged.rows.items()
+            if not (rows.num_rows or self._tables.mode_of(frame)[1].allow_empty)
+            if self._tables.name(frame) not in rejecting
+        ]
+
+    def recount_new_tables(self, connection: Connection) -> None:
+        """Just before the DELETE, judge the tables again that were allowed only as empty ones."""
+        new = [
+            frame
+            for frame, (_, ruling) in self._judged.items()
+            if ruling.target.is_matched and ruling.target.claim is None and ruling.rows == 0
+            if ruling.target.mode.replaces_all
+        ]
+        if new:
+            self._judge({f: Replacement(one) for f, one in self.survey_in(connection, new).items()})
+
+    def claim_window(self, connection: Connection, window: Window, staged: Staged) -> None:
+        """As the transaction's last step, store the changed claims, or raise WouldDelete."""
+        swept = [self._frame_of(name) for name in self._tables.shared.swept]
+        self._sent = {}
+        self._sent_note = None
+        counts = {frame: rows.num_rows for frame, rows in staged.rows.items()}
+        if staged.appended:
+            counts = {ONLY: staged.appended}
+        self._judged = {
+            frame: judged
+            for frame, judged in self._judged.items()
+            if self._tables.deletes_rows(
+                self._tables.target_of(frame), counts.get(frame, 0), window
+            )
+        }
+        written = {frame for frame, count in counts.items() if count} - self._current
+        if self._context.redo or not (written or self._judged or swept):
+            return
+        survey = self.survey_after_delete if self._judged or swept else self.survey_in
+        targets = survey(connection, sorted({*written, *self._judged, *swept}))
+        claims = {f: self._next_claim(f, target, counts.get(f, 0)) for f, target in targets.items()}
+        for frame in swept:
+            claims[frame] = targets[frame].note_sweep(claims[frame])
+        refuse_losses(ruling for _, ruling in self._judged.values())
+        self._sent = claims
+        if changed := {f: claim for f, claim in claims.items() if claim != targets[f].claim}:
+            self._sent_note = self.store(connection, changed)
+
+    def _next_claim(self, frame: str, target: Target, row_count: int) -> Claim:
+        if frame not in self._judged:
+            return target.claim_added_rows()
+        replacement, ruling = self._judged[frame]
+        ruling = replacement.judge_again(ruling, target)
+        self._judged[frame] = replacement, ruling
+        return replacement.next_claim(ruling, row_count)
+
+    def window_held(self) -> None:
+        """Learn that the window is committed, and say which rows from elsewhere it has deleted."""
+        if self._sent_note is not None:
+            self.stored(self._sent_note)
+        self._current |= {frame for frame, claim in self._sent.items() if is_current(claim)}
+        for _, ruling in self._judged.values():
+            tell_of_loss(ruling)
+        self._judged = {}
+        drained, self._drained = self._drained, []
+        for name in drained:
+            warn(TableEmptied(f"Table {name} was emptied, because its source table has no rows."))
+
+
+def may_hide_rows(connection: Connection, table: TargetTable) -> bool:
+    """Tell whether row-level security may hide rows from this user."""
+    security = table.database.checks.row_security(connection, table.name)
+    return security.may_hide_rows
+
+
+def count_rows(connection: Connection, table: TargetTable) -> int | None:
+    """Return the number of a table's rows: 0 if it is missing, and None if some may be hidden."""
+    if not table.exists(connection):
+        return 0
+    if may_hide_rows(connection, table):
+        return None
+    rows = sql.table(table.name.name, schema=table.name.schema)
+    return int(connection.scalar(sql.select(sql.func.count()).select_from(rows)) or 0)
+
+
+def _is_made_by_kit(connection: Connection, table: TargetTable) -> bool:
+    return table.database.catalog.origin(connection, table.name) is not Origin.OTHER
+
+
+def _count_stored_groups(connection: Connection, writer: Writer, rows: Rows) -> int | None:
+    if not writer.target.has_rows(connection):
+        return 0
+    return Clearing(connection, writer.target, writer.kinds, 0).count_groups(
+        rows, writer.target.mode.by
+    )

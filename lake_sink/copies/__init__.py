@@ -1,0 +1,1 @@
+"""What both lake sinks tell `windowed copy`."""

@@ -1,0 +1,1 @@
+"""What `once` and the test kit need to stand for Spark's lake writers."""

@@ -1,0 +1,1 @@
+"""What only mirrors and histories need: changes, migrations and sweeps."""

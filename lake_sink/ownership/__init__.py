@@ -1,0 +1,1 @@
+"""Knows whose rows a lake table has, before they are deleted."""

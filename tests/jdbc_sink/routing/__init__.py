@@ -1,0 +1,1 @@
+"""Tests of jdbc_sink.routing."""

@@ -1,0 +1,43 @@
+"""What a task says of its token. With real servers: tests/secured/."""
+
+from __future__ import annotations
+
+import secrets
+import socket
+from urllib.parse import quote
+
+import pytest
+
+from connectors.files.filesystems.file_readers import hdfs_file
+from connectors.files.filesystems.hdfs import HdfsFileSystem
+from windowed_base.clients.hdfs.in_tasks import login_of, task_client
+from windowed_base.clients.hdfs.paths import parse_place
+from windowed_base.messages.errors import StorageFailed
+
+MADE_UP = secrets.token_hex(8)
+GIVEN = f"{MADE_UP}+1"
+
+
+@pytest.mark.parametrize(("said", "helps"), [("InvalidToken: it ended", True), ("no room", False)])
+def test_a_task_hides_its_token_and_says_what_helps(said: str, helps: bool) -> None:
+    """In whatever form the URL had it."""
+    login = login_of(parse_place("webhdfs://nn/x", {"token": GIVEN}))
+    with pytest.raises(RuntimeError, match=said) as raised, task_client(login):
+        raise ValueError(f"{said} at /x?delegation={quote(GIVEN)}, {GIVEN}")
+    assert MADE_UP not in str(raised.value)
+    assert ("a fresh delegation token" in str(raised.value)) is helps
+
+
+@pytest.mark.parametrize("options", [{}, {"token": GIVEN}], ids=["user", "token"])
+def test_the_driver_knows_an_outage_by_the_text_of_the_task(options: dict[str, str]) -> None:
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        place = parse_place(f"webhdfs://127.0.0.1:{refusing.getsockname()[1]}", options)
+        with (
+            pytest.raises((OSError, RuntimeError)) as raised,
+            hdfs_file(login_of(place), "/a", 1) as read,
+        ):
+            read(1, 0)
+    folder = HdfsFileSystem("hdfs://cluster/in", place)
+    assert isinstance(folder.explain(Exception(str(raised.value))), StorageFailed)
+    assert folder.explain(Exception("ConnectionError in the user's own function")) is None

@@ -1,0 +1,427 @@
+"""Tries what the next run of a pipeline would stumble on, and changes nothing."""
+
+from __future__ import annotations
+
+import logging
+import threading
+import traceback
+import warnings
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+
+from windowed.copies import starting_over
+from windowed.copies.column_names import check_column_names
+from windowed.copies.rejects import late_entries
+from windowed.copies.surveys import Survey
+from windowed.engine import lifecycle
+from windowed.engine.staging import previews_of
+from windowed.joins.whole_sources import check_overwrites, warn_of_whole_sources
+from windowed.mirrors.dropped import DroppedChanges
+from windowed.model.components import Parts, close_quietly
+from windowed.progress import count_text
+from windowed.recovery.facts import Facts, read_facts
+from windowed.recovery.refusals import InputChanged
+from windowed.recovery.table import TABLE, Decision, decide, refusal_error
+from windowed.spark.executors import try_executors
+from windowed.spark.frames import (
+    arrow_schema,
+    count_records,
+    explaining_input_errors,
+    frames_of,
+    read_all,
+)
+from windowed.spark.plans import plans_of, warn_if_not_deterministic
+from windowed.spark.workers import explaining_worker_errors
+from windowed_base.contracts import (
+    PreviewsRows,
+    Sink,
+    StateContext,
+    has_ability,
+    has_fitting_preflight,
+)
+from windowed_base.contracts.asking import knows_columns, written_folders
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import KitError
+from windowed_base.model.findings import Findings
+from windowed_base.model.values import Plan
+from windowed_base.model.window import Window
+from windowed_base.retries.retry import RetryPolicy
+from windowed_base.spark.batches import collected
+from windowlog.log import WindowLog
+
+if TYPE_CHECKING:
+    from windowed.engine.decisions import TwoPhases
+    from windowed.engine.loop import Loop
+    from windowed.state import Made, State
+    from windowed_base.contracts import Frame, Output
+
+    Make = Callable[[Window, Mapping[str, Any], State | None], Made]
+
+# Enough for a broken connection or a short lock. Someone is waiting for the answer.
+PATIENCE_S = 2.0
+# Trying all rows of a large DataFrame would take about as long as writing them.
+ROWS_MAX = 100_000
+
+# ----------------------------------------------------------------------------
+# What pipelines and jobs share
+
+
+@contextmanager
+def collecting(findings: Findings, retry: RetryPolicy) -> Iterator[None]:
+    """Shorten the retries, and turn this thread's warnings into findings."""
+    thread, show = threading.get_ident(), warnings.showwarning
+
+    def note(message: Warning | str, *rest: Any, **named: Any) -> None:
+        """Leave other threads their warnings, since a job may run in one."""
+        if threading.get_ident() == thread and isinstance(message, UserWarning | RuntimeWarning):
+            findings.add("warning", message)
+        else:
+            show(message, *rest, **named)
+
+    class Logged(logging.Handler):
+        def emit(self, record: logging.LogRecord) -> None:
+            if record.thread == thread and record.module != "retry":
+                findings.add("warning", record.getMessage())
+
+    # A database's unsafe settings are logged, and not warned of.
+    logger, handler = logging.getLogger("windowlog.storage"), Logged(logging.WARNING)
+    wait_s = PATIENCE_S if retry.request_timeout_s is None else retry.request_timeout_s
+    brief = replace(retry, request_timeout_s=min(wait_s, PATIENCE_S))
+    own = calling(warned=partial(findings.add, "warning"), collects=True)
+    with brief.applied(), own, warnings.catch_warnings():
+        warnings.simplefilter("always", UserWarning)
+        warnings.simplefilter("always", RuntimeWarning)
+        warnings.showwarning = note
+        logger.addHandler(handler)
+        try:
+            yield
+        finally:
+            logger.removeHandler(handler)
+
+
+@contextmanager
+def naming_line(transform: object) -> Iterator[None]:
+    """Note the transform's line that failed, since a finding has no traceback."""
+    try:
+        with explaining_worker_errors():
+            yield
+    except Exception as error:
+        file = getattr(getattr(transform, "__code__", None), "co_filename", None)
+        calls = [one for one in traceback.extract_tb(error.__traceback__) if one.filename == file]
+        for call in calls[-1:]:
+            error.add_note(f"Correct {file}, line {call.lineno}: {call.line}")
+        raise
+
+
+def _each_frame(output: Output, change: Callable[[Any], Frame]) -> Output:
+    """Apply a function to the frame, or to that of each table."""
+    if isinstance(output, Mapping):
+        return {name: change(frame) for name, frame in output.items()}
+    return change(output)
+
+
+def in_driver(findings: Findings, outputs: Mapping[str, Output]) -> dict[str, Output]:
+    """Compute each frame once, and return the outputs as Arrow tables."""
+    tables: dict[int, pyarrow.Table] = {}
+    for key, frame in {id(frame): frame for frame in frames_of(outputs)}.items():
+        tables[key] = frame
+        if not isinstance(frame, pyarrow.Table):
+            arrow_schema(frame, findings.name)  # It names the columns that Spark cannot convert.
+            tables[key] = collected(frame.limit(ROWS_MAX))
+            if len(tables[key]) == ROWS_MAX:
+                findings.add("unchecked", f"Rows after the first {ROWS_MAX:,} were not tried.")
+    return {name: _each_frame(one, lambda f: tables[id(f)]) for name, one in outputs.items()}
+
+
+def try_sink(findings: Findings, sink: Sink, window: Window, rows: Output | None) -> None:
+    """Ask an open sink about its rights and the rows, if those are known."""
+    for folder in written_folders(sink):
+        findings.need_folder(folder)
+    try:
+        if has_fitting_preflight(sink):
+            sink.preflight(findings, window, rows)
+        else:
+            Sink.preflight(sink, findings, window, rows)
+    finally:
+        sink.idle()
+    if rows is None:
+        findings.add("unchecked", "Columns and rows were not tried, because they are not known.")
+    else:
+        tables: list[pyarrow.Table] = frames_of({"": rows})
+        count = sum(map(len, tables))
+        target = (sink.place() or sink.identity()).target
+        _confirm(findings, f"{count_text(count, 'row')} for {target}")
+
+
+def _confirm(findings: Findings, text: str) -> None:
+    if all(each.subject != findings.subject for each in findings.errors):
+        findings.add("ok", text)
+
+
+def _without_input(window: Window) -> Window:
+    """Return the window for a trial of columns alone, in which an empty overwrite is no error."""
+    return replace(window, plans={name: Plan((), None) for name in window.plans})
+
+
+# ----------------------------------------------------------------------------
+# Pipelines
+
+
+class PipelineCheck:
+    """One check. A component that fails is left out of the later steps, and the others go on."""
+
+    def __init__(self, loop: Loop, maker: Callable[[], Make], transform: object) -> None:
+        self._loop, self._maker, self._transform = loop, maker, transform
+        self._all = loop.parts = loop.parts.located()
+        self._findings = Findings(self._all.pipeline)
+        # None if it is not known where a run would continue.
+        self._facts: Facts | None = None
+        # The same, as they were read. They differ if a run would begin anew.
+        self._found: Facts | None = None
+
+    @property
+    def _parts(self) -> Parts:
+        return self._loop.parts
+
+    def run(self) -> Findings:
+        """Take all steps, and close the components."""
+        with self._all.exclusively(), collecting(self._findings, self._all.retry):
+            try:
+                self._start()
+                window, frames = self._read_inputs()
+                outputs: Mapping[str, Output] = {}
+                with self._about("transform"):
+                    outputs = self._outputs(window, frames)
+                for name, sink in self._parts.sinks.items():
+                    with self._about(f"sink {name}"):
+                        self._try_sink(name, sink, window, outputs.get(name))
+                        try_executors(self._findings, self._loop.spark, sink)
+            finally:
+                close_quietly(self._all)
+        return self._findings
+
+    @contextmanager
+    def _about(self, subject: str) -> Iterator[None]:
+        self._findings.subject = subject
+        with self._findings.trying():
+            try:
+                yield
+            except KitError as error:
+                error.call_pipeline(self._all.locator, self._all.locator_note)
+                raise
+
+    def _start(self) -> None:
+        has_log = False
+        with self._about("log"):
+            log = self._parts.log
+            log.open(self._parts.pipeline, self._loop.run_id)
+            log.scan()
+            has_log = True
+            log.storage.preflight(self._findings)
+            _confirm(self._findings, log.describe() + ("" if log.header.exists else " (new)"))
+        if not has_log:
+            self._forget_log()
+        self._open_sinks()
+        self._open_state()
+        with self._about("start"):
+            self._facts = self._decide() if has_log else None
+        if self._facts is None:
+            text = "The next window is not known, so the inputs are tried as in a first run."
+            self._findings.add("unchecked", text)
+            self._forget_log()
+
+    def _forget_log(self) -> None:
+        self._loop.parts = replace(self._parts, log=WindowLog.in_memory())
+        self._parts.log.open(self._parts.pipeline, self._loop.run_id)
+        self._parts.log.scan()
+
+    def _open_sinks(self) -> None:
+        parts, spark, reached = self._parts, self._loop.spark, {}
+        for name, sink in parts.sinks.items():
+            with self._about(f"sink {name}"):
+                alone = replace(parts, sinks={name: sink})
+                lifecycle.open_sinks(alone, self._loop.run_id, spark, observes=True)
+                sink.held()
+                sink.target()
+                sink.idle()
+                reached[name] = sink
+        self._loop.parts = replace(parts, sinks=reached)
+
+    def _open_state(self) -> None:
+        parts, loop = self._parts, self._loop
+        if (store := parts.store) is None:
+            return
+        loop.parts = replace(parts, store=None)
+        with self._about("state"):
+            for folder in store.folders():
+                self._findings.need_folder(folder)
+            log_id = parts.log.header.log_id
+            store.open(StateContext(loop.spark, parts.pipeline, log_id, loop.run_id))
+            store.present()
+            loop.parts = parts
+
+    def _read_facts(self) -> Facts:
+        parts = self._parts
+        with self._using_sinks():
+            return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+
+    @contextmanager
+    def _using_sinks(self) -> Iterator[None]:
+        try:
+            yield
+        finally:
+            for sink in self._parts.sinks.values():
+                sink.idle()  # A running job needs its database file back.
+
+    def _decide(self) -> Facts | None:
+        parts = self._parts
+        if not parts.sinks and parts.log.header.exists:
+            return None
+        facts = self._found = self._read_facts()
+        if len(parts.sinks) == len(self._all.sinks):
+            with self._using_sinks():
+                parts, facts = starting_over.as_it_would_start(parts, facts, self._loop.spark)
+            self._loop.parts = parts
+        if facts is not self._found and not late_entries(parts, self._found):
+            self._findings.add(
+                "ok", "A run begins anew, since no committed row depends on the log."
+            )
+        decision = decide(facts)
+        if not decision.refused:
+            lifecycle.warn_of_existing_rows(parts, facts)
+            with self._using_sinks():
+                lifecycle.warn_of_redos(parts)
+            self._loop.open_state(facts)
+            for problem in self._loop.keeper.problems if self._loop.keeper else ():
+                self._findings.add("warning", f"In the state, {problem}")
+            return facts
+        if len(parts.sinks) < len(self._all.sinks):
+            self._findings.add("unchecked", "Whether a run is refused depends on all sinks.")
+        elif self._read_facts() != facts or parts.log.overtaken():
+            self._findings.add("unchecked", "A running job changed the log while it was read.")
+        else:
+            # The table's other rows are mostly consequences of the first.
+            for row in TABLE:
+                is_due = row is decision.row or row.refusal is InputChanged
+                if is_due and (names := row.condition(facts)):
+                    with self._about("start"):
+                        refusal = Decision(row, names, decision.replay)
+                        raise refusal_error(parts, facts, refusal, Survey(parts, facts))
+        return None
+
+    def _next_window(self) -> Window:
+        """Return the window to replay, or else a new one that has no plans yet."""
+        facts, log = self._facts, self._parts.log
+        if facts is not None and facts.start < facts.log.newest:
+            with self._about("log"), self._beside_a_run():
+                return log.read(facts.start + 1)
+        draft = self._loop.draft({})
+        wiring = draft.inputs, draft.sinks, draft.run_id, log.header.log_id
+        return Window(draft.window_id, draft.planned_at, {}, *wiring, previous="", digest="")
+
+    @contextmanager
+    def _beside_a_run(self) -> Iterator[None]:
+        """Excuse an error if a job has moved on, since that lets go of plans, files and changes."""
+        try:
+            yield
+        except KitError as error:
+            facts = self._facts
+            if (
+                facts is None
+                or facts is not self._found
+                or self._read_facts().held_windows() == facts.held_windows()
+            ):
+                raise
+            text = f"A running job has moved on meanwhile, which may explain this: {error}"
+            self._findings.add("unchecked", text)
+
+    def _read_inputs(self) -> tuple[Window, dict[str, Frame] | None]:
+        window, parts = self._next_window(), self._parts
+        positions = self._facts.positions() if self._facts else {}
+        frames, unread = dict[str, "Frame"](), set(parts.inputs)
+        for name, source in parts.inputs.items():
+            with self._about(f"input {name}"), self._beside_a_run(), explaining_worker_errors():
+                lifecycle.open_inputs(parts, self._loop.spark, only=name, read_only=True)
+                bounds = source.bounds()
+                may_plan = source.preflight(self._findings, positions.get(name), bounds)
+                try_executors(self._findings, self._loop.spark, source)
+                if not window.digest:
+                    after = positions.get(name)
+                    plan = source.plan(after, bounds) if may_plan else Plan((), after)
+                    check_column_names(parts, name, after)
+                    window = replace(window, plans={**window.plans, name: plan})
+                    if plan.empty and (waiting := source.waiting(bounds)):
+                        self._findings.add("unchecked", f"A run would wait for {waiting[0]}.")
+                    if not knows_columns(source, plan):
+                        self._findings.add("unchecked", "It has no data to infer columns from.")
+                        continue
+                elif self._recorded(window) is not None:
+                    continue
+                frames |= read_all({name: source}, window)
+                unread.remove(name)
+                _confirm(self._findings, source.identity().place)
+        return window, None if unread else frames
+
+    def _recorded(self, window: Window) -> TwoPhases | None:
+        """Return the decision that a replay would use in place of inputs and transform."""
+        phases = self._loop.phases(window) if window.digest else None
+        if phases is None or phases.decided is None or self._facts is None:
+            return None
+        behind = {name: self._parts.sinks[name] for name in self._facts.sinks_behind(window.id)}
+        return None if phases.unnamed(behind) else phases
+
+    def _outputs(self, window: Window, frames: dict[str, Frame] | None) -> dict[str, Output]:
+        loop, parts, findings, make = self._loop, self._all, self._findings, self._maker()
+        warn_of_whole_sources(parts)
+        if (phases := self._recorded(window)) is not None:
+            findings.add("unchecked", f"It was not called, because window {window.id} is recorded.")
+            sinks = {n: s for n, s in self._parts.sinks.items() if not phases.unnamed({n: s})}
+            return in_driver(findings, phases.frames(loop.spark, sinks))
+        if frames is None or (parts.store is not None and loop.state is None):
+            if self._transform is not None:
+                findings.add("unchecked", "It was not called, for lack of an input or the state.")
+            return {}
+        if self._facts is not None:
+            check_overwrites(parts, window.plans, self._facts.sinks_behind(window.id))
+        with naming_line(self._transform), explaining_input_errors(parts.inputs):
+            made = make(loop.entering(window), frames, loop.state)
+            if parts.deterministic and (len(parts.sinks) > 1 or parts.store is not None):
+                plans = plans_of(frames_of(made.frames())), plans_of(frames_of(frames))
+                warn_if_not_deterministic(parts.pipeline, *plans)
+            DroppedChanges(parts.sinks).check(frames, made.outputs, {})
+            outputs = in_driver(findings, made.outputs)
+        if self._transform is not None:
+            findings.add("ok", f"window {window.id}{' (a replay)' if window.digest else ''}")
+        if parts.store is not None:
+            findings.add("unchecked", "The new state was not written, nor were its keys compared.")
+        self._verify(window)
+        return outputs
+
+    def _verify(self, window: Window) -> None:
+        for name, source in self._parts.inputs.items():
+            with self._about(f"input {name}"), self._beside_a_run():
+                if name in window.plans:
+                    source.verify(window.plans[name], window.skips)
+                if count := count_records({name: source}, window)[name].set_aside:
+                    text = f"A run would set aside {count_text(count, 'record')}."
+                    self._findings.add("warning", f"{text} {name}_rejects has the reasons.")
+
+    def _try_sink(self, name: str, sink: Sink, window: Window, rows: Output | None) -> None:
+        is_due = self._facts is not None and name in self._facts.sinks_behind(window.id)
+        is_idle = (
+            self._parts.log.begun
+            and not window.digest
+            and all(p.empty for p in window.plans.values())
+        )
+        if rows is not None and (is_idle or not is_due):
+            why = "no new rows were read" if is_idle else "it may have these rows already"
+            self._findings.add("unchecked", f"Only the columns were tried, because {why}.")
+            window, rows = _without_input(window), _each_frame(rows, lambda one: one.slice(0, 0))
+        if rows is not None and has_ability(sink, PreviewsRows):
+            sink.preview_rows(window, previews_of(self._parts, window, rows, {}))
+        try_sink(self._findings, sink, window, rows)

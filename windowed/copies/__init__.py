@@ -1,0 +1,1 @@
+"""The add-on for pipelines without a transform, and for starting over."""

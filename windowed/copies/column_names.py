@@ -1,0 +1,88 @@
+"""Checks the names in `exclude_columns` and `rename` against the source and the target."""
+
+from __future__ import annotations
+
+from difflib import get_close_matches
+from typing import TYPE_CHECKING
+
+from windowed.copies.copying import target_columns
+from windowed_addons.copies.declarations.names import is_pattern
+from windowed_base.contracts import ReadsTables, has_ability
+from windowed_base.contracts.asking import mirrored_frames
+from windowed_base.messages.errors import BadArgument, NothingExcluded, NothingRenamed, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.column_choice import ColumnChoice, is_excluded_by
+
+if TYPE_CHECKING:
+    from windowed.model.components import Parts
+    from windowed_base.model.values import Json
+
+
+def check_column_names(parts: Parts, name: str, after: Json) -> None:
+    """Warn of entries that do nothing, once input `name` has planned from position `after`.
+
+    Raises:
+        BadArgument: Before the first rows, `exclude_columns` has an unknown name. A column that a
+            misspelt name has let through cannot be taken back from the sinks.
+    """
+    source = parts.inputs[name]
+    if not (choice := source.column_choice):
+        return
+    if choice.rename and not source.is_full:
+        _warn_of_old_names(parts, name, choice, after)
+    # A later plan of Debezium's topics sees only the columns of those that have new events.
+    has_seen_all = all(choice.table_of(frame) in choice.seen for frame in source.named_frames)
+    if not choice.seen or not (has_seen_all or after is None or has_ability(source, ReadsTables)):
+        return
+    columns = [(table, column) for table, names in choice.seen.items() for column in names]
+    for pattern in choice.excluded:
+        if any(is_excluded_by(pattern, table, column) for table, column in columns):
+            continue
+        is_plain = not is_pattern(pattern.rpartition(".")[2])
+        if is_plain and after is None and not _has_filled_target(parts, name):
+            raise _build_unknown_column_error(choice, pattern, columns)
+        text = f"Input {name}: no column is excluded by {pattern!r}. If one should be, correct it."
+        warn(NothingExcluded(text))
+    for entry, new_name in choice.rename.items():
+        single = ColumnChoice(rename={entry: new_name})
+        if all(names.isdisjoint(single.renames_in(table)) for table, names in choice.seen.items()):
+            text = f"Input {name}: there is no column {entry!r} to rename. Check its spelling."
+            warn(NothingRenamed(text))
+
+
+def _has_filled_target(parts: Parts, name: str) -> bool:
+    """A full load begins a new log whenever its tables change, so the log cannot tell."""
+    frames = parts.inputs[name].named_frames or [""]
+    return any(target_columns(parts, name, frame or None).filled for frame in frames)
+
+
+def _build_unknown_column_error(
+    choice: ColumnChoice, pattern: str, columns: list[tuple[str, str]]
+) -> Exception:
+    names = {
+        f"{table}.{column}" if table and "." in pattern else column for table, column in columns
+    }
+    others = [entry for entry in choice.excluded if entry != pattern]
+    fixes = [
+        Fix(f"exclude {nearest}", source={"exclude_columns": [*others, nearest]})
+        for nearest in get_close_matches(pattern, sorted(names), n=1)
+    ]
+    allowed = (
+        "The source has no such column. Correct the name, or add a wildcard if the column may"
+        " appear later"
+    )
+    return BadArgument(argument="exclude_columns", value=pattern, allowed=allowed).fixed_by(*fixes)
+
+
+def _warn_of_old_names(parts: Parts, name: str, choice: ColumnChoice, after: Json) -> None:
+    source = parts.inputs[name]
+    for frame in source.named_frames or mirrored_frames(source, after) or [""]:
+        renames = choice.renames_in(choice.table_of(frame))
+        for stored in target_columns(parts, name, frame or None).filled:
+            for old in sorted(renames.keys() & set(stored) - set(renames.values())):
+                text = (
+                    f"Input {name}: the target of {frame or name} still has the column {old}, and"
+                    f" only new rows get {renames[old]}. Move the stored values there and drop"
+                    f" {old}, or start over."
+                )
+                warn(NothingRenamed(text))

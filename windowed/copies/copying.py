@@ -1,0 +1,372 @@
+"""A pipeline without a transform, which copies each frame to the sink or table of its name."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
+
+from windowed.joins.dimensions import dimensions_of
+from windowed.model.run_errors import RepeatsRows, TopicsMixed
+from windowed.spark.frames import frame_names, own_frames, rejects_of
+from windowed_base.contracts import ReadsTables, ReadsTopics, has_ability, with_ability
+from windowed_base.contracts.asking import columns_of_target
+from windowed_base.contracts.claims import Claim, Writer, remaining_writers
+from windowed_base.contracts.input_abilities import Trace, TracesTables
+from windowed_base.contracts.sink import modes_of
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.messages.errors import BadArgument, warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.location import NO_DATABASE, ResolvedLocation
+from windowed_base.model.templates import is_template, plain_name
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.stored_modes import modes_by_table
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from windowed.model.components import Parts
+    from windowed_base.contracts import Frame, Input, Output, Sink
+    from windowed_base.model.wiring import SinkIdentity
+
+# The modes that can take the same rows again without repeating them.
+REPEATABLE_MODES = ("overwrite", "upsert", "history", "apply_changes", "sql", "call")
+
+
+class Copy:
+    """Stands in for the transform. With one input, any other sink or table gets its rows too.
+
+    A sink that `routes` gets all frames that the inputs have named.
+
+    Raises:
+        BadArgument: A sink or table would get no frame, or a frame would be written nowhere.
+        RepeatsRows: A sink would repeat the rows of an input that `is_full`.
+    """
+
+    def __init__(self, parts: Parts) -> None:
+        if parts.store is not None:
+            allowed = "A copy has no state. Pass transform= to the Pipeline, or remove state="
+            raise BadArgument(argument="transform", value=None, allowed=allowed)
+        for name, source in dimensions_of(parts.inputs).items():
+            allowed = f"Only a transform needs it. Remove it from input {name}, or pass transform="
+            raise BadArgument(argument="dimension", value=source.dimension, allowed=allowed)
+        self._inputs, self._sinks = parts.inputs, parts.sinks
+        self._frames = frame_names(parts.inputs)
+        self._row_frames = [
+            frame for name, each in parts.inputs.items() for frame in each.named_frames or [name]
+        ]
+        self._routed = {
+            name: each
+            for name, each in parts.inputs.items()
+            if (each.named_frames or each.frames_vary) and _any_routes(parts)
+        }
+        self._refuse_unrouted()
+        names = [one for name, sink in self._sinks.items() for one in _takers(name, sink)]
+        self._routes = {name: self._frame_for(name) for name in names}
+        taken = {*self._routes.values(), *self._routed}
+        taken |= {frame for each in self._routed.values() for frame in each.named_frames}
+        for frame in self._frames:
+            if frame not in taken:
+                allowed = (
+                    f"Without a transform, nothing would take the rows of {frame}. Add a sink, or"
+                    f" a table in tables=, with the name {frame!r}, or pass transform="
+                )
+                raise BadArgument(argument="sinks", value=names, allowed=allowed)
+        self._refuse_repeats()
+        topic_inputs = with_ability(self._inputs, ReadsTopics)
+        self._mixed = [
+            (frame, name)
+            for name, frame in self._routes.items()
+            if frame in topic_inputs and topic_inputs[frame].mixes(bare(name))
+        ]
+
+    def _refuse_unrouted(self) -> None:
+        for name, sink in self._sinks.items():
+            if sink.routes and not self._routed:
+                allowed = (
+                    "It names a table after each topic or table, but no input keeps those apart."
+                    " Pass by_topic=True to a KafkaInput, or name one table"
+                )
+                raise BadArgument(argument="sinks", value=name, allowed=allowed)
+        for name, source in self._inputs.items():
+            if source.frames_vary and name not in self._routed:
+                raise _needs_template(name, list(self._sinks))
+
+    def _refuse_repeats(self) -> None:
+        full = {
+            frame
+            for name, each in self._inputs.items()
+            for frame in each.named_frames or [name]
+            if each.is_full
+        }
+        for name, sink in self._sinks.items():
+            tables = [one for one in _takers(name, sink) if self._routes[one] in full]
+            if sink.routes and any(each.is_full for each in self._routed.values()):
+                tables = [name]
+            for table in tables:
+                mode = sink.mode_of_table(table if sink.tables else None)
+                if mode.name not in REPEATABLE_MODES:
+                    raise RepeatsRows(target=sink.identity().target, mode=mode.describe()).fixed_by(
+                        Fix("replace the target's rows", target={"mode": "overwrite"})
+                    )
+
+    def _frame_for(self, name: str) -> str:
+        if (frame := _frame_named(name, self._frames)) is None:
+            frame = self._sole_frame(name)
+        if frame in self._inputs and self._inputs[frame].frames_vary:
+            raise _needs_template(frame, name)
+        return frame
+
+    def _sole_frame(self, name: str) -> str:
+        if bare(name) in map(rejects_of, self._inputs):
+            allowed = (
+                "Its input sets no records aside. Pass on_bad_record='set_aside' to the input, or"
+                " remove or rename this sink or table"
+            )
+            raise BadArgument(argument="sinks", value=name, allowed=allowed)
+        if len(self._row_frames) > 1:
+            allowed = (
+                "Without a transform, each sink or table gets the input of the same name. Call it"
+                f" one of {', '.join(self._frames)}, or pass transform="
+            )
+            raise BadArgument(argument="sinks", value=name, allowed=allowed)
+        return self._row_frames[0]
+
+    def outputs(self, frames: Mapping[str, Frame]) -> dict[str, Output]:
+        """Return each sink's output."""
+        self._warn_if_mixed()
+        routed = self._routed_frames(frames)
+
+        def output(name: str, sink: Sink) -> Output:
+            if sink.tables:
+                return {table: frames[self._routes[table]] for table in sink.tables}
+            return routed if sink.routes else frames[self._routes[name]]
+
+        return {name: output(name, sink) for name, sink in self._sinks.items()}
+
+    def _routed_frames(self, frames: Mapping[str, Frame]) -> dict[str, Frame]:
+        found: dict[str, Frame] = {}
+        for name, source in self._routed.items():
+            own = own_frames(name, source, frames)
+            for frame in sorted(own.keys() & found.keys()):
+                allowed = (
+                    f"It and another input both read {frame}, and their rows would share a table."
+                    " Copy them in separate pipelines, or pass transform="
+                )
+                raise BadArgument(argument="inputs", value=name, allowed=allowed)
+            found |= own
+        return found
+
+    def _warn_if_mixed(self) -> None:
+        """Only warn, since one table for several topics may be what the user wants."""
+        for name in {name for name, _ in self._mixed} if len(self._mixed) > 1 else ():
+            tables = " and ".join(table for own, table in self._mixed if own == name)
+            text = (
+                f"Input {name} has one frame for all of its topics, so {tables} each get the"
+                " records of every topic. For a table for each topic, pass by_topic=True."
+            )
+            warn(TopicsMixed(text))
+        self._mixed = []
+
+
+def _needs_template(name: str, sinks: object) -> BadArgument:
+    allowed = (
+        f"The frames of input {name} are not known in advance, so a sink must name its tables after"
+        " them. Pass table='{topic}' or '{table}' to a JdbcSink, end the path or table of a lake"
+        " sink or FileSink with such a template, or pass transform="
+    )
+    return BadArgument(argument="sinks", value=sinks, allowed=allowed)
+
+
+def _takers(name: str, sink: Sink) -> Sequence[str]:
+    """Return the names by which a sink or its tables each choose one frame."""
+    return () if sink.routes else sink.tables or [name]
+
+
+def _frame_named(name: str, frames: Sequence[str]) -> str | None:
+    """Return the frame of a sink or table. An underscore may stand for a topic's punctuation."""
+    if exact := [frame for frame in (name, bare(name)) if frame in frames]:
+        return exact[0]
+    alike = [frame for frame in frames if plain_name(frame) == bare(name)]
+    return alike[0] if len(alike) == 1 else None
+
+
+def _any_routes(parts: Parts) -> bool:
+    return any(sink.routes for sink in parts.sinks.values())
+
+
+def takes_only_rejects(parts: Parts, name: str) -> bool:
+    """Tell whether sink `name`, or each of its tables, is named after an input's rejects."""
+    takers = _takers(name, parts.sinks[name])
+    return bool(takers) and all(bare(one) in _rejects(parts) for one in takers)
+
+
+def adds_only_rejects(parts: Parts, before: SinkIdentity, after: SinkIdentity) -> bool:
+    """Tell whether a sink has all of its earlier tables and modes, and new ones for rejects."""
+    old, new = modes_by_table(before), modes_by_table(after)
+    added = {bare(table) for table in new.keys() - old.keys()}
+    return bool(added) and old.items() <= new.items() and added <= _rejects(parts)
+
+
+def _rejects(parts: Parts) -> set[str]:
+    return {rejects_of(name) for name, source in parts.inputs.items() if source.sets_aside}
+
+
+def needs_idle_frames(parts: Parts) -> bool:
+    """Tell whether a transform or a sink needs a frame in every window."""
+    others = (sink for name, sink in parts.sinks.items() if not takes_only_rejects(parts, name))
+    return not (parts.is_copy and all(sink.routes for sink in others))
+
+
+def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list[str | None]:
+    """Return a sink's tables to which a copy writes this frame of input `name`."""
+    source, sink = parts.inputs[name], parts.sinks[sink_name]
+    if sink.routes:
+        return [frame] if source.named_frames or source.frames_vary else []
+    own, frames = source.named_frames or [name], [*frame_names(parts.inputs), rejects_of(name)]
+    sole = own[0] if len(parts.inputs) == len(own) == 1 else None
+    spellings = {frame, plain_name(frame)}
+    return [
+        table
+        for table in _tables(sink)
+        # The first test is quick, for a sink with hundreds of tables.
+        if sole or {table or sink_name, bare(table or sink_name)} & spellings
+        if (_frame_named(table or sink_name, frames) or sole) == frame
+    ]
+
+
+class Sources:
+    """Finds the table from which a copy fills each target. It asks the inputs once, on demand."""
+
+    def __init__(self, parts: Parts) -> None:
+        self._parts = parts
+
+    @cached_property
+    def _by_frame(self) -> dict[str, ResolvedLocation]:
+        inputs = self._parts.inputs if self._parts.is_copy else {}
+        return {
+            frame or name: location
+            for name, source in inputs.items()
+            for frame, location in self._locate_tables(source).items()
+        }
+
+    def _locate_tables(self, source: Input) -> Mapping[str, ResolvedLocation]:
+        """Only a job that the guard may keep from replacing a table asks further questions."""
+        modes = (mode for sink in self._parts.sinks.values() for mode in modes_of(sink))
+        is_guarded = self._parts.protection is not None and any(m.replaces_all for m in modes)
+        if is_guarded and has_ability(source, TracesTables):
+            return {frame: _with_originals(one) for frame, one in source.trace_tables().items()}
+        return source.locate_tables() if has_ability(source, ReadsTables) else {}
+
+    def find(self, sink: str, table: str | None) -> ResolvedLocation:
+        """Implement `SinkContext.find_source` for this sink."""
+        locations = self._by_frame
+        if (frame := _frame_named(table or sink, list(locations))) is not None:
+            return locations[frame]
+        if len(self._parts.inputs) > 1 or not locations:
+            return NO_DATABASE
+        first, *others = locations.values()
+        if others or self._has_lost_table(sink, table):
+            return replace(first, schema="", table="", copied_from=())
+        return first
+
+    def _has_lost_table(self, sink: str, table: str | None) -> bool:
+        """A template remembers the targets of dropped tables, which no other table fills."""
+        [source] = self._parts.inputs.values()
+        if table is None or not (source.is_full and source.named_frames):
+            return False
+        return is_template(self._parts.sinks[sink].identity().target)
+
+
+def _with_originals(trace: Trace) -> ResolvedLocation:
+    """Return a source's location with the tables from which other jobs have filled it."""
+    writers = defaultdict(list)
+    for stored in trace.claims:
+        with suppress(KeyError, TypeError):  # The ledger may be damaged, or of a later version.
+            claim = Claim.from_json(stored.body)
+            writers[stored.table].append(Writer(stored.pipeline, stored.sink, stored.held, claim))
+    originals = [
+        # A job that adds rows leaves out the source's table if the target has the same name.
+        source if source.tables else replace(source, table=table)
+        for table in writers
+        for writer in remaining_writers(writers[table])
+        if (source := writer.claim.source) is not None
+    ]
+    return replace(trace.location, copied_from=tuple(originals))
+
+
+def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:
+    """Return what the open sinks that get input `name`, or one of its frames, agree on."""
+    source = parts.inputs[name]
+    own = source.named_frames or [name]
+    if not parts.is_copy or (frame is None and (len(own) > 1 or source.frames_vary)):
+        return TargetColumns()
+    targets = [
+        (sink, table)
+        for sink_name, sink in parts.sinks.items()
+        for table in tables_of_frame(parts, name, frame or own[0], sink_name)
+    ]
+    found = [columns_of_target(sink, table) for sink, table in targets]
+    if not found:
+        return TargetColumns()
+    types = {
+        column: kind
+        for column, kind in found[0].types.items()
+        if all(other.types.get(column) == kind for other in found)
+    }
+    modes = [sink.mode_of_table(table) for sink, table in targets]
+    return TargetColumns(
+        types,
+        follows=all(each.follows for each in found),
+        adds=all(each.adds or each.follows for each in found),
+        nests_as_json=all(each.nests_as_json for each in found),
+        filled=tuple(names for each in found for names in each.filled),
+        is_typed=all(each.is_typed for each in found),
+        merges_types=all(each.merges_types for each in found),
+        dialect=_common_dialect({each.dialect for each in found}),
+        read_column=partial(_read_column, targets),
+        members=tuple(found),
+        key=frozenset(column.lower() for mode in modes for column in (*mode.key, *mode.by)),
+        appends=any(
+            mode.name == "append" and each.filled for mode, each in zip(modes, found, strict=True)
+        ),
+    )
+
+
+def _common_dialect(dialects: set[str]) -> str:
+    if "" in dialects:
+        return ""
+    return next(iter(dialects)) if len(dialects) == 1 else "other"
+
+
+def _read_column(
+    targets: Sequence[tuple[Sink, str | None]], field: pyarrow.Field
+) -> Iterator[pyarrow.Table]:
+    import pyarrow
+
+    for sink, table in targets:
+        if has_ability(sink, KnowsOwners):
+            yield from sink.read_target(table, pyarrow.schema([field])) or ()
+
+
+def is_full_load(parts: Parts) -> bool:
+    """Tell whether each window with rows makes every target equal to its source."""
+    is_whole = parts.is_copy and all(source.is_full for source in parts.inputs.values())
+    return is_whole and all(map(overwrites_all, parts.sinks.values()))
+
+
+def overwrites_all(sink: Sink) -> bool:
+    """Tell whether a window replaces all rows of each of the sink's targets."""
+    return all(mode.replaces_all for mode in modes_of(sink))
+
+
+def _tables(sink: Sink) -> Sequence[str | None]:
+    return sink.tables or (None,)
+
+
+def bare(name: str) -> str:
+    """Return the name of a sink, or that of a table without its schema."""
+    return name.rpartition(".")[2]

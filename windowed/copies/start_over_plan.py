@@ -1,0 +1,253 @@
+"""Looks at source, target and log before a start-over deletes anything. Changes nothing."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any
+
+from windowed.copies.copying import is_full_load
+from windowed.copies.first_window import FirstWindow, as_first_run, read_first_window
+from windowed.copies.surveys import find_other_target
+from windowed.engine import lifecycle
+from windowed.engine.staging import previews_of
+from windowed.model.components import NO_SESSION
+from windowed.model.run_errors import CannotStartOver, LogServesOther, NothingToReload
+from windowed.ownership import owners
+from windowed.ownership.owners import Ledgers
+from windowed.progress import count_text
+from windowed.recovery.facts import fence_purpose, furthest_positions
+from windowed.recovery.naming import sink_location
+from windowed_addons.ownership.rulings import (
+    judge_start_over,
+    may_follow_empty_table,
+    refuse_losses,
+    rows_text,
+)
+from windowed_base.contracts import (
+    InputContext,
+    PreviewsRows,
+    ReadsFiles,
+    has_ability,
+    has_fitting_preflight,
+)
+from windowed_base.contracts.asking import mirrored_frames, propose_clearing, propose_removal
+from windowed_base.messages.errors import KitError, TableRenewed
+from windowed_base.model import guard
+from windowed_base.model.findings import Findings
+from windowed_base.model.guard import Loss, Owner, Request
+from windowed_base.model.values import Plan
+
+if TYPE_CHECKING:
+    from windowed.model.components import Parts
+    from windowed_base.contracts import ProposedChange
+    from windowed_base.contracts.targets import Target
+    from windowed_base.model.values import Json
+    from windowed_base.model.window import Window
+
+
+@dataclass(frozen=True, slots=True)
+class StartOverPlan:
+    """What a start-over does, and the function that drops the inputs' slots."""
+
+    lines: list[str]
+    let_go: Callable[[], None]
+
+
+def plan_start_over(
+    parts: Parts, window: Window | None, held: Ledgers, *, allow_empty: bool
+) -> StartOverPlan:
+    """Return the plan, or raise what speaks against it. `window` is the log's newest."""
+    targets = owners.survey_sinks(parts)
+    owners.refuse_own_source(parts, targets, counts_queries=True)
+    refuse_losses(map(judge_start_over, targets))
+    deletions = [line for name in parts.sinks for line in _clearing_lines(parts, name)]
+    findings = Findings(parts.pipeline)
+    first = _try_reload(parts, findings)
+    final = [] if first is None else _find_final_deletions(parts, first, targets, deletions)
+    request = Request.CONFIRMED if allow_empty else Request.NAMED
+    if not guard.decide(Loss(Owner.THIS_JOB, request, is_replaced=not final)).allows:
+        raise NothingToReload(pipeline=parts.pipeline, deletions="; ".join(final))
+    _refuse_errors(parts, findings)
+    source_lines = list(_source_lines(parts, window, first))
+    removals = plan_removals(parts, window, held, targets)
+    lines = [*deletions]
+    lines += [finding.text for finding in findings if isinstance(finding.cause, TableRenewed)]
+    lines += removals.lines
+    if parts.store is not None:
+        lines.append(f"the state in {parts.store.describe()} is deleted")
+    lines.append(f"the log in {parts.log.describe()} forgets what was read")
+    lines += source_lines
+    lines += _left_lines(parts, window, held)
+    return StartOverPlan(lines, removals.let_go)
+
+
+def _clearing_lines(parts: Parts, name: str) -> list[str]:
+    if (offer := propose_clearing(parts.sinks[name], keeps_rows=False)) is None:
+        reason = f"the rows in {sink_location(parts, name).target} cannot be deleted"
+        raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+    return [*offer[0]]
+
+
+# ----------------------------------------------------------------------------
+# The reload
+
+
+def _try_reload(parts: Parts, findings: Findings) -> FirstWindow | None:
+    """Read the first window, and try a copy's rows on its sinks. None if that needs Spark."""
+    try:
+        with read_first_window(parts, findings) as first:
+            with findings.trying():
+                _try_sinks(parts, first, findings)
+            return first
+    except (KitError, OSError):
+        raise
+    except (AttributeError, AssertionError, TypeError):
+        return None  # A user's own input has met None in place of a session.
+
+
+def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
+    # Without parts, an overwrite may have no rows. Its target will be empty by then.
+    window = replace(first.window, plans=dict.fromkeys(parts.inputs, Plan((), None)))
+    for name in owners.locate_sinks(parts):
+        sink = parts.sinks[name]
+        rows = first.outputs.get(name) if has_fitting_preflight(sink) else None
+        if rows is not None and has_ability(sink, PreviewsRows):
+            sink.preview_rows(window, previews_of(parts, first.window, rows, {}))
+        sink.preflight(findings, window, rows)
+
+
+def _find_final_deletions(
+    parts: Parts, first: FirstWindow, targets: Sequence[Target], deletions: list[str]
+) -> list[str]:
+    """Describe the deletes after which no row comes back."""
+    if all(count == 0 for count in first.expected_rows.values()):
+        return deletions
+    return [
+        f"delete {rows_text(count)} of {target.label}"
+        for target in targets
+        if _stays_empty(parts, first, target) and (count := target.count_rows()) != 0
+    ]
+
+
+def _stays_empty(parts: Parts, first: FirstWindow, target: Target) -> bool:
+    if is_full_load(parts):
+        rows = owners.rows_for(target, first.outputs)
+        if rows is None or len(rows) or target.mode.allow_empty:
+            return False
+        return not may_follow_empty_table(target, source_has_rows=any(first.expected_rows.values()))
+    if not (parts.is_copy and parts.sinks[target.sink].routes):
+        return False
+    # A mirror keeps the rows of a table that was dropped or excluded.
+    followed = [
+        mirrored_frames(parts.inputs[name], end) for name, end in first.window.positions.items()
+    ]
+    return all(frames and target.frame not in frames for frames in followed)
+
+
+def _refuse_errors(parts: Parts, findings: Findings) -> None:
+    for finding in findings.errors:
+        reason = f"its reload would fail: {finding.text.rstrip('.')}"
+        raise finding.cause or CannotStartOver(pipeline=parts.pipeline, reason=reason)
+
+
+def _source_lines(parts: Parts, window: Window | None, first: FirstWindow | None) -> Iterator[str]:
+    for name, source in parts.inputs.items():
+        amount = "an unknown number of rows"
+        if first is not None and (count := first.expected_rows[name]) is not None:
+            amount = f"{'at least' if name in first.are_minimums else 'about'} {rows_text(count)}"
+        lost = "rows that it no longer has do not come back"
+        if gone := _count_missing_files(parts, name, window):
+            files = count_text(gone, "file")
+            lost = (
+                f"it lacks {files} that it had, deleted or replaced, whose old rows do not return"
+            )
+        yield f"the next run reads {amount} from {source.identity().place}; {lost}"
+
+
+def _count_missing_files(parts: Parts, name: str, window: Window | None) -> int:
+    source = parts.inputs[name]
+    if not has_ability(source, ReadsFiles):
+        return 0
+    if source.remembers and window and window.inputs.get(name) == source.identity():
+        with suppress(KitError), closing(source):
+            lifecycle.open_inputs(parts, NO_SESSION, only=name, read_only=True)
+            present, known = source.recognised() or (0, 0)
+            return known - present
+    return 0
+
+
+# ----------------------------------------------------------------------------
+# The log, and what the inputs keep at their sources
+
+
+def plan_removals(
+    parts: Parts, window: Window | None, held: Ledgers, targets: Sequence[Target]
+) -> StartOverPlan:
+    """Plan dropping the inputs' slots. Raise LogServesOther if the log is not this target's."""
+    offers = [_removal(parts, name, window, held) for name in parts.inputs]
+    removals = [remove for _, remove in offers if remove is not None]
+    lines = [line for said, remove in offers if remove is not None for line in said]
+    counts_tables = bool(removals) or parts.protection is not None
+    other = find_other_target(parts, window, targets, counts_tables=counts_tables)
+    is_doubtful = bool(removals) and not _owns_slots(parts, window, held, targets)
+    if other is not None or (is_doubtful and window is not None):
+        other = other or "one that has its ledger"
+        raise LogServesOther(pipeline=parts.pipeline, where=parts.log.describe(), other=other)
+    if is_doubtful:
+        line = (
+            "the replication slot that the ledger names is kept, because it may serve the database"
+            " that this one was restored from; otherwise drop it by hand, or it fills the disk"
+        )
+        return StartOverPlan([line], lambda: None)
+
+    def let_go() -> None:
+        """Remove what the inputs keep at their sources."""
+        for remove in removals:
+            remove()
+
+    return StartOverPlan(lines, let_go)
+
+
+def _owns_slots(
+    parts: Parts, window: Window | None, held: Ledgers, targets: Sequence[Target]
+) -> bool:
+    """Look for proof that the slots serve these targets. A ledger may be a restored copy."""
+    if window is not None:
+        has_ledger = any(entry and entry.log_id == window.log_id for entry in held.values())
+        return bool(window.locations) or has_ledger or any(map(fence_purpose, held.values()))
+    return all(
+        target.claim.site is not None and target.location.stands_for(target.claim.site)
+        for target in targets
+        if target.claim is not None and target.has_own_rows
+    )
+
+
+def _removal(parts: Parts, name: str, window: Window | None, held: Ledgers) -> ProposedChange:
+    """Open the input without its history, which may be damaged, and ask what it keeps."""
+    source, fresh = parts.inputs[name], as_first_run(parts).log
+    ids: dict[str, Any] = {"pipeline": parts.pipeline, "log_id": parts.log.header.log_id}
+    position: Json = furthest_positions(held)[0].get(name)
+    if window is not None:
+        is_same = name in window.inputs and window.inputs[name].kind == source.identity().kind
+        position = window.positions.get(name) if is_same else None
+    nothing = fresh.memory(name), lambda _: iter(())
+    source.open(InputContext(NO_SESSION, name, *nothing, **ids))
+    try:
+        return propose_removal(source, position)
+    except (KeyError, TypeError):  # A ledger does not say which kind of input had the position.
+        return propose_removal(source, None)
+
+
+def _left_lines(parts: Parts, window: Window | None, held: Ledgers) -> Iterator[str]:
+    """Name what an earlier configuration has left where this one cannot reach."""
+    targets = [entry.identity.target for entry in held.values() if entry and entry.positions]
+    targets += [one.target for one in window.sinks.values()] if window else []
+    present = {sink.identity().target for sink in parts.sinks.values()}
+    for target in sorted({*targets} - present):
+        yield f"what only the earlier target ({target}) has is kept"
+    for name, was in window.inputs.items() if window else ():
+        now = parts.inputs[name].identity() if name in parts.inputs else None
+        if now != was and was.kind == "changes":
+            yield f"the replication slot in {was.place} is kept, and must be dropped by hand"

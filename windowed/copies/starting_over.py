@@ -1,0 +1,447 @@
+"""Begins a pipeline anew: on request, after a failed first run, or for a full load.
+
+    step      what happens                                      a start after a kill here
+    1 fence   each ledger gets an entry that no window has      is refused, or begins anew again
+    2 let go  on request, inputs drop their slots; old state    the same
+    3 log     a new header, above every window that was seen    the same
+    4 clear   each sink deletes what it was asked to            the same
+    5 adopt   each ledger gets the new log's first entry        begins with the first window
+
+Step 1 is a compare-and-set, so a driver that is alive has either committed before it, and nothing
+is changed, or never commits again. No record is deleted from under that driver: what it still logs
+lies below the new log's first window (I8), and is purged later.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from windowed.copies import anew
+from windowed.copies.anew import Way
+from windowed.copies.copying import is_full_load
+from windowed.copies.first_window import as_first_run
+from windowed.copies.rejects import late_entries
+from windowed.copies.start_over_plan import plan_removals, plan_start_over
+from windowed.copies.surveys import Survey, find_other_target
+from windowed.engine import lifecycle
+from windowed.engine.moves import record_new_places
+from windowed.model.components import close_quietly
+from windowed.model.run_errors import CannotStartOver, LogServesOther
+from windowed.ownership import owners
+from windowed.ownership.owners import Ledgers
+from windowed.recovery.facts import (
+    HOLDS_NOTHING,
+    LOADS_IN_FULL,
+    RELOADS,
+    STARTS_OVER,
+    fence_entry,
+    highest_window,
+    read_facts,
+)
+from windowed.recovery.table import Decision, decide
+from windowed_addons.ownership.rulings import describe_changed_count, refuse_losses
+from windowed_base.contracts import StateContext, has_ability
+from windowed_base.contracts.asking import (
+    first_free_window,
+    inferred_schema,
+    knows_columns,
+    propose_clearing,
+)
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.targets import Target
+from windowed_base.messages.caller import calling
+from windowed_base.messages.errors import Fenced, KitError, LogUnusable, tell
+from windowed_base.model.wiring import Held
+from windowed_base.rows.stored_modes import stored_mode
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+    from windowed.model.components import Parts
+    from windowed.recovery.facts import Facts
+    from windowed_base.contracts import Sink
+    from windowed_base.model.values import Json
+    from windowed_base.model.window import Window
+
+logger = logging.getLogger("windowed.engine.starting_over")
+
+# A driver commits between our read and our compare-and-set only by chance.
+RACES_MAX = 5
+
+# A header with positions continues an earlier log, so it is never taken for that of a first run.
+# No input can have this name.
+_EARLIER_ROWS: Mapping[str, Json] = {"earlier rows": "kept"}
+_KEEPING_ROWS = (LOADS_IN_FULL, RELOADS)
+
+
+# ----------------------------------------------------------------------------
+# The steps
+
+
+def _begin_log(
+    parts: Parts,
+    run_id: str,
+    held: Ledgers,
+    purpose: str,
+    let_go: Callable[[], None] = lambda: None,
+) -> None:
+    """Take all steps. `held` lacks the sinks whose ledgers are damaged."""
+    log, old = parts.log, parts.log.header
+    parts.begin()
+    published = (first_free_window(sink) - 1 for sink in parts.sinks.values())
+    window_id = max(highest_window(parts.log, parts.inputs, held), *published) + 1
+    has_rows = purpose in _KEEPING_ROWS and any(
+        sink.target().may_have_rows for sink in parts.sinks.values()
+    )
+    header = log.renew(parts.pipeline, run_id, window_id + 1, _EARLIER_ROWS if has_rows else {})
+    firsts = {
+        name: Held(header.log_id, window_id, header.digest, run_id, sink.identity())
+        for name, sink in parts.sinks.items()
+    }
+    fences = _fence(parts, held, firsts, purpose)  # 1
+    let_go()  # 2
+    if parts.store is not None:
+        for log_id in {old.log_id, *(entry.log_id for entry in held.values() if entry)}:
+            parts.store.close()
+            parts.store.open(StateContext(None, parts.pipeline, log_id, run_id))
+            parts.store.let_go(header.first)
+    with suppress(LogUnusable):
+        number, unfinished = log.redos.newest()
+        if unfinished is not None:
+            log.redos.end(number, "abandoned")
+    log.create()  # 3
+    log.mark(header.first)  # It tells a driver of the old log why its plans are gone.
+    _finish(parts, fences, firsts, purpose)  # 4 and 5
+
+
+def _keep_log(parts: Parts, run_id: str, facts: Facts) -> None:
+    """Take steps 1, 4 and 5 for a log of which no row is committed."""
+    held, entries = {sink.name: sink.held for sink in facts.sinks}, _kept_entries(facts, run_id)
+    fences = _fence(parts, held, entries, HOLDS_NOTHING)
+    if facts.header.first > 1:
+        parts.log.mark(facts.header.first)  # A kill in step 3 may have left only the header.
+    _finish(parts, fences, entries, HOLDS_NOTHING)
+
+
+def _kept_entries(facts: Facts, run_id: str) -> dict[str, Held]:
+    """Return each sink's entry with its present identity. Positions would demand a target."""
+    header, entries = facts.header, {}
+    for sink in facts.sinks:
+        at = header.first - 1
+        if sink.held and sink.held.log_id == header.log_id and sink.held.window_id in facts.digests:
+            at = sink.held.window_id
+        entries[sink.name] = Held(header.log_id, at, facts.digests[at], run_id, sink.identity)
+    return entries
+
+
+def _fence(
+    parts: Parts, held: Ledgers, entries: Mapping[str, Held], purpose: str
+) -> dict[str, Held]:
+    """Move the ledgers in the order in which drivers commit, so that the first one decides."""
+    fences = {name: fence_entry(entry, purpose) for name, entry in entries.items()}
+    for name, before in sorted(held.items()):
+        # A folder takes another format only once it is cleared. If it will not be, it refuses now.
+        if before is not None and purpose == STARTS_OVER:
+            fences[name] = replace(fences[name], identity=before.identity)
+        parts.sinks[name].adopt(before, fences[name])
+    return fences
+
+
+def _finish(
+    parts: Parts, fences: Mapping[str, Held], entries: Mapping[str, Held], purpose: str
+) -> None:
+    """Clear each sink and give it its entry. A ledger may go together with its target."""
+    evidence = "it has moved the ledger of sink {} while this pipeline was beginning anew"
+    # Drivers commit to the first sink first, so its fence must stay until the others are ready.
+    for name, sink in sorted(parts.sinks.items(), reverse=True):
+        if _ledgers({name: sink}).get(name) not in (None, fences[name]):
+            raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
+        if purpose not in _KEEPING_ROWS:
+            _, clear = propose_clearing(sink, keeps_rows=purpose != STARTS_OVER) or ((), None)
+            if clear is not None:
+                clear()
+        if (before := sink.held()) not in (None, fences[name]):
+            if purpose == STARTS_OVER:
+                _fence_again(sink, fences[name])
+            raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
+        if before is not None:
+            _renew_claims(sink, purpose)
+        sink.adopt(before, entries[name])
+
+
+def _renew_claims(sink: Sink, purpose: str) -> None:
+    """Settle what the old log leaves open, while the fence still has a kill repeat these steps."""
+    if not has_ability(sink, KnowsOwners):
+        return
+    for target in sink.survey_targets():
+        if purpose == STARTS_OVER and target.has_own_rows and target.count_rows() == 0:
+            sink.store_claim(target.frame, target.claim_emptied(target))  # It had nothing to clear.
+        elif purpose in _KEEPING_ROWS and target.new_deletions():
+            sink.store_claim(target.frame, target.accept_deletions())
+
+
+def _fence_again(sink: Sink, fence: Held) -> None:
+    """Stop a pipeline that another process has started over, since we may have cleared its rows."""
+    for _ in range(RACES_MAX):
+        with suppress(Fenced):
+            sink.adopt(sink.held(), fence)
+            return
+
+
+def _ledgers(sinks: Mapping[str, Sink]) -> dict[str, Held | None]:
+    """Return the entries, without those that are damaged."""
+    found = {}
+    for name, sink in sinks.items():
+        try:
+            found[name] = sink.held()
+        except KitError as error:
+            if error.passing or isinstance(error, Fenced):
+                raise
+    return found
+
+
+# ----------------------------------------------------------------------------
+# At the start of a run
+
+_TOLD = {
+    Way.SAME_LOG: "no row was committed yet, so the target is set up as it is configured now",
+    Way.NEW_LOG: "no row was committed yet, so it begins afresh as it is configured now",
+    Way.FULL_LOAD: "a full load does not depend on earlier runs, so it begins a new log",
+    Way.RELOAD: "it reads its source again, and deletes nothing",
+    Way.MOVED: "it has moved together with its files, log and target, and goes on where it was",
+    Way.REJECTS: "bad records are set aside from now on",
+    Way.TABLES: "the sinks go on with the tables that are configured now",
+}
+
+
+def recover(parts: Parts, run_id: str, spark: SparkSession | None) -> tuple[Facts, Decision]:
+    """Like `lifecycle.decide_start`, but begin anew where that loses nothing."""
+    try:
+        facts = lifecycle.open_and_read(parts, run_id, spark)
+    except LogUnusable:
+        if not is_full_load(parts):
+            raise
+        _open_without_log(parts, run_id, spark)
+        held = {name: sink.held() for name, sink in parts.sinks.items()}
+        fresh = as_first_run(parts).log
+        _ask_guard(
+            parts,
+            read_facts(fresh, parts.inputs, parts.sinks),
+            Way.FULL_LOAD,
+            owners.survey_sinks(parts),
+        )
+        _begin_log(parts, run_id, held, LOADS_IN_FULL)
+        return _restart(parts, run_id, spark, Way.FULL_LOAD)
+    decision = decide(facts)
+    if (way := _way_at_start(parts, facts, decision, spark)) is None:
+        lifecycle.accepted(parts, facts, decision, Survey(parts, facts))
+    targets = owners.survey_sinks(parts)
+    if (way := _ask_guard(parts, facts, way, targets)) is None:
+        owners.accept_deletions(parts, targets)
+        return facts, decision
+    lifecycle.check_unchanged(parts, facts)
+    return _take(parts, run_id, spark, facts, way)
+
+
+def _ask_guard(
+    parts: Parts, facts: Facts, way: Way | None, targets: Sequence[Target]
+) -> Way | None:
+    """Return the way that a start takes given whose rows its targets have, or raise a stop."""
+    if parts.protection is not None and not all(target.claim for target in targets):
+        owners.refuse_own_source(parts, targets, counts_queries=False)
+    rulings = owners.judge_overwrites(parts, facts, targets)
+    refuse_losses([*rulings, *owners.judge_new_mirrors(parts, targets)])
+    for ruling in rulings:
+        owners.warn_of_changed_query(parts, facts, ruling)
+    if way is Way.FULL_LOAD:
+        _refuse_other_log(parts, facts.log.window, targets)
+    if way is not None and way not in (Way.MOVED, Way.REJECTS, Way.TABLES):
+        return way
+    if parts.protection is not None and is_full_load(parts):
+        # Unchanged files would give no window, although the target no longer equals them.
+        reads_files = any(source.remembers for source in parts.inputs.values())
+        takes_over = reads_files and any(target.is_taken_over for target in targets)
+        is_due = takes_over or any(target.new_deletions() for target in targets)
+        return Way.FULL_LOAD if is_due and facts.has_windows else way
+    ledgers = {sink.name: sink.held for sink in facts.sinks}
+    return Way.RELOAD if owners.must_reload(parts, targets, ledgers) else way
+
+
+def _refuse_other_log(parts: Parts, window: Window | None, targets: Sequence[Target]) -> None:
+    """Only the log of another full load has nothing that its own target would miss."""
+    if window is None or all(stored_mode(one, None).replaces_all for one in window.sinks.values()):
+        return
+    counts_tables = parts.protection is not None
+    if other := find_other_target(parts, window, targets, counts_tables=counts_tables):
+        raise LogServesOther(pipeline=parts.pipeline, where=parts.log.describe(), other=other)
+
+
+def recover_from_failure(
+    parts: Parts, run_id: str, spark: SparkSession | None
+) -> tuple[Facts, Decision] | None:
+    """Open everything again and begin anew, or return None if that cannot help or may harm."""
+    close_quietly(parts)
+    try:
+        facts = lifecycle.open_and_read(parts, run_id, spark)
+        way = None if decide(facts).refused else anew.way_after_failure(parts, facts)
+    except KitError:
+        return None  # The run's own error says more.
+    return None if way is None else _take(parts, run_id, spark, facts, way)
+
+
+def recover_changed_target(
+    parts: Parts, run_id: str, spark: SparkSession | None
+) -> tuple[Facts, Decision] | None:
+    """Begin a full load anew if a target's count has changed, as after a restore. Else None."""
+    if parts.protection is None or not is_full_load(parts):
+        return None
+    findings = map(describe_changed_count, owners.survey_sinks(parts))
+    if (finding := next(filter(None, findings), None)) is None:
+        return None
+    close_quietly(parts)
+    facts, _ = lifecycle.decide_start(parts, run_id, spark)
+    _ask_guard(parts, facts, Way.FULL_LOAD, owners.survey_sinks(parts))
+    tell(f"{parts.pipeline}: {finding}, so the source is loaded again.", logger)
+    return _take(parts, run_id, spark, facts, Way.FULL_LOAD)
+
+
+def _way_at_start(
+    parts: Parts, facts: Facts, decision: Decision, spark: SparkSession | None
+) -> Way | None:
+    """Return how a run would begin anew, or None if it takes the decision. Changes nothing."""
+    if decision.refused:
+        return anew.way_after_refusal(parts, facts)
+    window = facts.log.window
+    if window is None or facts.held_max >= window.id or not anew.may_be_unbound(facts):
+        return None
+    # To begin anew at every start would let overlapping runs fence each other for ever.
+    asked = [name for name in parts.inputs if _is_worth_planning(parts, name, window)]
+    found = anew.find_unbound_log(parts, facts) if asked else None
+    if found is None or not found.may_drop_plans:
+        return None
+    fresh = as_first_run(parts)
+    return Way.NEW_LOG if any(_plans_differently(fresh, n, window, spark) for n in asked) else None
+
+
+def as_it_would_start(
+    parts: Parts, facts: Facts, spark: SparkSession | None
+) -> tuple[Parts, Facts]:
+    """Return the parts and facts that a run would have after beginning anew. Changes nothing."""
+    decision = decide(facts)
+    way = _way_at_start(parts, facts, decision, spark)
+    if way is not None or not decision.refused:
+        way = _ask_guard(parts, facts, way, owners.survey_sinks(parts))
+    if way is None:
+        return parts, facts
+    if way is Way.MOVED:
+        logged = facts.recorded_inputs()
+        inputs = (replace(source, identity=logged[source.name]) for source in facts.inputs)
+        return parts, replace(facts, inputs=tuple(inputs))
+    if way in (Way.REJECTS, Way.TABLES):
+        late = late_entries(parts, facts)
+        joined = (replace(sink, held=late.get(sink.name, sink.held)) for sink in facts.sinks)
+        return parts, replace(facts, sinks=tuple(joined))
+    entries: Ledgers = _kept_entries(facts, "") if way is Way.SAME_LOG else {}
+    sinks = tuple(
+        replace(sink, held=entries.get(sink.name), target=replace(sink.target, rows=None))
+        for sink in facts.sinks
+    )
+    if way is not Way.SAME_LOG:
+        parts = as_first_run(parts)
+        facts = read_facts(parts.log, parts.inputs, {}, parts.store)
+    return parts, replace(facts, sinks=sinks)
+
+
+def _is_worth_planning(parts: Parts, name: str, window: Window) -> bool:
+    source, plan = parts.inputs[name], window.plans.get(name)
+    if plan is None or plan.empty or source.is_recorded or not source.plans_afresh:
+        return False
+    return parts.is_copy or inferred_schema(source, plan.end) is not None
+
+
+def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSession | None) -> bool:
+    """Tell whether the input now infers another schema, or in a copy leaves out a logged part."""
+    source, logged = fresh.inputs[name], window.plans[name]
+    try:
+        with calling(warned=None, collects=True):
+            lifecycle.open_inputs(fresh, spark, only=name, read_only=True)
+            plan = source.plan(None, source.bounds())
+            if not knows_columns(source, plan):
+                return False
+            is_left_out = {part.id for part in logged.parts} - {part.id for part in plan.parts}
+            has_other_schema = inferred_schema(source, plan.end) != inferred_schema(
+                source, logged.end
+            )
+            return has_other_schema or (fresh.is_copy and bool(is_left_out))
+    except KitError:
+        return False  # The replay or the next plan reports it.
+    finally:
+        source.close()
+
+
+def _take(
+    parts: Parts, run_id: str, spark: SparkSession | None, facts: Facts, way: Way
+) -> tuple[Facts, Decision]:
+    held = {sink.name: sink.held for sink in facts.sinks}
+    if way is Way.SAME_LOG:
+        _keep_log(parts, run_id, facts)
+    elif way is Way.MOVED:
+        record_new_places(parts, facts, run_id, owners.locate_sinks(parts))
+    elif way in (Way.REJECTS, Way.TABLES):
+        for name, entry in late_entries(parts, facts, run_id).items():
+            parts.sinks[name].adopt(held[name], entry)
+    elif way is Way.RELOAD:
+        removals = plan_removals(parts, facts.log.window, held, owners.survey_sinks(parts))
+        _begin_log(parts, run_id, held, RELOADS, removals.let_go)
+    else:
+        _begin_log(parts, run_id, held, HOLDS_NOTHING if way is Way.NEW_LOG else LOADS_IN_FULL)
+    return _restart(parts, run_id, spark, way)
+
+
+def _restart(
+    parts: Parts, run_id: str, spark: SparkSession | None, way: Way
+) -> tuple[Facts, Decision]:
+    tell(f"{parts.pipeline}: {_TOLD[way]}.", logger)
+    close_quietly(parts)
+    return lifecycle.decide_start(parts, run_id, spark)
+
+
+def _open_without_log(
+    parts: Parts, run_id: str, spark: SparkSession | None, *, starts_over: bool = False
+) -> None:
+    close_quietly(parts)
+    parts.log.renew(parts.pipeline, run_id, 1, {})
+    lifecycle.open_sinks(parts, run_id, spark, starts_over=starts_over)
+
+
+# ----------------------------------------------------------------------------
+# On request
+
+
+def start_over(
+    parts: Parts, run_id: str, spark: SparkSession | None, *, apply: bool, allow_empty: bool = False
+) -> list[str]:
+    """Implement `Pipeline.start_over`."""
+    for name, source in parts.inputs.items():
+        if reason := source.cannot_repeat():
+            reason = f"input {name} cannot deliver its records again, because {reason}"
+            raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+    try:
+        parts.log.open(parts.pipeline, run_id)
+        window = parts.log.scan().window
+        lifecycle.open_sinks(parts, run_id, spark, starts_over=True)
+    except LogUnusable:
+        window = None
+        _open_without_log(parts, run_id, spark, starts_over=True)
+    plan = plan_start_over(parts, window, _ledgers(parts.sinks), allow_empty=allow_empty)
+    if apply:
+        for sink in parts.sinks.values():
+            sink.close()  # A trial leaves it with planned tables.
+        lifecycle.open_sinks(parts, run_id, spark)
+        _begin_log(parts, run_id, _ledgers(parts.sinks), STARTS_OVER, plan.let_go)
+        logger.info("%s: started over", parts.pipeline)
+    return plan.lines

@@ -1,0 +1,182 @@
+"""What a classic session's JVM can tell about a streaming query.
+
+These are internals of Spark. Everything here has a fallback, which Spark Connect always takes.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+import threading
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Any
+
+from windowed_base.spark.versions import is_classic
+
+# Operators with one child that read all of its rows, once.
+_READ_ALL = frozenset(
+    {"Project", "Filter", "Aggregate", "Deduplicate", "Generate", "SubqueryAlias", "View"}
+    | {"Window", "ArrowEvalPython", "BatchEvalPython"}
+)
+_UUID = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}"
+
+
+def query_id(frame: Any) -> str | None:
+    """Return the id of the query whose batch this thread is running, if that is known."""
+    return running_query_id() if is_classic(frame) else None
+
+
+def running_query_id() -> str | None:
+    """Return the same without a frame, if this process has a JVM."""
+    contexts = getattr(sys.modules.get("pyspark"), "SparkContext", None)
+    context = getattr(contexts, "_active_spark_context", None)
+    return None if context is None else context.getLocalProperty("sql.streaming.queryId")
+
+
+class QueryRun:
+    """One start of a streaming query. `root` is its checkpoint's fully qualified path."""
+
+    def __init__(self, execution: Any) -> None:
+        self._execution = execution
+        self.root: str = execution.resolvedCheckpointRoot()
+
+    @classmethod
+    def find(cls, frame: Any, query: str) -> QueryRun | None:
+        """Return the active run of this query, or None if Spark does not give it out."""
+        spark = frame.sparkSession
+        with suppress(Exception):
+            active = spark._jsparkSession.sharedState().activeStreamingQueries()
+            return cls(active.get(spark._jvm.java.util.UUID.fromString(query)))
+        return None
+
+    def plans(self) -> list[Any]:
+        """Return the query's analyzed plan, which a batch's own plan does not show, if possible."""
+        with suppress(Exception):
+            return [self._execution.analyzedPlan()]
+        return []
+
+    def mode_with_totals(self) -> str | None:
+        """Return the output mode if it repeats an aggregation's keys, else "". None: unknown."""
+        with suppress(Exception):
+            mode = str(self._execution.outputMode().toString()).lower()
+            return mode if mode != "append" and _aggregates(self._execution.analyzedPlan()) else ""
+        return None
+
+    def has_lasting_checkpoint(self) -> bool:
+        """Return False if Spark has made up the checkpoint's name, as it will at each start."""
+        parent, _, name = self.root.rstrip("/").rpartition("/")
+        with suppress(Exception):
+            # The session's setting is only the parent folder. Below it, Spark uses the queryName.
+            if re.fullmatch(_UUID, name) and self._execution.name() is None:
+                settings = self._execution.sparkSession().conf()
+                default = settings.get("spark.sql.streaming.checkpointLocation")
+                return not parent.endswith(default.rstrip("/").rpartition("/")[2])
+        return not re.fullmatch(f"temporary-{_UUID}", name)
+
+    def is_past_replay(self) -> bool:
+        """Return True only if no earlier start can have run the present batch."""
+        with suppress(Exception):
+            return self._execution.lastProgress() is not None
+        return False
+
+    def stop(self) -> None:
+        """Stop the query. This waits for its batch, so call it from another thread."""
+        self._execution.stop()
+
+    def is_active(self) -> bool:
+        """Return False once the query has failed or was told to stop."""
+        with suppress(Exception):  # The JVM may be gone.
+            return bool(self._execution.isActive())
+        return False
+
+    def when_ended(self, action: Callable[[], None]) -> None:
+        """Call `action` in another thread after the query has ended in any way."""
+
+        def wait() -> None:
+            with suppress(Exception):  # The query's own error goes to whoever started it.
+                self._execution.awaitTermination()
+            action()
+
+        threading.Thread(target=wait, name="windowed-query-end", daemon=True).start()
+
+
+def _aggregates(plan: Any) -> bool:
+    """Tell whether a plan aggregates a stream, and not merely a table that it is joined with."""
+    if not plan.isStreaming():
+        return False
+    children = plan.children()
+    below = (children.apply(number) for number in range(children.size()))
+    return plan.nodeName() == "Aggregate" or any(map(_aggregates, below))
+
+
+class HadoopFolder:
+    """A folder on any file system of Spark's, used without a job. `root` is fully qualified."""
+
+    def __init__(self, frame: Any, path: str) -> None:
+        spark = frame.sparkSession
+        self._path = spark._jvm.org.apache.hadoop.fs.Path
+        # Java 8 has no `readAllBytes`.
+        self._streams = spark._jvm.org.apache.commons.io.IOUtils
+        settings = spark._jsparkSession.sessionState().newHadoopConf()
+        self._files = self._path(path).getFileSystem(settings)
+        self.root: str = self._files.makeQualified(self._path(path)).toString()
+
+    def read(self, names: Sequence[str]) -> dict[str, bytes]:
+        """Return the contents of those files that exist."""
+        found = {}
+        for name in names:
+            path = self._find_file(name)
+            if self._files.isFile(path):
+                stream = self._files.open(path)
+                try:
+                    found[name] = bytes(self._streams.toByteArray(stream))
+                finally:
+                    stream.close()
+        return found
+
+    def _find_file(self, name: str) -> Any:
+        """Return the file of this name, or the part file that Spark Connect has written for it."""
+        path = self._path(f"{self.root}/{name}")
+        # Spark's own files are read in each batch, and are never folders.
+        if not name.startswith("windowed/") or not self._files.isDirectory(path):
+            return path
+        parts = [file for file in self.list_files(name) if file.startswith("part-")]
+        return self._path(path, parts[0]) if parts else path
+
+    def list_files(self, folder: str) -> list[str]:
+        """Return the names in a subfolder, which may be missing."""
+        path = self._path(f"{self.root}/{folder}")
+        if not self._files.exists(path):
+            return []
+        return [status.getPath().getName() for status in self._files.listStatus(path)]
+
+    def write(self, name: str, text: str) -> None:
+        """Create or replace a file."""
+        stream = self._files.create(self._find_file(name), True)
+        try:
+            stream.write(text.encode())
+            if stream.hasCapability("hsync"):
+                stream.hsync()
+        finally:
+            stream.close()
+
+
+def reads_all(output: Any, batch: Any, *, will_be_cached: bool) -> bool:
+    """Return True only if computing `output` certainly reads each row of `batch`, and once."""
+    if not (is_classic(output) and is_classic(batch)):
+        return False
+    with suppress(Exception):
+        # A frame whose plan was optimized ignores later caches. So that plan is asked for last,
+        # and of a copy if the frame itself is about to be cached.
+        probe = output.alias("copy") if will_be_cached else output
+        leaf, plans = batch._jdf.logicalPlan(), probe._jdf.queryExecution()
+        # The optimizer can drop the batch, as under `where(lit(False))`.
+        return _leads_to(plans.analyzed(), leaf) and _leads_to(plans.optimizedPlan(), leaf)
+    return False
+
+
+def _leads_to(plan: Any, leaf: Any) -> bool:
+    while plan.nodeName() in _READ_ALL:
+        plan = plan.child()
+    return bool(plan.equals(leaf))

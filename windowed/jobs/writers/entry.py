@@ -1,0 +1,126 @@
+"""`once`, which stands where `.write` or `.writeStream` stood."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from datetime import date
+from typing import TYPE_CHECKING, Literal, NoReturn
+
+from windowed.checks import validation
+from windowed.jobs.writers.batch import OnceBatchWriter
+from windowed.jobs.writers.settings import OnceSettings
+from windowed.jobs.writers.stream import OnceStreamWriter
+from windowed.spark.frames import type_name
+from windowed_addons.copies.declarations.writes import NotHonoured
+from windowed_base.arguments import check_choice, known_arguments
+from windowed_base.messages.errors import BadArgument
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+    from windowed.progress import Listener
+    from windowed_base.retries.retry import RetryPolicy
+
+
+@known_arguments
+class OnceWriter(OnceBatchWriter, OnceStreamWriter):
+    """What `once` returns. It has the methods of `DataFrameWriter` and of `DataStreamWriter`.
+
+    It is one class because a frame's type does not tell an editor whether it is a stream.
+
+    Example:
+        >>> def write_days(writer: OnceWriter) -> None:
+        ...     writer.mode("overwrite").partitionBy("day").parquet("orders")
+    """
+
+    @property
+    def write(self) -> NoReturn:
+        """Raise AttributeError, because this is already the writer."""
+        raise AttributeError(
+            "once(frame) takes the place of frame.write and frame.writeStream. Remove .write or"
+            ' .writeStream, as in once(frame).format("parquet").'
+        )
+
+    writeStream = write  # noqa: N815 (the name is Spark's)
+
+    def writeTo(self, table: str) -> NoReturn:  # noqa: N802 (the name is Spark's)
+        """Raise NotHonoured, because `once` has only the methods of `frame.write`."""
+        raise NotHonoured(
+            setting="writeTo",
+            reason="it has the methods of frame.write, and not those of DataFrameWriterV2",
+            remedy=f'Use mode("append").saveAsTable({table!r}), or another mode.',
+        )
+
+    def mergeInto(self, table: str, condition: object) -> NoReturn:  # noqa: N802
+        """Raise NotHonoured, because no sink runs the clauses of a MERGE."""
+        raise NotHonoured(
+            setting="mergeInto",
+            reason="no sink runs the clauses of a MERGE",
+            remedy=f'To update rows by their key, use mode(upsert("id")).saveAsTable({table!r}),'
+            " with upsert from lake_sink.",
+        )
+
+
+@known_arguments
+def once(
+    frame: DataFrame,
+    name: str | None = None,
+    *,
+    run: str | int | date | None = None,
+    if_repeated: Literal["stop", "skip"] = "stop",
+    on_retry: Literal["stop", "skip", "write"] | None = None,
+    adopt: str | int | None = None,
+    listeners: Sequence[Listener] = (),
+    retry: RetryPolicy | None = None,
+    sink_arguments: Mapping[str, object] | None = None,
+) -> OnceWriter:
+    """Return a writer like `frame.write` or `frame.writeStream`, whose rows take effect once.
+
+    After any failure, run the program again. See docs/tasks/once.md.
+
+    Args:
+        frame: A Spark DataFrame, static or streaming.
+        name: What tells this program's rows from those of others. A batch append needs it.
+        run: What a retry has in common with the first attempt, such as the day. A batch append
+            needs it.
+        if_repeated: What happens if this process has already appended the run to the target:
+            "stop" (the default) raises an error, and "skip" treats the call as a retry.
+        on_retry: What the retry of an append does if the target has the run. "stop" compares the
+            rows, and raises an error if the retry has others. "skip" compares nothing. "write"
+            always writes, for a job that first deletes or filters its own rows. Default: "stop",
+            but only a warning for a target that version 0.5.0 has written.
+        adopt: The answer to a refusal, which gives the value. Default: none.
+        listeners: They hear of commits, retries and failures. Default: none.
+        retry: How transient failures are retried. Default: `RetryPolicy()`.
+        sink_arguments: Arguments of the sink for which Spark has no option, such as
+            `{"dead_letters": "bad_orders"}`. Default: none.
+
+    Raises:
+        BadArgument: An argument is invalid.
+
+    Example:
+        >>> def save(orders, day, url):
+        ...     once(orders, "orders_eu", run=day).mode("append").jdbc(url, "orders")
+    """
+    if not hasattr(frame, "isStreaming"):
+        allowed = (
+            "Pass the Spark DataFrame itself, without .write or .writeStream."
+            " For a pyarrow.Table, use write_once"
+        )
+        raise BadArgument(argument="frame", value=type_name(frame), allowed=allowed)
+    if name is not None:
+        validation.check_name(name)
+    check_choice("if_repeated", if_repeated, ("stop", "skip"))
+    if on_retry is not None:
+        check_choice("on_retry", on_retry, ("stop", "skip", "write"))
+    settings = OnceSettings(
+        name=name,
+        run=run,
+        if_repeated=if_repeated,
+        on_retry=on_retry,
+        adopt=adopt,
+        listeners=listeners,
+        retry=retry,
+        sink_arguments=dict(sink_arguments or {}),
+    )
+    return OnceWriter(frame, settings)

@@ -1,0 +1,188 @@
+"""What a target's ledger entry remembers of the batch writes of `once`, and its stored form.
+
+It is committed together with each write's rows, so no crash can make the two disagree.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from windowed.jobs.fingerprints import Fingerprints, decode_fingerprints, update_listed_fingerprints
+from windowed.jobs.packing import pack_rows, unpack_pairs, unpack_rows
+from windowed_base.messages.errors import NewerFormat
+
+if TYPE_CHECKING:
+    from windowed_base.model.values import Json
+
+_FORMAT = 2
+# The history keeps so many of the newest calls' ids, and so many receipts besides those of runs.
+_RECENT_WRITES_KEPT = 100
+
+
+class WrittenRun(NamedTuple):
+    """An append whose rows no overwrite of the whole target has removed.
+
+    Attributes:
+        window_id: The window that wrote all of its rows.
+        receipt: What the sink needs to look for that window's rows.
+        complete_at: That window, or a later one that wrote its rows of replaced partitions again.
+    """
+
+    window_id: int
+    receipt: str
+    complete_at: int
+
+
+class Turn(NamedTuple):
+    """A call's request that others wait for its commit, for at most this many seconds."""
+
+    call_id: str
+    seconds: int
+
+
+@dataclass(frozen=True)
+class History:
+    """The names of the fields are stored, so never change them.
+
+    Attributes:
+        ledger_id: A random value that tells this entry from that of any other target.
+        runs: The appends, by their name and run.
+        fingerprints: The encoded fingerprints of the newest runs.
+        receipts: The receipts of recent windows that have overwritten or refilled partitions.
+        calls: The ids of the newest calls that have written with `on_retry="write"`.
+        only_warns: Version 0.5.0, which skipped every retry unchecked, has written the target.
+        replaced: The last window that replaced each partition, noted only while there are runs.
+        partition_columns: The names and kinds of the columns of those partitions.
+        unknown_at: The last window that replaced rows which `replaced` does not describe.
+        creation: How far an unfinished call of the mode `errorifexists` or `ignore` has come.
+        creator: The name and run of such a call that has created the target.
+        first_overwrite: The name and run of an overwrite that found the target without rows.
+        overwrites: The window of each overwrite with a name and a run that may still have effect.
+        overwrite_receipt: The sink's receipt for the last of them.
+        reset_at: The last window that may have undone such an overwrite, or a run of `write_once`.
+        turn: It is set by a call that has lost a race.
+    """
+
+    ledger_id: str = field(default_factory=lambda: uuid.uuid4().hex)
+    runs: Mapping[str, WrittenRun] = field(default_factory=dict)
+    fingerprints: Mapping[str, str] = field(default_factory=dict)
+    receipts: Mapping[int, str] = field(default_factory=dict)
+    calls: tuple[str, ...] = ()
+    only_warns: bool = False
+    replaced: Mapping[str, int] = field(default_factory=dict)
+    partition_columns: Mapping[str, str] = field(default_factory=dict)
+    unknown_at: int = 0
+    creation: Literal["begun", "committed"] | None = None
+    creator: str | None = None
+    first_overwrite: str | None = None
+    overwrites: Mapping[str, int] = field(default_factory=dict)
+    overwrite_receipt: str = ""
+    reset_at: int = 0
+    turn: Turn | None = None
+
+    def forget_runs(self) -> History:
+        """Return the history of a target that has lost all rows."""
+        return replace(
+            self,
+            runs={},
+            fingerprints={},
+            receipts={},
+            replaced={},
+            partition_columns={},
+            unknown_at=0,
+            first_overwrite=None,
+            overwrites={},
+        )
+
+    def add_run(self, key: str, run: WrittenRun) -> History:
+        """Return the history with this append."""
+        return replace(self, runs={**self.runs, key: run})
+
+    def set_fingerprints(self, key: str, fingerprints: Fingerprints | None) -> History:
+        """Return the history with these fingerprints of a listed run, and without the oldest."""
+        texts = update_listed_fingerprints(
+            self.fingerprints, key, fingerprints, lambda run: self.runs[run].window_id
+        )
+        return replace(self, fingerprints=texts)
+
+    def find_fingerprints(self, key: str) -> Fingerprints | None:
+        """Return those of a run, if they are kept."""
+        return decode_fingerprints(self.fingerprints[key]) if key in self.fingerprints else None
+
+    def add_receipt(self, window_id: int, receipt: str) -> History:
+        """Return the history with the receipt of a window that has no copy of earlier rows."""
+        receipts = sorted({**self.receipts, window_id: receipt}.items())
+        return replace(self, receipts=dict(receipts[-_RECENT_WRITES_KEPT:]))
+
+    def list_receipts(self) -> dict[int, str]:
+        """Return the receipt of each window that is known to have no copy of earlier rows."""
+        return {**self.receipts, **{run.window_id: run.receipt for run in self.runs.values()}}
+
+    def add_call(self, call_id: str) -> History:
+        """Return the history with this call's id."""
+        return replace(self, calls=(*self.calls, call_id)[-_RECENT_WRITES_KEPT:])
+
+    def replace_partitions(
+        self, window_id: int, columns: Mapping[str, str], partitions: Iterable[str]
+    ) -> History:
+        """Return the history after an overwrite of these partitions."""
+        replaced = dict.fromkeys(partitions, window_id)
+        if not replaced:
+            return self
+        if columns == self.partition_columns:
+            return replace(self, replaced={**self.replaced, **replaced})
+        unknown_at = max([self.unknown_at, *self.replaced.values()])
+        return replace(self, replaced=replaced, partition_columns=columns, unknown_at=unknown_at)
+
+    def list_replaced_after(self, window_id: int) -> set[str]:
+        """Return the partitions that a later window has replaced."""
+        return {partition for partition, last_id in self.replaced.items() if last_id > window_id}
+
+    def to_json(self) -> Json:
+        """Return the stored form."""
+        return {
+            **vars(self),
+            "format": _FORMAT,
+            "runs": pack_rows((key, *run) for key, run in self.runs.items()),
+            "fingerprints": pack_rows(self.fingerprints.items()),
+            "receipts": pack_rows(self.receipts.items()),
+            "calls": list(self.calls),
+            "replaced": pack_rows(self.replaced.items()),
+            "overwrites": pack_rows(self.overwrites.items()),
+            "turn": list(self.turn) if self.turn else None,
+        }
+
+    @classmethod
+    def from_json(cls, stored: Any, target: str) -> History:
+        """Read the stored form. `target` names the ledger in an error."""
+        if stored["format"] > _FORMAT:
+            name = f"The ledger of {target}"
+            raise NewerFormat(name=name, version=stored["format"], known=_FORMAT)
+        if stored["format"] == 1:
+            nothing = pack_rows([])
+            added = {"fingerprints": nothing, "receipts": nothing, "calls": [], "only_warns": True}
+            stored = {**stored, **added}
+        return cls(
+            ledger_id=stored["ledger_id"],
+            runs={
+                key: WrittenRun(int(window_id), receipt, int(complete_at))
+                for key, window_id, receipt, complete_at in unpack_rows(stored["runs"])
+            },
+            fingerprints=unpack_pairs(stored["fingerprints"]),
+            receipts={int(number): receipt for number, receipt in unpack_rows(stored["receipts"])},
+            calls=tuple(stored["calls"]),
+            only_warns=stored["only_warns"],
+            replaced={key: int(last_id) for key, last_id in unpack_rows(stored["replaced"])},
+            partition_columns=stored["partition_columns"],
+            unknown_at=stored["unknown_at"],
+            creation=stored["creation"],
+            creator=stored["creator"],
+            first_overwrite=stored["first_overwrite"],
+            overwrites={key: int(last_id) for key, last_id in unpack_rows(stored["overwrites"])},
+            overwrite_receipt=stored["overwrite_receipt"],
+            reset_at=stored["reset_at"],
+            turn=Turn(*stored["turn"]) if stored["turn"] else None,
+        )

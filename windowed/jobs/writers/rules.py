@@ -1,0 +1,567 @@
+"""Decides whether a batch write of `once` is new or a retry, and which of its rows are missing.
+
+    an overwrite, or an upsert without a run   always writes
+    an overwrite that reads its target         writes once for each name and run
+    an append, or another mode with a run      writes the rows that the target lacks of that run
+    errorifexists and ignore                   write a missing target, or finish their own attempt
+
+A run that the target still has is compared with its retry by windowed/jobs/comparing.py.
+committing.py carries the decision out, and asks again if another call commits first.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import logging
+import re
+import secrets
+import threading
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from functools import cache, partial
+from typing import TYPE_CHECKING
+from weakref import WeakValueDictionary
+
+from windowed.jobs.batch import parse_run, refuse_micro_batch
+from windowed.jobs.comparing import ADD_FURTHER_ROWS, KEEP_FIRST_ROWS, Outcome, Retry
+from windowed.jobs.fingerprints import Fingerprints, compute_fingerprints, count_rows
+from windowed.jobs.job import Job
+from windowed.jobs.writers.committing import BatchCommit, Rules, Write
+from windowed.jobs.writers.history import History, WrittenRun
+from windowed.jobs.writers.job import OnceJob
+from windowed.jobs.writers.ledger import TargetLedger
+from windowed.jobs.writers.losses import Loss, Partitions, find_loss
+from windowed.jobs.writers.refusals import (
+    AppendInDoubt,
+    AppendRepeated,
+    RunNeeded,
+    build_target_exists,
+)
+from windowed.model.run_errors import RetryInDoubt
+from windowed.progress import count_text
+from windowed.spark.frames import arrow_schema, cached
+from windowed_base.contracts import Presence
+from windowed_base.contracts.asking import written_folders
+from windowed_base.messages.errors import BadArgument, KitError, tell, warn
+from windowed_base.rows.modes import WriteMode
+from windowed_base.spark.reads import (
+    forget_filled_folders,
+    note_filled_folder,
+    reads_new_files,
+    trace_reads,
+)
+
+if TYPE_CHECKING:
+    from windowed.jobs.writers.settings import OnceSettings
+    from windowed_addons.copies.declarations.writes import WriteRequest, WriteTarget
+    from windowed_base.contracts import Frame
+    from windowed_base.contracts.claims import Writer
+
+logger = logging.getLogger("windowed.writers.rules")
+
+_CREATING_MODES = ("errorifexists", "ignore")
+_MODES_WITHOUT_RUN = ("overwrite", "upsert", *_CREATING_MODES)
+_ANSWER = re.compile(r"(write|skip)-[0-9a-f]{8}")
+_REPEATED_CHOICES = (
+    ('If these are the same rows, as when a cell runs again, pass if_repeated="skip" to once', ""),
+    ("If they are further rows, give this call a new name. That adds all of its rows", ""),
+)
+_ALWAYS_WRITE = (
+    "If the mode is upsert, or the job first deletes or filters out the rows of its earlier"
+    ' attempts, pass on_retry="write" to once'
+)
+_REPLACE_DAY = (
+    "If each attempt has the whole day, and no other job writes that day, use"
+    ' mode(overwrite(by=["day"])), with overwrite from jdbc_sink, file_sink or lake_sink'
+)
+_RUN_AGAIN = (
+    "The rows of an interrupted attempt have only now become visible, so the job could not delete"
+    " or filter them. Run the job again"
+)
+
+# The ledger's id and the run's key, for each call with a run that has returned in this process.
+_finished_runs: set[tuple[str, str]] = set()
+# The same for the overwrites that were given a name and a run.
+_finished_overwrites: set[tuple[str, str]] = set()
+# The ledger's id and the window, for each interrupted write that this process has published.
+_published_late: set[tuple[str, int]] = set()
+# The targets for which this process has said that a retry would repeat an overwrite.
+_warned_targets: set[str] = set()
+# Threads take turns at a target, so that each one sees what the others have finished.
+_target_locks: WeakValueDictionary[str, threading.RLock] = WeakValueDictionary()
+_target_locks_lock = threading.Lock()
+
+
+def forget_appends() -> None:
+    """Make this process look new, so that a test's repeated append counts as a retry."""
+    _finished_runs.clear()
+    _finished_overwrites.clear()
+    _published_late.clear()
+    _warned_targets.clear()
+    forget_filled_folders()
+
+
+def write_batch(
+    frame: Frame, request: WriteRequest, target: WriteTarget, settings: OnceSettings
+) -> None:
+    """Write what the target lacks of the frame, by the rules of the request's mode."""
+    mode = request.mode.name if isinstance(request.mode, WriteMode) else request.mode
+    if mode == "errorifexists" and target.appends_by_default:
+        mode = "append"
+    run = _choose_run(mode, settings, target.label)
+    if settings.adopt is not None and not _ANSWER.fullmatch(str(settings.adopt)):
+        allowed = "Remove it, or pass the value that an error of this write gives"
+        raise BadArgument(argument="adopt", value=settings.adopt, allowed=allowed)
+    sink_name = target.find_sink_name(frame)
+    sink = target.build_sink()
+    job = OnceJob(settings.name or "once", {sink_name: sink}, settings, target.label)
+    with _target_locks_lock:
+        lock = _target_locks.setdefault(target.label, threading.RLock())
+    with lock, ExitStack() as caches:
+        rules = _Rules(job, frame, target, settings, mode=mode, run=run, caches=caches)
+        BatchCommit(job, rules, frame, label=target.label, run=run).complete()
+        rules.remember_run()
+    spellings = [target.label, *written_folders(sink)[:1]]
+    note_filled_folder(spellings, frame, replaces=sink.mode_of_table(None).replaces_all)
+
+
+def _choose_run(mode: str, settings: OnceSettings, label: str) -> str | None:
+    """Return the run as text, or None if the write has no use for one."""
+    if mode == "overwrite" or (mode in _MODES_WITHOUT_RUN and settings.run is None):
+        return None
+    if settings.name is None or settings.run is None:
+        raise RunNeeded(mode=mode, target=label)
+    run = parse_run(settings.run)
+    refuse_micro_batch(run, "once")
+    return run
+
+
+def _build_overwrite_key(mode: str, settings: OnceSettings) -> str | None:
+    """Return the key that an overwrite would have as an append, if any."""
+    if mode == "overwrite" and settings.name is not None:
+        with suppress(BadArgument):
+            return f"{settings.name}\t{parse_run(settings.run)}"
+    return None
+
+
+class _Rules(Rules):
+    """The decisions of one call. Each attempt makes them anew, from what the ledger says."""
+
+    def __init__(
+        self,
+        job: Job,
+        frame: Frame,
+        target: WriteTarget,
+        settings: OnceSettings,
+        *,
+        mode: str,
+        run: str | None,
+        caches: ExitStack,
+    ) -> None:
+        self._job = job
+        self._settings = settings
+        self._mode = mode
+        self._caches = caches
+        self._label = target.label
+        self._target_exists = partial(target.exists, frame)
+        self._reads_target = cache(partial(target.is_read_by, frame))
+        self._build_sink = target.build_sink
+        self._frame = frame
+        self._call_id = secrets.token_hex(6)
+        self._outcomes: dict[int, Outcome] = {}
+        self._first_rows: Fingerprints | None = None
+        self._is_rewrite = False
+        self._may_be_rewrite = False
+        self._refills_target = False
+        self._rows = target.adapt_frame(frame)
+        self._schema = arrow_schema(self._rows, job.name)
+        # Neither a name nor a run can contain a tab.
+        self._key = None if run is None else f"{settings.name}\t{run}"
+        self._run = run or ""
+        self._run_text = f"run {run or settings.run} of {settings.name}"
+        self._overwrite_key = _build_overwrite_key(mode, settings)
+        self._is_first_overwrite = False
+        self._ledger_id = ""
+        self._has_begun_creation = False
+
+    def open_ledger(self) -> TargetLedger | None:
+        """Implement `Rules.open_ledger`."""
+        try:
+            ledger = TargetLedger(self._job, self._rows, self._label)
+        except KitError as error:
+            # A target that the sink refuses to open, such as another job's folder, still exists.
+            is_only_asking = self._mode in _CREATING_MODES and not self._has_begun_creation
+            if error.passing or not is_only_asking or not self._target_exists():
+                raise
+            self._leave_existing_target()
+            return None
+        self._ledger_id = ledger.history.ledger_id
+        return ledger
+
+    def plan_write(self, ledger: TargetLedger) -> Write | None:
+        """Implement `Rules.plan_write`."""
+        history = ledger.history
+        if self._call_id in history.calls:
+            return None  # The answer to our commit was lost, and other commits have followed.
+        if ledger.entry is not None and ledger.has_published_earlier_rows():
+            _published_late.add((self._ledger_id, ledger.entry.window_id))
+        self._first_rows = self._first_rows or history.find_fingerprints(self._key or "")
+        former_job = ledger.find_former_job() if self._key else None
+        # Every write asks, because its own rows would hide the loss from the next one.
+        needs_answer = bool(history.runs or history.overwrites or self._overwrite_key or former_job)
+        is_empty = needs_answer and ledger.has_rows() is False
+        self._is_first_overwrite = is_empty and self._overwrite_key is not None
+        self._refills_target = is_empty and self._may_write_rows_back(ledger)
+        if is_empty and not self._refills_target:
+            if self._key in history.runs and self._mode not in _CREATING_MODES:
+                self._tell_of_lost_rows()
+            history = replace(history.forget_runs(), reset_at=max(history.reset_at, 1))
+        write = self._plan_in_mode(ledger, history, None if is_empty else former_job)
+        if write is None:
+            return None
+        _finished_runs.discard((self._ledger_id, self._key))
+        is_whole_run = self._key is not None and write.completes is None
+        return replace(write, needs_fingerprints=is_whole_run and self._settings.on_retry != "skip")
+
+    def _is_copy_a_risk(self, history: History) -> bool:
+        """Rows that come from the target matter only if a retry could add them a second time."""
+        return bool(history.runs) or self._overwrite_key in history.overwrites
+
+    def _may_write_rows_back(self, ledger: TargetLedger) -> bool:
+        """A job may copy its target, empty it, and write the rows of earlier runs back."""
+        history = ledger.history
+        if not self._is_copy_a_risk(history) or self._key in history.runs:
+            return False
+        return self._reads_target() or self._hides_source(ledger)
+
+    def _plan_in_mode(
+        self, ledger: TargetLedger, history: History, former_job: tuple[Writer, bool] | None
+    ) -> Write | None:
+        if self._mode in _CREATING_MODES:
+            return self._plan_creation(ledger, history)
+        if self._mode == "overwrite":
+            return self._plan_overwrite(ledger, history)
+        if self._writes_in_any_case(history):
+            return Write(self._rows, self._schema, history)
+        if self._key is not None and self._key in history.runs:
+            return self._plan_repeated_append(ledger, history, self._key)
+        if self._repeats_first_overwrite(history):
+            tell(f"Skipped {self._label}: {self._run_text} has created it before.", logger)
+            return None
+        if former_job:
+            return self._plan_after_write_once(ledger, history, *former_job)
+        return Write(self._rows, self._schema, history)
+
+    def record_write(
+        self, ledger: TargetLedger, write: Write, window_id: int, fingerprints: Fingerprints | None
+    ) -> History:
+        """Implement `Rules.record_write`."""
+        history = replace(write.history, creation=None)
+        if self._settings.on_retry == "write":
+            history = history.add_call(self._call_id)
+        mode = ledger.sink.mode_of_table(None)
+        if self._is_rewrite or self._may_be_rewrite or self._refills_target:
+            # A compaction keeps the rows of earlier appends, and a filter may remove them.
+            history = replace(history, unknown_at=window_id)
+        elif mode.replaces_all:
+            history = history.forget_runs()
+        elif mode.by and history.runs:
+            history = self._record_partitions(history, mode, window_id)
+            history = history.add_receipt(window_id, ledger.make_receipt(""))
+        if self._mode == "overwrite":
+            history = self._record_overwrite(ledger, history, window_id)
+        if self._mode in _CREATING_MODES:
+            history = replace(history, creator=self._key)
+        if self._key is None:
+            is_unfinished = self._mode == "errorifexists"
+            return replace(history, creation="committed") if is_unfinished else history
+        receipt = ledger.make_receipt(self._run)
+        if write.completes is not None:
+            history = history.add_receipt(window_id, receipt)
+            return history.add_run(self._key, write.completes._replace(complete_at=window_id))
+        self._tell_of_fewer_rows(fingerprints)
+        history = history.add_run(self._key, WrittenRun(window_id, receipt, window_id))
+        return history.set_fingerprints(self._key, fingerprints)
+
+    def finish_write(self, ledger: TargetLedger) -> None:
+        """Note that the target is complete, so that the next `errorifexists` is refused."""
+        if self._mode == "errorifexists" and ledger.history.creation == "committed":
+            ledger.store_history(replace(ledger.history, creation=None))
+
+    def _record_partitions(self, history: History, mode: WriteMode, window_id: int) -> History:
+        partitions = Partitions.find(self._rows, self._schema, mode.by)
+        if partitions is None:
+            return replace(history, unknown_at=window_id)
+        return history.replace_partitions(window_id, partitions.columns, partitions.list_keys())
+
+    def remember_run(self) -> None:
+        """Note that the call has succeeded. A skip counts, or a retry could drop a second frame."""
+        if self._key is not None and self._mode != "ignore":
+            _finished_runs.add((self._ledger_id, self._key))
+        if self._overwrite_key is not None:
+            _finished_overwrites.add((self._ledger_id, self._overwrite_key))
+
+    def _may_skip(self) -> bool:
+        is_repeated = (self._ledger_id, self._key) in _finished_runs
+        is_repeated |= (self._ledger_id, self._overwrite_key) in _finished_overwrites
+        return not is_repeated or self._settings.if_repeated == "skip"
+
+    # ------------------------------------------------------------------------
+    # Overwrites
+
+    def _plan_overwrite(self, ledger: TargetLedger, history: History) -> Write | None:
+        """A frame that reads the target already has the effect of an earlier attempt."""
+        key = self._overwrite_key
+        may_have_rows = ledger.sink.target().may_have_rows
+        may_have_rows &= not self._refills_target
+        self._is_rewrite = may_have_rows and self._reads_target()
+        is_at_risk = may_have_rows and self._is_copy_a_risk(history)
+        self._may_be_rewrite = is_at_risk and self._hides_source(ledger)
+        if self._settings.on_retry == "write":
+            return Write(self._rows, self._schema, history)
+        is_unguarded = (self._may_be_rewrite or self._refills_target) and not self._is_rewrite
+        if is_unguarded and key in history.overwrites:
+            self._warn_of_second_rewrite()
+        if self._is_rewrite and key is None:
+            self._warn_of_rewrite()
+        if not self._is_rewrite or key is None or key not in history.overwrites:
+            return Write(self._rows, self._schema, history)
+        refuse_micro_batch(str(self._settings.run), "once")
+        window_id = history.overwrites[key]
+        last_id = max(history.overwrites.values())
+        presence = ledger.find_rows(WrittenRun(last_id, history.overwrite_receipt, last_id))
+        is_intact = presence in (Presence.PRESENT, Presence.UNCHECKED)
+        is_in_doubt = history.reset_at > window_id or not is_intact
+        write = self._write_if_answered(history, window_id, is_in_doubt=is_in_doubt)
+        if write is None:
+            self._tell_of_skip(Outcome.SKIP_UNCHECKED, self._offer_to_write(window_id))
+        return write
+
+    def _hides_source(self, ledger: TargetLedger) -> bool:
+        reads = trace_reads(self._frame)
+        may_be_target = reads.has_unknown_table and not written_folders(ledger.sink)
+        return reads.has_checkpoint or may_be_target or reads_new_files(self._frame)
+
+    def _warn_of_second_rewrite(self) -> None:
+        text = (
+            f"The retry of {self._run_text} overwrites {self._label} again. Its rows may come from"
+            " that target, through a checkpoint or a temporary folder. If so, a change such as a"
+            " union is applied twice, so check the rows. To avoid that, append only the new rows."
+        )
+        warn(RetryInDoubt(text))
+
+    def _warn_of_rewrite(self) -> None:
+        if self._label not in _warned_targets:
+            _warned_targets.add(self._label)
+            text = (
+                f"The overwrite of {self._label} reads that target, so a retry would apply its"
+                " change again. If that would repeat rows, as a union does, pass a name and a run,"
+                ' as in once(frame, "orders_eu", run=day).'
+            )
+            tell(text, logger, logging.WARNING)
+
+    def _record_overwrite(self, ledger: TargetLedger, history: History, window_id: int) -> History:
+        key = self._overwrite_key
+        if not self._is_rewrite or key is None or key in history.overwrites:
+            history = replace(history, reset_at=window_id)
+        if key is None:
+            return history
+        if self._is_first_overwrite:
+            history = replace(history, first_overwrite=key)
+        overwrites = {**history.overwrites, key: window_id}
+        return replace(history, overwrites=overwrites, overwrite_receipt=ledger.make_receipt(""))
+
+    # ------------------------------------------------------------------------
+    # errorifexists and ignore
+
+    def _plan_creation(self, ledger: TargetLedger, history: History) -> Write | None:
+        ledger.sink.idle()  # The target may need the database file to answer.
+        is_creator = self._key is not None and history.creator == self._key and self._may_skip()
+        if (
+            not self._target_exists()
+            or (history.creation == "begun" and not ledger.has_rows())
+            or (is_creator and ledger.has_rows() is False)
+        ):
+            self._has_begun_creation = True
+            return Write(self._rows, self._schema, replace(history, creation="begun"))
+        # If this call has begun to create the target, the unfinished commit is that of a rival.
+        is_interrupted = history.creation == "committed" and not self._has_begun_creation
+        if is_creator:
+            return self._plan_repeated_creation(history)
+        if is_interrupted and self._key is None and self._mode == "errorifexists":
+            tell(f"Skipped {self._label}: an interrupted call had committed its rows.", logger)
+        else:
+            self._leave_existing_target()
+        return None
+
+    def _plan_repeated_creation(self, history: History) -> Write | None:
+        """The mode `ignore` skips whatever the frame has, as it does in Spark."""
+        outcome = Outcome.SKIP
+        if self._mode == "errorifexists" and self._key is not None and self._key in history.runs:
+            outcome = self._compare_run(history, self._key)
+        if outcome is Outcome.WRITE:
+            return Write(self._rows, self._schema, history)
+        text = f"Skipped {self._label}: {self._run_text} has created it before."
+        tell(text + outcome.remark, logger)
+        return None
+
+    def _leave_existing_target(self) -> None:
+        if self._mode == "errorifexists":
+            raise build_target_exists(self._label)
+        tell(f'Skipped {self._label}: it exists, and the mode is "ignore".', logger)
+
+    # ------------------------------------------------------------------------
+    # A repeated append
+
+    def _writes_in_any_case(self, history: History) -> bool:
+        """The job cannot have deleted rows that were not visible until this process began."""
+        run = history.runs.get(self._key or "")
+        was_hidden = run is not None and (self._ledger_id, run.complete_at) in _published_late
+        return self._settings.on_retry == "write" and not was_hidden
+
+    def _plan_repeated_append(
+        self, ledger: TargetLedger, history: History, key: str
+    ) -> Write | None:
+        run = history.runs[key]
+        if history.list_replaced_after(run.window_id):
+            self._caches.enter_context(cached([self._rows]))
+        first = history.find_fingerprints(key)
+        was_empty = first is not None and not count_rows(first)  # Then it has nothing to lose.
+        loss = Loss() if was_empty else find_loss(ledger, run, self._rows, self._schema)
+        answer = f"write-{self._make_token(run.window_id)}"
+        if loss.is_total or self._settings.adopt == answer:
+            self._tell_of_lost_rows()
+            return Write(self._rows, self._schema, history)
+        if loss.doubt:
+            self._require_skip_answer(run.window_id, loss.doubt)
+        if not self._may_skip():
+            raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
+        ledger.sink.idle()  # The frame may read the target's database file.
+        outcome = self._compare_run(history, key)
+        if outcome is Outcome.WRITE:
+            return Write(self._rows, self._schema, history)
+        if loss.replaced_rows is None:
+            remark = (
+                " Rows that were deleted since do not come back."
+                f' To write all of its rows again, pass adopt="{answer}" to once.'
+            )
+            self._tell_of_skip(outcome, remark if loss.is_unchecked else "")
+            return None
+        text = (
+            f"Skipped a part of {self._run_text}, which was written to {self._label} before."
+            " Only its rows in the partitions that were overwritten since are written again."
+        )
+        tell(text + outcome.remark, logger)
+        return Write(loss.replaced_rows, self._schema, history, completes=run)
+
+    def _compare_run(self, history: History, key: str) -> Outcome:
+        window_id = history.runs[key].window_id
+        return self._compare(history.find_fingerprints(key), window_id, history.only_warns)
+
+    def _compare(self, first: Fingerprints | None, window_id: int, only_warns: bool) -> Outcome:
+        """Compare the frame with the run in this window. Further attempts reuse the outcome."""
+        if window_id not in self._outcomes:
+            retry = Retry(
+                run=self._run_text,
+                target=self._label,
+                on_retry=self._settings.on_retry,
+                only_warns=only_warns,
+                choices=self._list_choices(),
+            )
+            compute = partial(compute_fingerprints, self._rows)
+            self._outcomes[window_id] = retry.compare(first, compute)
+        return self._outcomes[window_id]
+
+    def _list_choices(self) -> list[str]:
+        keep_first_rows = KEEP_FIRST_ROWS.format(function="once")
+        if self._mode in _CREATING_MODES:
+            return [f'{ADD_FURTHER_ROWS}. The further rows need mode("append")', keep_first_rows]
+        if self._settings.on_retry == "write":
+            return [_RUN_AGAIN]
+        return [ADD_FURTHER_ROWS, _ALWAYS_WRITE, _REPLACE_DAY, keep_first_rows]
+
+    def _plan_after_write_once(
+        self, ledger: TargetLedger, history: History, writer: Writer, has_lost_rows: bool
+    ) -> Write | None:
+        former_run = ledger.find_former_run(writer, self._run, self._build_sink())
+        if former_run is None:
+            return Write(self._rows, self._schema, history)
+        if ledger.entry is None:
+            # An answer names the ledger, so its id must be the same in the next call.
+            self._ledger_id = writer.held.digest
+            history = replace(history, ledger_id=self._ledger_id)
+        is_in_doubt = has_lost_rows or history.reset_at > 0
+        if write := self._write_if_answered(history, 0, is_in_doubt=is_in_doubt):
+            return write
+        outcome = self._compare(former_run.find_fingerprints(), 0, former_run.only_warns)
+        if outcome is Outcome.WRITE:
+            return Write(self._rows, self._schema, history)
+        self._tell_of_skip(outcome, self._offer_to_write(0))
+        return None
+
+    def _write_if_answered(
+        self, history: History, window_id: int, *, is_in_doubt: bool
+    ) -> Write | None:
+        """Decide on a recorded run whose own rows cannot be looked for. None allows a skip."""
+        if self._settings.adopt == f"write-{self._make_token(window_id)}":
+            return Write(self._rows, self._schema, history)
+        if is_in_doubt:
+            self._require_skip_answer(window_id, "rows have been replaced or deleted since")
+        if not self._may_skip():
+            raise AppendRepeated(run=self._run_text, target=self._label, choices=_REPEATED_CHOICES)
+        return None
+
+    def _offer_to_write(self, window_id: int) -> str:
+        answer = f"write-{self._make_token(window_id)}"
+        return f' If that was undone since, pass adopt="{answer}" to once.'
+
+    def _tell_of_skip(self, outcome: Outcome, remark: str) -> None:
+        text = f"Skipped {self._label}: {self._run_text} was written before."
+        tell(text + outcome.remark + remark, logger)
+
+    def _repeats_first_overwrite(self, history: History) -> bool:
+        """Many jobs overwrite a missing target and append to an existing one, also in a retry."""
+        if self._key is None or self._key != history.first_overwrite or self._mode == "upsert":
+            return False
+        is_second_write = (self._ledger_id, self._key) in _finished_overwrites
+        if is_second_write or self._settings.adopt == f"write-{self._make_token(0)}":
+            return False
+        self._require_skip_answer(0, "by an overwrite, which may have had other rows")
+        return True
+
+    def _make_token(self, window_id: int) -> str:
+        """An answer names one commit of one run, so it applies to no other if it is left in."""
+        commit = f"{self._ledger_id} {self._key} {window_id}"
+        return hashlib.sha256(commit.encode()).hexdigest()[:8]
+
+    def _require_skip_answer(self, window_id: int, finding: str) -> None:
+        token = self._make_token(window_id)
+        if self._settings.adopt == f"skip-{token}":
+            return
+        choices = (
+            "If your program overwrites the target with Spark's writer, use once for that too",
+            f'If all of the run\'s rows are gone, pass adopt="write-{token}" to once',
+            "If some of them are gone, delete the others and pass the same",
+            f'If they are there, or were deleted on purpose, pass adopt="skip-{token}" to once',
+        )
+        raise AppendInDoubt(
+            run=self._run_text,
+            target=self._label,
+            finding=finding,
+            choices=[(choice, "") for choice in choices],
+        )
+
+    def _tell_of_fewer_rows(self, fingerprints: Fingerprints | None) -> None:
+        """A job that deletes its day may have archived some of the day's input already."""
+        if fingerprints is None or self._first_rows is None or self._settings.on_retry == "write":
+            return
+        count, first_count = count_rows(fingerprints), count_rows(self._first_rows)
+        if count < first_count:
+            text = (
+                f"{self._label} has lost the {count_text(first_count, 'row')} of {self._run_text},"
+                f" and this retry has only {count:,}. If input was archived, load it again."
+            )
+            tell(text, logger, logging.WARNING)
+
+    def _tell_of_lost_rows(self) -> None:
+        tell(f"Writing {self._run_text} again, because {self._label} lacks its rows.", logger)

@@ -1,0 +1,176 @@
+"""The settings that the writers of batches and of streams collect before they write."""
+
+# ruff: noqa: N802, N803 (the names are Spark's)
+
+from __future__ import annotations
+
+import os
+from abc import ABC, abstractmethod
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from datetime import date
+from typing import TYPE_CHECKING, ClassVar, Literal, Self, TypeAlias
+
+from windowed.jobs.writers.formats import choose_format, translate_write
+from windowed_addons.copies.declarations.writes import (
+    NotHonoured,
+    SaveMode,
+    WriteRequest,
+    WriteTarget,
+)
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.modes import WriteMode, column_names
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+    from windowed.jobs.comparing import OnRetry
+    from windowed.progress import Listener
+    from windowed_base.retries.retry import RetryPolicy
+
+PathText: TypeAlias = str | os.PathLike[str]
+OptionValue: TypeAlias = PathText | bool | int | float | None
+Columns: TypeAlias = str | Sequence[str]
+
+_SAVE_MODES: dict[str, SaveMode] = {
+    "append": "append",
+    "overwrite": "overwrite",
+    "ignore": "ignore",
+    "error": "errorifexists",
+    "errorifexists": "errorifexists",
+    "default": "errorifexists",
+}
+
+
+@dataclass(frozen=True)
+class OnceSettings:
+    """The arguments of `once`, which describes them."""
+
+    name: str | None = None
+    run: str | int | date | None = None
+    if_repeated: Literal["stop", "skip"] = "stop"
+    on_retry: OnRetry | None = None
+    adopt: str | int | None = None
+    listeners: Sequence[Listener] = ()
+    retry: RetryPolicy | None = None
+    sink_arguments: Mapping[str, object] = field(default_factory=dict, repr=False)
+
+
+class StandIn(ABC):
+    """Redirects the writes of `once` during a unit test."""
+
+    @abstractmethod
+    def replace_settings(self, settings: OnceSettings) -> OnceSettings:
+        """Return the arguments that the write has in the test."""
+
+    @abstractmethod
+    def replace_target(
+        self, request: WriteRequest, target: WriteTarget, frame: DataFrame
+    ) -> WriteTarget:
+        """Return the target that the write has in the test."""
+
+
+class WriterBase:
+    """The methods that both of Spark's writers have. Each changes this writer and returns it."""
+
+    _stand_in: ClassVar[StandIn | None] = None
+
+    def __init__(self, frame: DataFrame, settings: OnceSettings) -> None:
+        self._frame = frame
+        self._settings = self._stand_in.replace_settings(settings) if self._stand_in else settings
+        self._format: str | None = None
+        self._mode: SaveMode | WriteMode | None = None
+        self._options: dict[str, str] = {}
+        self._partition_by: tuple[str, ...] = ()
+
+    def format(self, source: str) -> Self:
+        """Choose the format, such as "parquet", "jdbc", "kafka", "delta" or "iceberg"."""
+        self._format = source
+        return self
+
+    def mode(self, saveMode: str | WriteMode | None) -> Self:
+        """Choose one of Spark's modes, or one of the kit's, such as `upsert("id")`."""
+        if isinstance(saveMode, WriteMode):
+            self._mode = saveMode
+        elif isinstance(saveMode, str) and saveMode.lower() in _SAVE_MODES:
+            self._mode = _SAVE_MODES[saveMode.lower()]
+        elif saveMode is not None:
+            allowed = (
+                'Pass "append", "overwrite", "errorifexists" or "ignore", or one of the kit\'s'
+                ' modes, such as jdbc_sink.upsert("id")'
+            )
+            raise BadArgument(argument="mode", value=saveMode, allowed=allowed)
+        return self
+
+    def option(self, key: str, value: OptionValue) -> Self:
+        """Set an option, whatever the case of its name. None removes it."""
+        self._options = {
+            name: text for name, text in self._options.items() if name.lower() != key.lower()
+        }
+        if isinstance(value, bool):
+            self._options[key] = str(value).lower()
+        elif value is not None:
+            self._options[key] = str(value)
+        return self
+
+    def options(self, **options: OptionValue) -> Self:
+        """Set several options."""
+        for key, value in options.items():
+            self.option(key, value)
+        return self
+
+    def partitionBy(self, *cols: Columns) -> Self:
+        """Partition the target by these columns."""
+        self._partition_by = column_names("partitionBy", cols[0] if len(cols) == 1 else cols)
+        return self
+
+    def clusterBy(self, *cols: Columns) -> Self:
+        """Raise NotHonoured, because no sink creates a clustered table."""
+        raise NotHonoured(
+            setting="clusterBy",
+            reason="no sink creates a clustered table",
+            remedy="Remove it, or use partitionBy.",
+        )
+
+    def _apply_arguments(
+        self, source: str | None, partition_by: Columns | None, options: Mapping[str, OptionValue]
+    ) -> None:
+        """Take over the arguments of the method that writes. None keeps the earlier setting."""
+        if source is not None:
+            self.format(source)
+        if partition_by is not None:
+            self.partitionBy(partition_by)
+        self.options(**{key: value for key, value in options.items() if value is not None})
+
+    def _build_request(
+        self, *, is_stream: bool, path: PathText | None = None, table: str | None = None
+    ) -> WriteRequest:
+        """Return the settings so far, for a method that writes a stream or a batch."""
+        self._check_kind_of_frame(is_stream=is_stream)
+        options = dict(self._options)
+        if path is not None:
+            if "path" in map(str.lower, options):
+                allowed = 'The option "path" is set too. Remove one of them'
+                raise BadArgument(argument="path", value=path, allowed=allowed)
+            options["path"] = os.fspath(path)
+        return WriteRequest(
+            format=choose_format(self._frame, self._format, table),
+            mode=self._mode or ("append" if is_stream else "errorifexists"),
+            options=options,
+            partition_by=self._partition_by,
+            table=table,
+            is_stream=is_stream,
+            sink_arguments=self._settings.sink_arguments,
+        )
+
+    def _find_target(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
+        target = translate_write(request, frame)
+        return self._stand_in.replace_target(request, target, frame) if self._stand_in else target
+
+    def _check_kind_of_frame(self, *, is_stream: bool) -> None:
+        if self._frame.isStreaming and not is_stream:
+            allowed = "Write a stream with format(…).start(path) or toTable(name)"
+            raise BadArgument(argument="frame", value="a stream", allowed=allowed)
+        if is_stream and not self._frame.isStreaming:
+            allowed = "Write a batch with save(path) or saveAsTable(name), or read with readStream"
+            raise BadArgument(argument="frame", value="a batch", allowed=allowed)

@@ -1,0 +1,1 @@
+"""Inputs that a transform joins whole: dimensions, and other full loads."""

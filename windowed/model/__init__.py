@@ -1,0 +1,1 @@
+"""What all parts of a run share: its components, errors, clock and counts."""

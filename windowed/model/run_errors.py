@@ -1,0 +1,220 @@
+"""The errors and warnings of `windowed` that are not refusals. `errors.py` offers all of them."""
+
+from __future__ import annotations
+
+from windowed_base.messages.errors import KitError, KitWarning
+from windowed_base.messages.errors import TargetNotEmpty as TargetNotEmpty
+
+
+class WrongOutputs(KitError):
+    """{what} {words.pipeline} {pipeline!r} {gave} {found}; {allowed}. The {words.window} was not
+    written. Correct the code and {words.replay}."""
+
+    code = "WD12"
+
+
+class TimedOut(KitError):
+    """Pipeline {pipeline!r} timed out after {timeout_s} s: it ran {ran} of {wanted} windows. Those
+    are committed, and the next run continues after them. Increase timeout_s=, or use
+    until=drained() to stop when no data is left."""
+
+    code = "WD13"
+
+
+class NotLocated(KitError):
+    """Cannot load a pipeline from {locator!r}: {reason}. {remedy}"""
+
+    code = "WD14"
+
+
+class ChoiceRefused(KitError):
+    """The command `{command}` was refused: {reason}. Nothing was changed. {remedy} {looked}"""
+
+    code = "WD15"
+
+
+class CannotStartOver(KitError):
+    """{pipeline} cannot start over: {reason}. Nothing was changed. To keep those rows and go on,
+    use one of the other choices that a run prints, or a new target and log."""
+
+    code = "WD62"
+
+
+class NothingToReload(CannotStartOver):
+    """{pipeline} does not start over, because it would {deletions}, and the source would give
+    none of them back. Nothing was changed. Check the source and the point at which it starts. To
+    delete them anyway, pass allow_empty=True, or --allow-empty to the command."""
+
+    code = "WD64"
+
+
+class LogServesOther(CannotStartOver):
+    """{pipeline} does not begin again, because the log {where} serves another target ({other}).
+    Nothing was changed. Give this target a log of its own."""
+
+    code = "WD65"
+
+
+class ReadsOwnTarget(KitError):
+    """The target is the source itself: {target} is read through {source}. Nothing was changed. Name
+    another table or database as the target."""
+
+    code = "WD66"
+
+
+class RowsDeleted(KitError):
+    """{finding}{obstacle}. Nothing was changed. {remedy} To go on without them, pass
+    Protection(if_deleted='ignore')."""
+
+    code = "WD67"
+
+
+class RepeatsRows(KitError):
+    """The source is read whole each time, so every run would repeat its rows in {target} ({mode}).
+    Nothing was changed. Pass mode="overwrite" or a key to the sink, or read only what is new."""
+
+    code = "WD63"
+
+
+class WindowLacksSource(KitError):
+    """Pipeline {pipeline!r} would overwrite {target} from a window that lacks the rows of input
+    {input}. That input has rows only in the windows that load it anew. The target was not changed.
+    {remedy}"""
+
+    code = "WD74"
+
+
+class DimensionNotReady(KitError):
+    """Dimension {input} cannot be used, because {problem}. The window was not written. {remedy}"""
+
+    code = "WD75"
+
+
+class OutOfTurn(KitError):
+    """{what}. Call next(), then hold() with the window that it returned, then next() again."""
+
+    code = "WD16"
+
+
+class InUse(KitError):
+    """Pipeline {pipeline!r} is already running in this process. Nothing was changed. Stop that run
+    first, or create a second Pipeline object to inspect it."""
+
+    code = "WD17"
+
+
+class RunsOnImport(KitError):
+    """The module of pipeline {pipeline!r} tried to run it while a command was importing it. The
+    pipeline was not run. Move the call under `if __name__ == "__main__":` and try again."""
+
+    code = "WD18"
+
+
+class WorkersUnfit(KitError):
+    """Spark's Python workers cannot run this {words.pipeline}: {reason}. The workers use {workers};
+    the driver uses {driver}. The {words.window} was not committed, and {words.next_replays} it.
+    Before the session is created, set PYSPARK_PYTHON to a Python that has the driver's packages and
+    the same path on every machine that runs tasks: `export PYSPARK_PYTHON={driver}`.{also}"""
+
+    code = "WD21"
+
+
+class WrongCheckpoint(KitError):
+    """Stream {name!r} is running batch {batch_id}, but not from the checkpoint {where}: {reason}.
+    Nothing was written. Set checkpoint= to the query's checkpointLocation, pass on Spark's batch id
+    unchanged, and run only one driver on a checkpoint."""
+
+    code = "WD31"
+
+
+class StreamingFrame(KitError):
+    """{what} is a streaming DataFrame, which only a streaming query can read. Nothing was written.
+    For a stream, use stream.writeStream.foreachBatch(windowed.exactly_once(NAME, sinks=…)). For a
+    batch job, use spark.read and windowed.write_once(frame, NAME, run=…, sinks=…). See
+    docs/tasks/existing_jobs.md."""
+
+    code = "WD32"
+
+
+class DecisionRefused(KitError):
+    """{what} of {pipeline!r} is decided, but its recorded rows cannot be written. {standing}
+    Running again does not call the transform. The cause: {cause}"""
+
+    code = "WD36"
+
+
+class TooLargeToShare(KitError):
+    """Several sinks or tables of {name!r} need the same rows, but this Spark refuses persist(), and
+    they are more than the {rows} rows or {size} MiB that the driver keeps in its place. They were
+    not written. Pass deterministic=False, which records the outputs first
+    (docs/tasks/recordings.md), or make the batches smaller."""
+
+    code = "WD49"
+
+
+class RetryDiffers(KitError):
+    """The retry of {run} has other rows than were written to {target}: {finding}. Skipping it could
+    lose rows, and writing it could repeat them. Nothing was written, so keep the retry's input."""
+
+    code = "WD76"
+
+
+class RedoRefused(KitError):
+    """Pipeline {pipeline!r} cannot redo {span}: {reason}. Nothing was changed. {remedy}"""
+
+    code = "WD60"
+
+
+class RedoInterrupted(KitError):
+    """The redo of {span} in pipeline {pipeline!r} stopped at window {window_id}. Earlier windows
+    have their new rows and later ones do not, and the sinks may disagree about this one. The
+    cause: {cause}"""
+
+    code = "WD61"
+
+
+class CannotListen(KitError):
+    """The status cannot be served on {endpoint} ({reason}). Nothing was changed. Check whether the
+    job is already running, or give --http a free port on an address of this machine."""
+
+    code = "WD68"
+
+
+class RowsWereDeleted(KitWarning):
+    """Another job has deleted rows that this pipeline had written."""
+
+
+class QueryChanged(KitWarning):
+    """A copy replaces rows with those of another query, which may read other tables."""
+
+
+class RedoUnfinished(KitWarning):
+    """A redo of past windows is still running, was interrupted, or is missing in a sink."""
+
+
+class NotDeterministic(KitWarning):
+    """Several sinks, or a sink and a state, get rows that a replay would compute differently."""
+
+
+class RetryInDoubt(KitWarning):
+    """A retry has gone on, although the target may lack some of its rows or have them twice."""
+
+
+class DimensionNotChosen(KitWarning):
+    """A transform gets a whole source beside another input, and `dimension=` was not passed."""
+
+
+class ChangesDropped(KitWarning):
+    """A transform has dropped updates, deletes or truncations that a mirror or history needs."""
+
+
+class CountsTwice(KitWarning):
+    """A stream adds Spark's running totals to the sums of a sink with the mode `accumulate`."""
+
+
+class ReadDifferently(KitWarning):
+    """A sink holds a window whose replay may give other rows to the other sinks or the state."""
+
+
+class TopicsMixed(KitWarning):
+    """A copy writes the records of several topics to a table that is named after one of them."""

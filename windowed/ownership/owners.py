@@ -1,0 +1,308 @@
+"""Asks the guard at the start of a run, before a new log or a changed table makes a stop costly.
+
+The sinks judge each overwrite again when they commit it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
+from itertools import product
+from typing import TYPE_CHECKING
+
+import pyarrow
+
+from windowed.copies.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
+from windowed.copies.first_window import read_first_window
+from windowed.mirrors.announcing import keeps_history
+from windowed.model.run_errors import QueryChanged, ReadsOwnTarget, RowsDeleted, RowsWereDeleted
+from windowed.recovery.facts import resolve_local_path
+from windowed_addons.ownership.rulings import (
+    Ruling,
+    judge_all_rows,
+    judge_lacking_rows,
+    request_for,
+)
+from windowed_addons.ownership.sharing import REQUESTS
+from windowed_base.contracts import ReadsTables, with_ability
+from windowed_base.contracts.asking import feeds_mirror
+from windowed_base.contracts.claims import progress_of
+from windowed_base.contracts.protection import IGNORE, RELOAD
+from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.messages.errors import tell, warn
+from windowed_base.model.findings import Findings
+from windowed_base.model.guard import Owner
+from windowed_base.model.location import ResolvedLocation
+from windowed_base.rows.stored_modes import stored_mode
+
+if TYPE_CHECKING:
+    from windowed.model.components import Parts
+    from windowed.recovery.facts import Facts
+    from windowed_base.contracts import Output
+    from windowed_base.contracts.targets import Target
+    from windowed_base.model.wiring import Held
+
+Ledgers = Mapping[str, "Held | None"]
+
+
+def survey_sinks(parts: Parts) -> list[Target]:
+    """Describe the targets of all open sinks."""
+    sinks = with_ability(parts.sinks, KnowsOwners)
+    return [target for sink in sinks.values() for target in sink.survey_targets()]
+
+
+def _sink_of(parts: Parts, target: Target) -> KnowsOwners:
+    """Return the sink that has described this target."""
+    return with_ability(parts.sinks, KnowsOwners)[target.sink]
+
+
+def locate_sinks(parts: Parts) -> dict[str, ResolvedLocation]:
+    """Return where the targets of the open sinks are, as far as they know."""
+    sinks = with_ability(parts.sinks, KnowsOwners)
+    return {name: location for name, sink in sinks.items() if (location := sink.locate_target())}
+
+
+def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries: bool) -> None:
+    """Raise ReadsOwnTarget if an input reads one of the tables, under any address.
+
+    With `counts_queries`, so does a query or view. Only a start-over deletes before it reads.
+    """
+    tables = [target for target in targets if target.location.table]
+    inputs = with_ability(parts.inputs, ReadsTables).values() if tables else ()
+    locations = [location for source in inputs for location in source.locate_tables().values()]
+    for target in tables:
+        near = [location for location in locations if location.is_same_database(target.location)]
+        views = target.find_views() if near and counts_queries else ()
+        for location, name in product(near, [target.location, *views]):
+            if location.is_same_table(name) or (counts_queries and location.may_query(name)):
+                raise ReadsOwnTarget(target=target.label, source=location.address)
+
+
+# ----------------------------------------------------------------------------
+# Overwrites
+
+
+def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> list[Ruling]:
+    """Judge each target that the run would replace whole, and at which it may have to stop."""
+    rulings = [
+        judge_all_rows(_with_logged_source(target, facts), request_for(target))
+        for target in targets
+        if target.mode.replaces_all and target.is_guarded
+    ]
+    if not any(_replaces_added_rows(parts, ruling) for ruling in rulings):
+        return rulings
+    ledgers = {sink.name: sink.held for sink in facts.sinks}
+    with read_first_window(parts, Findings(parts.pipeline)) as first:
+        outputs = first.outputs
+        return [
+            judge_lacking_rows(
+                ruling.target, _count_lacking(parts, ruling.target, outputs, ledgers)
+            )
+            if _replaces_added_rows(parts, ruling)
+            else ruling
+            for ruling in rulings
+        ]
+
+
+def judge_new_mirrors(parts: Parts, targets: Sequence[Target]) -> list[Ruling]:
+    """Judge the tables of another job whose rows a mirror's first copy would overwrite by key."""
+    if parts.protection is None or not any(map(feeds_mirror, parts.inputs.values())):
+        return []
+    return [
+        judge_all_rows(target, REQUESTS[target.other_rows])
+        for target in targets
+        if target.mode.name == "apply_changes" and target.claim is None and target.rivals()
+    ]
+
+
+def _with_logged_source(target: Target, facts: Facts) -> Target:
+    """Before 0.5.0, only the log knew the source's database, and only by its URL."""
+    if target.claim is None or target.claim.source is not None:
+        return target
+    for identity in facts.recorded_inputs().values():
+        if identity.kind == "table":
+            source = ResolvedLocation(resolve_local_path(identity).place.partition(", ")[0])
+            logged = replace(target, claim=replace(target.claim, source=source))
+            # The guard tells by the missing source that jobs shared the table before the upgrade.
+            return logged if logged.earlier_source() else target
+    return target
+
+
+def warn_of_changed_query(parts: Parts, facts: Facts, ruling: Ruling) -> None:
+    """Warn if the guard cannot tell whether a new query reads the same source as the old one."""
+    target = ruling.target
+    claim = target.claim
+    if claim is None or claim.replaces != "all" or (claim.source and claim.source.tables):
+        return
+    if ruling.loss.owner is not Owner.THIS_JOB or not target.find_source().query:
+        return
+    # An identity's place ends with the table or the query's digest, after the database.
+    is_changed = any(
+        earlier.place.rpartition(", ")[2] != parts.inputs[name].identity().place.rpartition(", ")[2]
+        for name, earlier in facts.recorded_inputs().items()
+        if name in parts.inputs
+    )
+    if is_changed:
+        text = (
+            f"The query of {parts.pipeline} has changed, and it is not known which tables the"
+            f" earlier one read. All rows of {target.label} are replaced. If the new query was"
+            " meant for another target, run the earlier one again."
+        )
+        warn(QueryChanged(text))
+
+
+def _replaces_added_rows(parts: Parts, ruling: Ruling) -> bool:
+    """Tell whether the job has filled a target piece by piece, and now overwrites it."""
+    target = ruling.target
+    if ruling.loss.owner is not Owner.THIS_JOB or parts.protection is None:
+        return False
+    if target.claim is None or target.claim.is_emptied or target.claim.replaces == "all":
+        return False
+    return not takes_only_rejects(parts, target.sink) and target.count_rows() != 0
+
+
+def _read_both_sides(
+    parts: Parts, target: Target, outputs: Mapping[str, Output]
+) -> tuple[pyarrow.Table, Iterator[pyarrow.Table]] | None:
+    """Return the rows for a target and those that it has, unless either cannot be read."""
+    if (rows := rows_for(target, outputs)) is None:
+        return None
+    stored = _sink_of(parts, target).read_target(target.frame, rows.schema)
+    return None if stored is None else (rows, stored)
+
+
+def rows_for(target: Target, outputs: Mapping[str, Output]) -> pyarrow.Table | None:
+    """Return a target's part of the sinks' outputs, which are Arrow tables."""
+    output = outputs.get(target.sink)
+    return output.get(str(target.frame)) if isinstance(output, Mapping) else output
+
+
+def _count_lacking(
+    parts: Parts, target: Target, outputs: Mapping[str, Output], ledgers: Ledgers
+) -> int | None:
+    from windowed.copies.lacking_rows import count_lacking_rows
+    from windowed_base.rows.declared import declared_key
+
+    if (sides := _read_both_sides(parts, target, outputs)) is None:
+        return None
+    rows, stored = sides
+    held = ledgers[target.sink]
+    earlier_key = stored_mode(held.identity, target.frame).key if held else ()
+    try:
+        count = count_lacking_rows(rows, stored, earlier_key or declared_key(rows.schema))
+    except pyarrow.ArrowException:  # The files may have been written with other options.
+        return None
+    return target.count_rows() if count is None else count
+
+
+# ----------------------------------------------------------------------------
+# Rows that another job has deleted
+
+
+def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bool:
+    """Tell whether the user wants deleted rows back. Raise RowsDeleted if that is still open."""
+    protection = parts.protection
+    hit = [target for target in targets if _has_confirmed_deletion(target)]
+    if not hit or protection is None or protection.if_deleted == IGNORE:
+        return False
+    obstacle = _find_obstacle_to_reload(parts, targets, ledgers)
+    if protection.if_deleted == RELOAD and obstacle is None:
+        if not _are_rows_back(parts, hit):
+            _tell_of_repeated_rejects(parts, targets)
+            return True
+        obstacle = "the target has them again, perhaps from a backup"
+    remedy = "To load them again, pass Protection(if_deleted='reload')."
+    raise RowsDeleted(
+        finding="; ".join(map(_describe_deletion, hit)),
+        obstacle=f", and they cannot just be loaded again, because {obstacle}" if obstacle else "",
+        remedy="" if obstacle else remedy,
+    )
+
+
+def _tell_of_repeated_rejects(parts: Parts, targets: Sequence[Target]) -> None:
+    for target in targets:
+        keeps_rows = target.has_own_rows and not target.new_deletions()
+        is_appended = target.mode.name not in REPEATABLE_MODES
+        if keeps_rows and is_appended and takes_only_rejects(parts, target.sink):
+            tell(
+                f"The {target.label} keeps its rows, so it will list a bad record twice"
+                " if the reload meets that record again."
+            )
+
+
+def _are_rows_back(parts: Parts, targets: Sequence[Target]) -> bool:
+    """Tell whether a target that is appended to has half of the reload's first rows already."""
+    from windowed.mirrors.comparison import count_surplus
+
+    if not (appended := [one for one in targets if one.mode.name not in REPEATABLE_MODES]):
+        return False
+    with read_first_window(parts, Findings(parts.pipeline)) as first:
+        outputs = first.outputs
+        for target in appended:
+            if (sides := _read_both_sides(parts, target, outputs)) is None:
+                continue
+            rows, stored = sides
+            surplus = count_surplus(rows, stored, ())
+            if surplus is not None and 0 < len(rows) <= 2 * (surplus.stored - surplus.by_row):
+                return True
+    return False
+
+
+def _has_confirmed_deletion(target: Target) -> bool:
+    return any(deletion.is_confirmed for deletion in target.new_deletions().values())
+
+
+def _describe_deletion(target: Target) -> str:
+    deletions = target.new_deletions()
+    is_complete = any(deletion.is_complete for deletion in deletions.values())
+    verb = "has deleted the" if is_complete else "may have deleted"
+    return f"{' and '.join(deletions)} {verb} rows that {target.pipeline} wrote to {target.label}"
+
+
+def _find_obstacle_to_reload(
+    parts: Parts, targets: Sequence[Target], ledgers: Ledgers
+) -> str | None:
+    for source in parts.inputs.values():
+        is_mirror = feeds_mirror(source)
+        if source.cannot_repeat() or not (source.plans_afresh or source.is_full or is_mirror):
+            return "the source would not deliver them a second time"
+        if is_mirror and keeps_history(parts):
+            return "the history would miss the changes that are still unread"
+    kept = [target.label for target in targets if _would_repeat_rows(parts, target, ledgers)]
+    kept += [f"sink {name}" for name in parts.sinks.keys() - {target.sink for target in targets}]
+    return f"{kept[0]} may still have rows that would then be repeated" if kept else None
+
+
+def _would_repeat_rows(parts: Parts, target: Target, ledgers: Ledgers) -> bool:
+    held = ledgers[target.sink]
+    if held is None or target.claim is None or target.claim.is_emptied:
+        return False
+    if target.mode.name in REPEATABLE_MODES or takes_only_rejects(parts, target.sink):
+        return False
+    progress = target.claim.paused_at or progress_of(held)
+    deletions = target.new_deletions().values()
+    return not any(one.is_complete and one.progress == progress for one in deletions)
+
+
+def look_for_deletions(parts: Parts) -> None:
+    """During a run, raise RowsDeleted if another job has deleted rows since its start."""
+    if parts.protection is None or is_full_load(parts):
+        return
+    ledgers = {name: sink.held() for name, sink in parts.sinks.items()}
+    if parts.protection.if_deleted == RELOAD:  # Only a start can do that.
+        parts = replace(parts, protection=replace(parts.protection, if_deleted=None))
+    targets = survey_sinks(parts)
+    must_reload(parts, targets, ledgers)
+    accept_deletions(parts, targets)
+
+
+def accept_deletions(parts: Parts, targets: Sequence[Target]) -> None:
+    """Warn of rows that another job has deleted, and note that so as to warn only once."""
+    for target in targets:
+        if target.new_deletions():
+            warn(RowsWereDeleted(f"{_describe_deletion(target)}. They are not loaded again."))
+            _sink_of(parts, target).store_claim(target.frame, target.accept_deletions())
+
+
+# ----------------------------------------------------------------------------
+# Logs and slots

@@ -1,0 +1,1 @@
+"""Keeps a pipeline's state between windows, and saves it in checkpoints."""

@@ -1,0 +1,259 @@
+"""Holds the expiry of a state's keys until the data that arrived before it has been read.
+
+Records do not say when they arrived. But once an input can plan nothing more from bounds that it
+took at time t, all its unread data has arrived after t. Each window logs the earliest such time of
+all inputs as `read_until`, and keys expire by that time. This covers any kind of pause.
+
+A busy input would never finish bounds that are renewed every few seconds, so it keeps its bounds
+until it has finished them, as in a drained run.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, replace
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING
+
+from windowed.joins.dimensions import dimensions_of
+from windowed_base.contracts import StateStore
+from windowed_base.messages.errors import KitWarning, RecordTorn, tell, warn
+from windowed_base.model.codec import format_time, parse_time
+from windowed_base.model.expiry import EPOCH, as_microseconds
+from windowed_base.model.values import Bounds, Json, Lag, Plan
+from windowlog.records import EXPIRY, LogMemory
+
+if TYPE_CHECKING:
+    from windowed.model.components import Parts
+    from windowed.model.stopping import Clock
+    from windowed.recovery.facts import Facts
+
+logger = logging.getLogger("windowed.state")
+
+# Bounds do not outlast their run. If every run ends early, the state must not grow without limit.
+UNFINISHED_RUNS_MAX = 10
+# An idle run saves its progress this often. After a kill, keys can stay so much longer.
+SAVE_EVERY = timedelta(minutes=5)
+
+
+def _store_that_may_hold(parts: Parts) -> StateStore | None:
+    if parts.store is None:
+        return None
+    store = StateStore.adapt(parts.store)
+    return None if store.expire_after_s is None or store.hold_expiry is False else store
+
+
+def stored_read_until(parts: Parts, facts: Facts) -> datetime | None:
+    """Return the `read_until` that the log passes on, or None unless it is known to hold expiry."""
+    if (store := _store_that_may_hold(parts)) is None:
+        return None
+    if facts.log.window is None:
+        return EPOCH
+    return facts.log.window.read_until or (EPOCH if store.hold_expiry else None)
+
+
+def open_hold(
+    parts: Parts, facts: Facts, clock: Clock, *, had_expiry: bool, in_run: bool
+) -> ExpiryHold | None:
+    """Return the hold of one run, or None if keys expire by the windows' own times or never."""
+    if (store := _store_that_may_hold(parts)) is None:
+        return None
+    assert store.expire_after_s is not None, "only keys that expire are held"
+    read_until = stored_read_until(parts, facts)
+    if read_until is not None or not had_expiry:
+        return ExpiryHold(parts, clock, store.expire_after_s, read_until or EPOCH)
+    if in_run:
+        text = (
+            f"Pipeline {parts.pipeline!r} has an existing state whose keys also expire while the"
+            " job is down, so repeats in a backlog can be taken for new records. Pass"
+            " hold_expiry=True beside expire_after_s= to keep the keys until the backlog is read,"
+            " or hold_expiry=False to go on as before without this warning."
+        )
+        warn(KitWarning(text))
+    return None
+
+
+@dataclass(frozen=True)
+class _Note:
+    """What runs have found after their last window. If it is lost, keys only stay longer.
+
+    Attributes:
+        read_until: As in a window.
+        unfinished_runs: How many runs in a row have ended without moving that time.
+        behind_since: When the first of those runs started.
+    """
+
+    read_until: str = format_time(EPOCH)
+    unfinished_runs: int = 0
+    behind_since: str = ""
+
+
+@dataclass
+class _Reading:
+    """How far one input has been read.
+
+    Attributes:
+        read_until: All data that arrived before this time is in logged windows.
+        bounds_at: When the input's bounds were taken.
+        has_backlog: Whether the last plan from these bounds had data.
+        is_renewal_due: Whether the run has asked for newer bounds meanwhile.
+        lag: What the input last said is left of these bounds.
+        unready_since: Since when all bounds have had data that could not be planned.
+        unready_names: What that data was then.
+    """
+
+    read_until: datetime
+    bounds_at: datetime
+    has_backlog: bool = False
+    is_renewal_due: bool = False
+    lag: Lag | None = None
+    unready_since: datetime | None = None
+    unready_names: frozenset[str] = frozenset()
+
+
+class ExpiryHold:
+    """Takes the bounds and plans of one run's inputs, to learn how far they have been read."""
+
+    def __init__(self, parts: Parts, clock: Clock, expire_after_s: float, logged: datetime) -> None:
+        self._parts = parts
+        self._clock = clock
+        self._expire_after_s = expire_after_s
+        self._notes = LogMemory(parts.log.storage.within(EXPIRY))
+        self._note = self._read_note()
+        self._started_at = clock.now()
+        self._read_at_start = max(logged, parse_time(self._note.read_until))
+        self._readings = {
+            name: _Reading(self._read_at_start, self._started_at) for name in parts.inputs
+        }
+        self._bounds: dict[str, Bounds] = {}
+        self._told_names: set[str] = set()
+
+    @property
+    def read_until(self) -> datetime:
+        """The time before which all data is in logged windows. A dimension has no backlog."""
+        dimensions = dimensions_of(self._parts.inputs)
+        return min(
+            (one.read_until for name, one in self._readings.items() if name not in dimensions),
+            default=self._clock.now(),
+        )
+
+    # Planning
+
+    def bounds(self) -> dict[str, Bounds]:
+        """Return new bounds, except for inputs with a backlog. `plan` renews those in this dict."""
+        for name, reading in self._readings.items():
+            if reading.has_backlog:
+                reading.is_renewal_due = True
+            else:
+                self._renew_bounds(name)
+        return self._bounds
+
+    def _renew_bounds(self, name: str) -> None:
+        reading = self._readings[name]
+        asked_at = self._clock.now()
+        self._bounds[name] = self._parts.inputs[name].bounds()
+        reading.bounds_at = asked_at
+        reading.is_renewal_due = False
+        reading.lag = None
+
+    def plan(self, name: str, after: Json) -> Plan:
+        """Plan an input's next window, from newer bounds if it has finished its backlog."""
+        reading = self._readings[name]
+        plan = self._parts.inputs[name].plan(after, self._bounds[name])
+        reading.has_backlog = not plan.empty
+        if plan.empty:
+            self._note_empty_plan(name, after)
+            if reading.is_renewal_due:
+                self._renew_bounds(name)
+                return self.plan(name, after)
+        return plan
+
+    def _note_empty_plan(self, name: str, after: Json) -> None:
+        """A busy source may always have data that is not ready, so that gets one expiry period."""
+        reading = self._readings[name]
+        source = self._parts.inputs[name]
+        lag = source.lag_behind(after, self._bounds[name]) or Lag()
+        names = frozenset(source.waiting(self._bounds[name]) or filter(None, [lag.held_back]))
+        if not (names or lag.records):
+            reading.read_until = reading.bounds_at
+            reading.unready_since = None
+            return
+        if reading.unready_since is not None:
+            if not self._has_period_passed(reading.unready_since, reading.bounds_at):
+                return
+            reading.read_until = reading.unready_since
+            self._tell_of_stuck_data(name, names & reading.unready_names)
+        reading.unready_since = reading.bounds_at
+        reading.unready_names = names
+
+    def _tell_of_stuck_data(self, name: str, stuck: frozenset[str]) -> None:
+        if stuck - self._told_names:
+            self._told_names = set(stuck)
+            self._tell_of_expiry(f"input {name} is still waiting ({min(stuck)})")
+
+    def note_lags(self, lags: Mapping[str, Lag]) -> None:
+        """Remember what is left of the bounds, for a run that ends before its next plan."""
+        for name, lag in lags.items():
+            self._readings[name].lag = lag
+
+    # Passing the time on to the next run
+
+    def save_if_due(self) -> None:
+        """Save the progress of an idle run, which logs no windows."""
+        if self.read_until - parse_time(self._note.read_until) >= SAVE_EVERY:
+            self._save(_Note(format_time(self.read_until)))
+
+    def finish(self) -> None:
+        """Save the progress at the normal end of a run."""
+        for reading in self._readings.values():
+            if reading.has_backlog and _is_nothing_left(reading.lag):
+                reading.read_until = reading.bounds_at
+        if self.read_until != self._read_at_start:
+            self._save(_Note(format_time(self.read_until)))
+        elif self._bounds and self.read_until < self._started_at:
+            self._save(self._count_unfinished_run())
+
+    def _count_unfinished_run(self) -> _Note:
+        note = self._note
+        if not note.unfinished_runs or parse_time(note.read_until) != self.read_until:
+            return _Note(format_time(self.read_until), 1, format_time(self._started_at))
+        count = note.unfinished_runs + 1
+        is_overdue = self._has_period_passed(parse_time(note.behind_since), self._started_at)
+        if count < UNFINISHED_RUNS_MAX or not is_overdue:
+            return replace(note, unfinished_runs=count)
+        self._tell_of_expiry(f"{count} runs in a row have ended before they had read all data")
+        return _Note(note.behind_since)
+
+    def _has_period_passed(self, since: datetime, now: datetime) -> bool:
+        return (now - since).total_seconds() >= self._expire_after_s
+
+    def _tell_of_expiry(self, cause: str) -> None:
+        text = (
+            f"{self._parts.pipeline}: the state's old keys expire now, although {cause}. Repeats in"
+            " the unread data can be taken for new records. Let the job catch up, or raise"
+            " expire_after_s."
+        )
+        tell(text, logger, logging.WARNING)
+
+    def _read_note(self) -> _Note:
+        try:
+            newest = self._notes.newest()
+        except RecordTorn:
+            return _Note()
+        return _Note() if newest is None else _Note(**json.loads(newest[1]))
+
+    def _save(self, note: _Note) -> None:
+        if note == self._note or not self._parts.log.begun:
+            return
+        # With a mere counter, the two sides of a mirrored log could use one number for two notes.
+        version = max(as_microseconds(self._clock.now()), (self._notes.version() or 0) + 1)
+        self._notes.save(version, json.dumps(asdict(note)).encode())
+        self._note = note
+
+
+def _is_nothing_left(lag: Lag | None) -> bool:
+    if lag is None or (lag.records is None and lag.bytes is None):
+        return False
+    return not (lag.records or lag.bytes or lag.seconds or lag.held_back)

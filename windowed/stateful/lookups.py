@@ -1,0 +1,126 @@
+"""Answers `state.get` and `state.frame` in a run, and brings small frames to the driver."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
+
+import pyarrow
+import pyarrow.compute as compute
+
+from windowed.spark.frames import known_schema
+from windowed.state import State
+from windowed_base.rows import spill
+from windowed_base.spark.batches import collected
+from windowed_base.spark.casts import quoted
+from windowed_base.state.keys import TEMP, distinct_keys, in_fixed_order, with_keys, without_keys
+from windowed_base.state.layers import merged
+
+if TYPE_CHECKING:
+    from windowed_base.contracts import Frame
+    from windowed_base.state.index import Index
+    from windowed_base.state.layers import Layers, Shape
+
+# The driver takes so many keys of a window. With many more, Spark's joins and files are as fast.
+DRIVER_ROWS = 20_000
+# Measured as text. With the limit above, it bounds the driver's rows at about 40 MB.
+DRIVER_ROW_BYTES = 2048
+# A layer of this size is searched as fast without an index.
+SCANNED_ROWS = 20_000
+# Looking up one key costs as much as reading about so many rows.
+_ROWS_PER_LOOKUP = 100
+
+
+def fetched(shape: Shape, frame: Any, names: Sequence[str]) -> pyarrow.Table | None:
+    """Return these columns in the driver, or None if Spark's rows are too many or too long."""
+    if not shape.suits_arrow:
+        return None
+    frame = shape.nullable(frame, names)
+    columns = [quoted(name) for name in names]
+    long = f"octet_length(cast(struct({', '.join(columns)}) AS string)) > {DRIVER_ROW_BYTES}"
+    # Long rows arrive as NULLs, so that they cannot fill the driver's memory.
+    values = (f"if({long}, NULL, {column}) AS {column}" for column in columns)
+    frame = frame.selectExpr(*values, f"{long} AS {TEMP}").limit(DRIVER_ROWS + 1)
+    rows = collected(frame, known_schema(frame))
+    if len(rows) > DRIVER_ROWS or compute.any(rows[TEMP]).as_py():
+        return None
+    return rows.drop_columns(TEMP)
+
+
+class StoredState(State):
+    """A State that reads only what the transform asks for. Without an index, `get` is a join.
+
+    `asked` is called with the argument of each `get`, before that is computed.
+    """
+
+    def __init__(
+        self,
+        stored: Layers,
+        index: Index | None,
+        asked: Callable[[Frame], None],
+        pipeline: str,
+        window_id: int,
+    ) -> None:
+        super().__init__(stored.shape.empty, stored.shape.key, pipeline, window_id)
+        self._index = index
+        self._asked = asked
+        self.show(stored)
+
+    def show(self, stored: Layers) -> None:
+        """Read from these layers from now on."""
+        self._stored = stored
+        vars(self).pop("frame", None)
+
+    @property
+    def is_scanned(self) -> bool:
+        """True once all rows have been asked for."""
+        return "frame" in vars(self)
+
+    @cached_property
+    def frame(self) -> Frame:  # type: ignore[override]
+        """All rows. The driver merges the layers of a small state, which saves Spark's joins."""
+        layers = self._stored.layers
+        if (
+            len(layers) > 1
+            and self._stored.shape.suits_arrow
+            and sum(layer.rows for layer in layers) <= SCANNED_ROWS
+            and sum(layer.bytes for layer in layers) <= spill.MEMORY_BYTES
+            and sum(spill.bytes_of(layer.table) for layer in layers) <= spill.MEMORY_BYTES
+        ):
+            return self._stored.visible(merged(layers, in_driver=True))
+        return self._stored.frame
+
+    def _rows_of(self, keys: Frame) -> Frame:
+        if not self._stored.layers:
+            return self._stored.shape.empty
+        self._asked(keys)
+        rows = None
+        if self._index is not None and (few := self._few(keys)) is not None:
+            rows = self._look_up(self._index, few)
+        # A replay has other layers, and must still get the same order.
+        if rows is not None:
+            return self._stored.visible(in_fixed_order(rows, self.key))
+        joined = super()._rows_of(keys)
+        return in_fixed_order(joined, self.key) if isinstance(joined, pyarrow.Table) else joined
+
+    def _few(self, keys: Frame) -> pyarrow.Table | None:
+        """Return the distinct keys, or None if a join is the better way."""
+        keys = distinct_keys(keys, self.key)
+        if not isinstance(keys, pyarrow.Table):
+            return fetched(self._stored.shape, keys, self.key)
+        limit = max(DRIVER_ROWS, self._stored.layers[0].rows // _ROWS_PER_LOOKUP)
+        return keys if len(keys) <= limit else None
+
+    def _look_up(self, index: Index, keys: pyarrow.Table) -> pyarrow.Table | None:
+        found = [self._stored.shape.schema.empty_table()]
+        for layer in reversed(self._stored.layers):
+            if not len(keys):
+                break
+            if layer.rows <= SCANNED_ROWS or not layer.folder:
+                rows = with_keys(layer.table, keys, self.key)
+            elif (rows := index.find(layer, keys)) is None:
+                return None
+            found.append(rows)
+            keys = without_keys(keys, rows, self.key)
+        return pyarrow.concat_tables(found)

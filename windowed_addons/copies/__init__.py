@@ -1,0 +1,1 @@
+"""What connectors and `windowed copy` share."""

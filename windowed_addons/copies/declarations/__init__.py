@@ -1,0 +1,40 @@
+"""What a connector tells `windowed copy` about itself. See docs/tasks/connector_packages.md."""
+
+from windowed_addons.copies.declarations.abilities import (
+    DetectsFormat,
+    NamesTopics,
+    ReadsManyTables,
+    WritesManyTables,
+)
+from windowed_addons.copies.declarations.base import (
+    CopyRequest,
+    Declaration,
+    SourceDeclaration,
+    TargetDeclaration,
+)
+from windowed_addons.copies.declarations.command_line import CommandLine, UsageError
+from windowed_addons.copies.declarations.values import (
+    Call,
+    EarlierRuns,
+    Frames,
+    LocalPath,
+    Location,
+)
+
+__all__ = [
+    "Call",
+    "CommandLine",
+    "CopyRequest",
+    "Declaration",
+    "DetectsFormat",
+    "EarlierRuns",
+    "Frames",
+    "LocalPath",
+    "Location",
+    "NamesTopics",
+    "ReadsManyTables",
+    "SourceDeclaration",
+    "TargetDeclaration",
+    "UsageError",
+    "WritesManyTables",
+]

@@ -1,0 +1,8 @@
+"""What all packages of the kit share, with a folder for each kind of thing."""
+
+import logging
+
+from windowed_base import _numpy_check  # noqa: F401
+
+# The shared modules log under this name, which the manual gives.
+logging.getLogger("windowlog").addHandler(logging.NullHandler())

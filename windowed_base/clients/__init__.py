@@ -1,0 +1,1 @@
+"""Clients of databases, HDFS and buckets that several packages share."""

@@ -1,0 +1,1 @@
+"""Locations in S3, Google Cloud Storage and Azure, and their clients."""

@@ -1,0 +1,1 @@
+"""Paths on HDFS, and clients for the driver and for tasks."""

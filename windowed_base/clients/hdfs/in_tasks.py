@@ -1,0 +1,91 @@
+"""HDFS access for Spark tasks, using the `hdfs` package and the driver's credentials.
+
+The result of `login_of` may contain a token: send it with the code, never as a data source option,
+which Spark displays.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+from windowed_base.clients.hdfs.webhdfs import NOT_NOW, Refusal, Unavailable, user_of
+
+if TYPE_CHECKING:
+    from windowed_base.clients.hdfs.paths import HdfsPlace
+
+# Spark passes only the text of a task's error to the driver.
+_MARK = "HDFS has failed in a task"
+_MARKED = re.compile(rf"{_MARK} \((\w+)\)")
+
+
+def login_of(place: HdfsPlace) -> dict[str, Any]:
+    """Return the driver's credentials for its tasks. Kerberos tickets cannot be passed on."""
+    return {
+        "url": ";".join(place.base(number) for number in range(len(place.name_nodes))),
+        "user": user_of(place),
+        "token": place.token,
+        "ca_file": place.ca_file,
+        "timeout": place.timeout_s,
+    }
+
+
+@contextmanager
+def marking_outages() -> Iterator[None]:
+    """Give a task's error a text by which `find_outage` knows an outage or an expired token."""
+    import hdfs
+    import requests
+    import urllib3
+
+    try:
+        yield
+    except requests.exceptions.SSLError:
+        raise
+    except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
+        raise OSError(f"{_MARK} ({type(error).__name__}): {error}") from None
+    except hdfs.HdfsError as error:
+        kind = "InvalidToken" if "InvalidToken" in str(error) else error.exception
+        if kind not in {*NOT_NOW, "InvalidToken"}:
+            raise
+        raise OSError(f"{_MARK} ({kind}): {error}") from None
+
+
+def find_outage(error: Exception) -> Exception | None:
+    """Return the outcome of the request that has stopped a task, if it was marked."""
+    found = _MARKED.search(str(error))
+    if found is None:
+        return None
+    kind = found[1]
+    return Refusal(kind, kind) if kind == "InvalidToken" else Unavailable(kind)
+
+
+@contextmanager
+def task_client(login: Mapping[str, Any]) -> Iterator[Any]:
+    """Yield a client in a task. Removes the token from errors, which Spark shows in its UI."""
+    from functools import partial
+    from urllib.parse import quote_plus
+
+    import hdfs
+    import requests
+
+    with requests.Session() as session:
+        # Otherwise the raw response would be compressed.
+        session.headers["Accept-Encoding"] = "identity"
+        if login["ca_file"] is not None:
+            # Set per request, because REQUESTS_CA_BUNDLE overrides a session's setting.
+            asked = partial(session.request, verify=login["ca_file"])
+            session.request = asked  # type: ignore[method-assign]
+        common = {"url": login["url"], "timeout": login["timeout"], "session": session}
+        token = login["token"]
+        if token is None:
+            yield hdfs.InsecureClient(user=login["user"], **common)
+            return
+        try:
+            yield hdfs.TokenClient(token=token, **common)
+        except Exception as error:  # noqa: BLE001 (whatever it is, it may name the URL)
+            message = str(error).replace(quote_plus(token), "…").replace(token, "…")
+            if "InvalidToken" in message:
+                message += ". Give the driver a fresh delegation token, and start again"
+            raise RuntimeError(f"{type(error).__name__}: {message}") from None

@@ -1,0 +1,97 @@
+"""What `~` and `file:` URLs mean. Every argument that takes a local path is read here."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from urllib.parse import unquote
+
+from windowed_base.clients.urls import refuse_url, url_error
+from windowed_base.messages.errors import tell
+
+__all__ = ["expand_path", "expand_table_path"]
+
+HOME = "~"
+FILE_URL = "file:"
+
+# The forms of RFC 8089 for this machine. As in Spark's paths, ? and # belong to the name.
+_FILE_URL = re.compile(r"(?is)file:(?://localhost|//|(?!//))/+(?P<path>.*)")
+_URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://")
+_UP_TO_LAST_ESCAPE = re.compile(r"(?s).*%[0-9A-Fa-f]{2}[^/]*")
+# One command reads a path several times, and should warn of it once.
+_told_paths: set[str] = set()
+
+
+def expand_path(
+    text: str,
+    *,
+    once_literal: tuple[str, ...] = (),
+    is_in_use: Callable[[str], bool] = os.path.lexists,
+) -> str:
+    """Return the path that `~/…` or a `file:` URL stands for. Any other text is returned as it is.
+
+    Escapes such as `%20` count only in a URL. Versions before 0.5.0 did not decode them, so a
+    folder that has the escapes in its name keeps its job.
+
+    Args:
+        text: What the user has written.
+        once_literal: `HOME` or `FILE_URL`, if a released version took that beginning of this
+            argument for a folder in the working directory. Such a path is kept if it exists.
+        is_in_use: Tells whether a path exists, for a caller that also keeps files beside it.
+    """
+    if text.startswith(once_literal) and "://" not in text and is_in_use(text):
+        return f"./{text}"
+    if url := _FILE_URL.fullmatch(text):
+        return _decode_escapes(f"/{url['path']}", is_in_use)
+    return text if "\0" in text else os.path.expanduser(text)
+
+
+def _decode_escapes(path: str, is_in_use: Callable[[str], bool]) -> str:
+    escaped_part = _UP_TO_LAST_ESCAPE.match(path)
+    if escaped_part is None:
+        return path
+    decoded = unquote(path, errors="surrogateescape")
+    if is_in_use(path):
+        if is_in_use(decoded) and path not in _told_paths:
+            _told_paths.add(path)
+            tell(f"Warning: using {path}, which exists. For {decoded}, write that path plainly.")
+        return path
+    # A program may have put file:// before an existing folder such as Spark's `time=10%3A00`.
+    if os.path.lexists(escaped_part[0]) and not is_in_use(decoded):
+        return path
+    return decoded
+
+
+def expand_table_path(text: str) -> str:
+    """Like `expand_path`, for lakes, where released programs put file:// before relative paths."""
+    relative = text.removeprefix("file://")
+    if not is_file_url(text) or (relative.startswith("localhost/") and os.path.lexists(relative)):
+        return expand_path(relative)
+    return expand_path(text)
+
+
+def is_file_url(text: str) -> bool:
+    """Tell whether this is the `file:` URL of an absolute path on this machine."""
+    return _FILE_URL.fullmatch(text) is not None
+
+
+def check_local_path(
+    argument: str,
+    value: object,
+    allowed: str,
+    *,
+    once_literal: tuple[str, ...] = (),
+    is_in_use: Callable[[str], bool] = os.path.lexists,
+) -> str:
+    """Return the result of `expand_path` for an argument, which may be a relative path.
+
+    Raises:
+        BadArgument: The value is no local path. `allowed` tells the user what to pass.
+    """
+    text = os.fsdecode(value) if isinstance(value, str | bytes | os.PathLike) else ""
+    path = expand_path(text, once_literal=once_literal, is_in_use=is_in_use)
+    if not path or "\0" in path or _URL.match(path):
+        raise url_error(argument, value, allowed)
+    refuse_url(argument, path, allowed)
+    return path

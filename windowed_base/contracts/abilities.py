@@ -1,0 +1,62 @@
+"""How a connector declares an optional ability, and how the kit asks for one.
+
+Name the ability after the interface, as in `class MySink(Sink, RollsUp)`, and define all of its
+methods. The abilities are in input_abilities.py and sink_abilities.py.
+"""
+
+from __future__ import annotations
+
+from abc import ABC
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any, TypeVar, cast
+
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts.base import required_methods
+from windowed_base.contracts.released import defines_hooks, is_released_default
+
+if TYPE_CHECKING:
+    from typing_extensions import TypeIs
+
+# An ability's class is typed as a callable, because mypy refuses an abstract class as a `type`.
+_Able = TypeVar("_Able", bound="Ability")
+
+
+class Ability(ABC):  # noqa: B024 (see `required`)
+    """Refuses a class that names an ability among its bases but lacks one of its methods."""
+
+    def __init_subclass__(cls, **options: Any) -> None:
+        super().__init_subclass__(**options)
+        for ability in cls.__bases__:
+            if Ability in ability.__bases__ and (missing := _undefined_methods(cls, ability)):
+                raise TypeError(
+                    f"{cls.__name__} inherits from {ability.__name__} but lacks these methods:"
+                    f" {', '.join(missing)}. Define them, or remove that base class."
+                )
+
+
+def _undefined_methods(cls: type, ability: type) -> list[str]:
+    return [
+        name
+        for name in required_methods(ability)
+        if getattr(cls, name) is getattr(ability, name) or is_released_default(getattr(cls, name))
+    ]
+
+
+@known_arguments
+def has_ability(connector: object, ability: Callable[[], _Able]) -> TypeIs[_Able]:
+    """Tell whether a connector has an ability, such as `RollsUp`.
+
+    Unlike `isinstance`, this goes by the methods, so a wrapper keeps the abilities that it passes
+    on. Give an object that does not inherit from its interface to `adapt` first.
+    """
+    return defines_hooks(connector, required_methods(cast("type", ability)))
+
+
+@known_arguments
+def with_ability(
+    connectors: Mapping[str, object], ability: Callable[[], _Able]
+) -> dict[str, _Able]:
+    """Return those of the named connectors that have an ability, in the same order."""
+    return {
+        name: connector for name, connector in connectors.items() if has_ability(connector, ability)
+    }

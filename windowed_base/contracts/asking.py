@@ -1,0 +1,79 @@
+"""Questions that several steps and commands ask of a connector, which may lack the ability."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from windowed_base.contracts.abilities import has_ability
+from windowed_base.contracts.base import ProposedChange
+from windowed_base.contracts.input import Input
+from windowed_base.contracts.input_abilities import (
+    FeedsMirror,
+    InfersColumns,
+    InfersSchema,
+    OwnsResources,
+)
+from windowed_base.contracts.sink import Sink
+from windowed_base.contracts.sink_abilities import (
+    KnowsColumns,
+    PublishesWindowIds,
+    RedoesRuns,
+    StartsOver,
+    WritesFiles,
+)
+from windowed_base.model.values import Json, Plan
+from windowed_base.model.wiring import TargetColumns
+
+
+def knows_columns(source: Input, plan: Plan) -> bool:
+    """Return False if the input still waits for data to infer this plan's columns from."""
+    return not has_ability(source, InfersColumns) or source.knows_columns(plan)
+
+
+def inferred_schema(source: Input, position: Json) -> str | None:
+    """Return the schema that the input keeps in this position, as DDL, or None if it keeps none."""
+    return source.schema_at(position) if has_ability(source, InfersSchema) else None
+
+
+def mirrored_frames(source: Input, position: Json) -> Sequence[str] | None:
+    """Name the frames that the input follows at this position. None if it feeds no mirror."""
+    return source.frames_at(position) if has_ability(source, FeedsMirror) else None
+
+
+def feeds_mirror(source: Input) -> bool:
+    """Tell whether the input begins each new frame with all of its rows."""
+    return mirrored_frames(source, None) is not None
+
+
+def propose_removal(source: Input, position: Json) -> ProposedChange:
+    """Describe what the input keeps at its source, with the function that removes it."""
+    if has_ability(source, OwnsResources):
+        return source.removal(position)
+    return ["this input keeps nothing at its source"], None
+
+
+def propose_clearing(sink: Sink, *, keeps_rows: bool) -> ProposedChange | None:
+    """Return the sink's offer to clear its target, or None if it cannot start over."""
+    return sink.clearing(keeps_rows=keeps_rows) if has_ability(sink, StartsOver) else None
+
+
+def find_obstacle_to_redo(sink: Sink) -> str | None:
+    """Say in a clause why the sink cannot write a batch run again, or return None if it can."""
+    if has_ability(sink, RedoesRuns):
+        return sink.cannot_redo()
+    return "it does not implement Sink.redo"
+
+
+def first_free_window(sink: Sink) -> int:
+    """Return the lowest window id at which the sink may resume."""
+    return sink.free_from() if has_ability(sink, PublishesWindowIds) else 0
+
+
+def written_folders(sink: Sink) -> Sequence[str]:
+    """Return the folders that only this sink may use."""
+    return sink.folders() if has_ability(sink, WritesFiles) else ()
+
+
+def columns_of_target(sink: Sink, table: str | None) -> TargetColumns:
+    """Return what the sink knows of the columns of one of its tables, or of its sole target."""
+    return sink.target_columns(table) if has_ability(sink, KnowsColumns) else TargetColumns()

@@ -1,0 +1,1 @@
+"""Errors, warnings and notices, and what they know of their caller."""

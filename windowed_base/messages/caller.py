@@ -1,0 +1,81 @@
+"""Who has called the kit: a pipeline, a stream, a batch job or a command.
+
+Connectors lie several layers below their caller and serve all of them. So what their messages need
+comes with the call, and not through every constructor.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass, field, replace
+from typing import Any, ParamSpec, TypeVar
+
+from windowed_base.messages.waits import Waits
+from windowed_base.messages.words import Words
+
+_Arguments = ParamSpec("_Arguments")
+_Result = TypeVar("_Result")
+
+
+@dataclass(frozen=True)
+class Caller:
+    """What messages and clients need to know about the current call.
+
+    Attributes:
+        words: The terms for templates.
+        locator: Finds the name of the pipeline, for the commands in warnings.
+        warned: Takes each warning, in any thread.
+        collects: Whether warnings go to `warned` alone, as in a check.
+        waits: What the run is waiting for, and whether it was stopped. None outside a run.
+    """
+
+    words: Words = field(default_factory=Words)
+    locator: Callable[[], str] | None = None
+    warned: Callable[[Any], None] | None = None
+    collects: bool = False
+    waits: Waits | None = None
+
+
+_current: ContextVar[Caller] = ContextVar("caller")
+
+
+def _variable() -> ContextVar[Caller]:
+    # This code is shipped to Spark's tasks, and a global ContextVar could not be pickled with it.
+    return getattr(sys.modules.get(__name__), "_current", None) or ContextVar("in_task")
+
+
+def caller() -> Caller:
+    """Return this thread's caller."""
+    return _variable().get(None) or Caller()
+
+
+def words() -> Words:
+    """Return the terms of this thread's caller."""
+    return caller().words
+
+
+@contextmanager
+def calling(**changes: Any) -> Iterator[None]:
+    """Change attributes of this thread's caller inside the block."""
+    outer = caller()
+    _variable().set(replace(outer, **changes))
+    try:
+        yield
+    finally:
+        # Not `reset`, which fails if a user's own loop leaves its block in another thread.
+        _variable().set(outer)
+
+
+def with_caller(work: Callable[_Arguments, _Result]) -> Callable[_Arguments, _Result]:
+    """Return a function for another thread that does the work for this thread's caller."""
+    ours = vars(caller())
+
+    def in_thread(*positional: _Arguments.args, **named: _Arguments.kwargs) -> _Result:
+        """Do the work."""
+        with calling(**ours):
+            return work(*positional, **named)
+
+    return in_thread

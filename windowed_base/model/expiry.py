@@ -1,0 +1,82 @@
+"""The clock by which a state's keys expire. Only the logged times of windows move it."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from windowed_base.arguments import check_flag
+from windowed_base.messages.errors import BadArgument
+
+# The stamp of a deleted key. It is before all times, so such a key counts as expired.
+DELETED = -1
+EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+
+
+@dataclass(frozen=True, slots=True)
+class StateClock:
+    """Times that never go back, so that no result depends on when expired rows leave the files.
+
+    Attributes:
+        origin_us: The time of the first window with expiry, since 1970. The other times and all
+            stamps count from it, so that rows without a stamp count as put at that moment.
+        now_us: The latest time of any window.
+        expired_us: Rows with this stamp or a lower one have expired.
+        purged_us: When the whole state was last written.
+        expire_after_s: The setting of the latest window.
+    """
+
+    origin_us: int
+    now_us: int = 0
+    expired_us: int = DELETED
+    purged_us: int = 0
+    expire_after_s: float | None = None
+
+
+def as_microseconds(moment: datetime) -> int:
+    """Return the microseconds since 1970."""
+    return (moment - EPOCH) // timedelta(microseconds=1)
+
+
+def advanced(
+    clock: StateClock | None,
+    moment: datetime,
+    expire_after_s: float | None,
+    read_until: datetime | None = None,
+) -> StateClock | None:
+    """Return the clock of a window that was planned at `moment`. None: nothing ever expired.
+
+    Rows are stamped with `moment`, but their age is taken at `read_until`, if the window has that.
+    """
+    if clock is None and expire_after_s is None:
+        return None
+    moment_us = as_microseconds(moment)
+    clock = clock or StateClock(moment_us)
+    now_us = max(clock.now_us, moment_us - clock.origin_us)
+    read_us = now_us
+    if read_until is not None:
+        read_us = min(now_us, as_microseconds(read_until) - clock.origin_us)
+    last_us = DELETED if expire_after_s is None else read_us - math.ceil(expire_after_s * 10**6)
+    expired_us = max(clock.expired_us, last_us)
+    return replace(clock, now_us=now_us, expired_us=expired_us, expire_after_s=expire_after_s)
+
+
+def check_hold(hold_expiry: object) -> bool | None:
+    """Accept the argument `hold_expiry` of a state."""
+    return None if hold_expiry is None else check_flag("hold_expiry", hold_expiry)
+
+
+def check_expiry(seconds: Any, key: tuple[str, ...]) -> float | None:
+    """Accept the argument `expire_after_s` of a state with this key."""
+    if seconds is None:
+        return None
+    is_number = isinstance(seconds, int | float) and not isinstance(seconds, bool)
+    if not (is_number and 0 < seconds < math.inf):
+        allowed = "Pass a number of seconds above 0, such as 86_400 for a day, or None"
+    elif not key:
+        allowed = "Only keys can expire. Also pass key="
+    else:
+        return float(seconds)
+    raise BadArgument(argument="expire_after_s", value=seconds, allowed=allowed)

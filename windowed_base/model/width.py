@@ -1,0 +1,48 @@
+"""The limits of a window. windowed/engine/width.py widens them on a cluster."""
+
+from __future__ import annotations
+
+import math
+from dataclasses import dataclass, replace
+
+from windowed_base.arguments import known_arguments
+from windowed_base.model.values import Plan
+
+# The widest window whose rows pass through the driver. Its temporary folder holds a few copies.
+DRIVER_WINDOW_BYTES = 2**30
+# The driver holds a window's rejects in memory.
+_WIDENED_REJECTS_MAX = 100_000
+
+
+@known_arguments
+@dataclass(frozen=True, slots=True)
+class WindowLimits:
+    """The most that an input may plan for one window.
+
+    Attributes:
+        size_bytes: The limit of `Plan.bytes`.
+        count: The limit of `Plan.records`, or of the parts if the input does not count records.
+    """
+
+    size_bytes: int
+    count: int
+
+    def share_used_by(self, plan: Plan) -> float:
+        """Return the plan's size as a multiple of the limit that it comes nearest to."""
+        count = len(plan.parts) if plan.records is None else plan.records
+        return max((plan.bytes or 0) / self.size_bytes, count / self.count)
+
+
+def keep_usual(usual: WindowLimits, _widest: WindowLimits) -> WindowLimits:
+    """Stand in for `InputContext.widen` outside a run."""
+    return usual
+
+
+def with_usual_windows(plan: Plan, usual: WindowLimits) -> Plan:
+    """Note in a widened plan how many windows within the usual limits it replaces."""
+    return replace(plan, usual_windows=max(1, math.ceil(usual.share_used_by(plan))))
+
+
+def allowed_rejects(max_rejects: int, plan: Plan) -> int:
+    """Let `max_rejects` grow with a widened window, so that a larger cluster stops no job."""
+    return max(max_rejects, min(max_rejects * plan.usual_windows, _WIDENED_REJECTS_MAX))

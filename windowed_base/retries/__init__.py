@@ -1,0 +1,1 @@
+"""Repeating a request, and waiting for a server in a way that can be stopped."""

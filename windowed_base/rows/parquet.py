@@ -1,0 +1,78 @@
+"""Reads and groups the rows of sinks' data files in pieces. This also runs in Spark's tasks."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+import pyarrow
+import pyarrow.compute as compute
+from pyarrow import parquet
+
+from windowed_base.rows.pieces import ROW_BYTES, gathered, piece_bytes, slices
+from windowed_base.rows.row_numbers import positions
+from windowed_base.rows.spill import Spill
+
+# One request to a bucket reads so much of a column, or a whole file of this size.
+_REQUEST_BYTES = 4 * 2**20
+# A file does not say how large the values of a dictionary become. So the first batch is short.
+_FIRST_ROWS, _BATCH_ROWS_MAX = 32, 8192
+
+
+def opened(stream: Any, size_bytes: float = math.inf) -> parquet.ParquetFile:
+    """Open a Parquet file. As nanoseconds, far INT96 times would wrap around."""
+    is_small = size_bytes <= _REQUEST_BYTES
+    return parquet.ParquetFile(
+        pyarrow.BufferReader(stream.read()) if is_small else stream,
+        coerce_int96_timestamp_unit="us",
+        pre_buffer=False,
+        buffer_size=0 if is_small else _REQUEST_BYTES,
+    )
+
+
+def read(file: parquet.ParquetFile, names: Sequence[str] | None = None) -> Iterator[pyarrow.Table]:
+    """Yield these columns, or all, in pieces."""
+
+    def batches() -> Iterator[pyarrow.Table]:
+        """Size each batch by the one before it, and by the average of its row group."""
+        for number in range(file.num_row_groups):
+            group = file.metadata.row_group(number)
+            usual = group.total_byte_size // max(1, group.num_rows)
+            for batch in file.iter_batches(_FIRST_ROWS, [number], names, use_threads=False):
+                yield pyarrow.table(batch)
+                width = max(1, usual, batch.nbytes // max(1, len(batch)))
+                file.reader.set_batch_size(min(_BATCH_ROWS_MAX, 1 + piece_bytes() // 2 // width))
+
+    return gathered(batches())
+
+
+def row_groups(rows: pyarrow.Table) -> Iterator[pyarrow.Table]:
+    """Cut a file's rows into groups that fit into the memory of its writer and its readers."""
+    return slices(rows, 2 * piece_bytes())
+
+
+def partitions(
+    rows: pyarrow.Table, values_of: Callable[[pyarrow.Table], Sequence[Any]]
+) -> Iterator[tuple[tuple[Any, ...], pyarrow.Table]]:
+    """Yield each partition's values and rows. `values_of` returns a column for each field."""
+    runs = Spill()
+    spans = defaultdict(list)
+    for number, some in enumerate(slices(rows, row_bytes=ROW_BYTES)):
+        keys = {f"c{n}": values for n, values in enumerate(values_of(some))}
+        if not keys:
+            yield (), rows
+            return
+        numbered = pyarrow.table(keys | {"at": positions(len(some))})
+        groups = numbered.group_by(list(keys), use_threads=False).aggregate([("at", "list")])
+        runs.add(some.take(compute.list_flatten(groups["at_list"])))
+        start = 0
+        for key, found in zip(
+            groups.select(list(keys)).to_pylist(), groups["at_list"], strict=True
+        ):
+            spans[tuple(key.values())].append((number, start, len(found)))
+            start += len(found)
+    tables = runs.tables()
+    for values, parts in spans.items():
+        yield values, pyarrow.concat_tables(tables[n].slice(*span) for n, *span in parts)

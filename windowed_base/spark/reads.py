@@ -1,0 +1,217 @@
+"""Finds the folders and tables that a frame reads, without computing it.
+
+Nothing is found behind a checkpoint or `toPandas()`. Spark Connect shows only files. A folder that
+this process has filled can be traced further, to what its rows were read from.
+"""
+
+from __future__ import annotations
+
+import posixpath
+import re
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from copy import deepcopy
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+from typing import Any
+from urllib.parse import unquote
+
+from windowed_base.spark.sessions import is_connect
+from windowed_base.spark.versions import is_classic
+
+# A formatted plan has such a line for each scan of files.
+_FIRST_PATH = re.compile(r"^Location: \w+ \[(.+?)(?:, \.\.\. \d+ entries)?\]$", re.MULTILINE)
+# And it has these lines for Spark's own write to a folder.
+_WRITTEN_PATH = re.compile(
+    r"^\(\d+\) Execute InsertIntoHadoopFsRelationCommand\b.*\n(?:.+\n)*?"
+    r"Arguments: (.+?), (?:false|true),",
+    re.MULTILINE,
+)
+_TABLE_SCAN = re.compile(r"^\(\d+\) (Scan JDBCRelation|BatchScan)", re.MULTILINE)
+_CHECKPOINT_SCAN = re.compile(r"RDD\[\d+\] at (localC|c)heckpoint ")
+# Spark's writes are looked for among so many of its newest queries. Each may take 40 ms to fetch.
+_QUERIES_SEARCHED = 50
+_FOLDERS_SEARCHED = 100
+
+
+@dataclass
+class Reads:
+    """What a frame's plan shows of its sources.
+
+    Attributes:
+        urls: The files and folders.
+        tables: The full names of tables in Spark's catalogs.
+        jdbc: The URL of each JDBC read, with its table or query.
+        shows_all_files: No rows can have come from other files, as those of an RDD may.
+        has_checkpoint: Rows come from a checkpoint, which hides their source.
+        has_unknown_table: Rows come from a table that is in neither `tables` nor `jdbc`.
+    """
+
+    urls: list[str] = field(default_factory=list)
+    tables: set[str] = field(default_factory=set)
+    jdbc: list[tuple[str, str]] = field(default_factory=list, repr=False)
+    shows_all_files: bool = False
+    has_checkpoint: bool = False
+    has_unknown_table: bool = False
+
+    def add(self, other: Reads) -> None:
+        """Add another frame's sources."""
+        self.urls = [*dict.fromkeys(self.urls + other.urls)]
+        self.tables |= other.tables
+        self.jdbc = [*dict.fromkeys(self.jdbc + other.jdbc)]
+        self.shows_all_files &= other.shows_all_files
+        self.has_checkpoint |= other.has_checkpoint
+        self.has_unknown_table |= other.has_unknown_table
+
+
+# What the rows of each folder that `once` has written in this process were read from.
+_filled_folders: dict[str, Reads] = {}
+_process = SimpleNamespace(began_s=time.time())
+
+
+def find_reads(frame: Any) -> Reads:
+    """Walk the frame's plan. Plans are internals of Spark, so less is found if they change."""
+    reads = Reads()
+    with suppress(Exception):
+        if is_connect(frame):
+            reads.urls += map(unquote, frame.inputFiles())
+            # Only the plan's text shows what a cached frame has read.
+            text = frame._explain_string(mode="formatted")
+            reads.urls += _FIRST_PATH.findall(text)
+            reads.has_checkpoint = "Scan ExistingRDD" in text
+        elif is_classic(frame):
+            # Unlike `inputFiles`, the plan also shows the folder of a cached frame.
+            plan = frame._jdf.queryExecution().analyzed()
+            subqueries = list(_iterate(plan.subqueriesAll()))
+            are_known = [
+                _note_leaf(reads, leaf)
+                for part in (plan, *subqueries)
+                for leaf in _iterate(part.collectLeaves())
+            ]
+            reads.shows_all_files = all(are_known) and not subqueries
+    return reads
+
+
+def note_filled_folder(spellings: Iterable[str], frame: Any, *, replaces: bool) -> None:
+    """Remember where the rows come from that a write has put into a folder, under each spelling."""
+    sources = _follow_writes(find_reads(frame), [*_filled_folders.items()])
+    for folder in set(map(_normalize_path, spellings)):
+        reads = deepcopy(sources)
+        if not replaces and folder in _filled_folders:
+            reads.add(_filled_folders[folder])
+        _filled_folders[folder] = reads
+
+
+def forget_filled_folders() -> None:
+    """Make this process look new."""
+    _filled_folders.clear()
+    _process.began_s = time.time()
+
+
+def trace_reads(frame: Any) -> Reads:
+    """Return what the frame reads, also through any folders that this process has filled."""
+    reads = find_reads(frame)
+    writes = [*_filled_folders.items(), *_list_spark_writes(frame)] if reads.urls else []
+    return _follow_writes(reads, writes)
+
+
+def _follow_writes(reads: Reads, untraced: list[tuple[str, Reads]]) -> Reads:
+    """Add the sources of each write whose folder is read, and remove that write from the list."""
+    while found := [write for write in untraced if _reads_path(reads, write[0])]:
+        for write in found:
+            reads.add(write[1])
+            untraced.remove(write)
+    return reads
+
+
+def _list_spark_writes(frame: Any) -> list[tuple[str, Reads]]:
+    """Return the folders that Spark's own writer has just filled, with their sources."""
+    writes = []
+    with suppress(Exception):  # Spark Connect and some platforms do not show past queries.
+        store = frame.sparkSession._jsparkSession.sharedState().statusStore()
+        first = max(0, store.executionsCount() - _QUERIES_SEARCHED)
+        for query in _iterate(store.executionsList(first, _QUERIES_SEARCHED)):
+            text = query.physicalPlanDescription() or ""
+            if written := _WRITTEN_PATH.search(text):
+                reads = Reads(_FIRST_PATH.findall(text))
+                reads.has_unknown_table = bool(_TABLE_SCAN.search(text))
+                reads.has_checkpoint = bool(_CHECKPOINT_SCAN.search(text))
+                writes.append((_normalize_path(written[1]), reads))
+    return writes
+
+
+def reads_new_files(frame: Any) -> bool:
+    """Tell whether a frame of Spark Connect reads a folder that Spark may have just filled.
+
+    Spark Connect shows no past queries. So any folder counts that `once` has not filled, if its
+    first file is newer than this process.
+    """
+    if not is_connect(frame):
+        return False
+    files = [unquote(url) for url in frame.inputFiles()]
+    unknown = [url for url in files if not _normalize_path(url).startswith(tuple(_filled_folders))]
+    first_files = {posixpath.dirname(url): url for url in sorted(unknown, reverse=True)}
+    if not first_files:
+        return False
+    with suppress(Exception):  # A platform may not show the files of its tables.
+        reader = frame.sparkSession.read.format("binaryFile")
+        listed = reader.load([*first_files.values()][:_FOLDERS_SEARCHED])
+        [newest_s] = listed.selectExpr("double(max(modificationTime))").first()
+        return bool(newest_s >= _process.began_s)
+    return False
+
+
+def list_read_paths(frame: Any) -> list[str] | None:
+    """Return the paths that a frame reads, without scheme and host, or None if it hides any."""
+    reads = find_reads(frame)
+    if not reads.shows_all_files:
+        return None
+    return [re.sub(r"^[\w+.-]+:(//[^/]*)?", "", url) for url in reads.urls]
+
+
+def reads_folder(frame: Any, url: str) -> bool:
+    """Tell whether rows are known to come from this folder, a part of it, or a folder above it."""
+    return _reads_path(trace_reads(frame), _normalize_path(url))
+
+
+def _reads_path(reads: Reads, folder: str) -> bool:
+    paths = map(_normalize_path, reads.urls)
+    return any(path.startswith(folder) or folder.startswith(path) for path in paths)
+
+
+def reads_table(frame: Any, name: str) -> bool:
+    """Tell whether rows are known to come from this table of Spark's catalogs."""
+    reads = trace_reads(frame)
+    with suppress(Exception):  # The table may not exist yet.
+        table = find_reads(frame.sparkSession.table(name))
+        # Delta's tables have a folder, and Iceberg's have a full name.
+        return bool(table.tables & reads.tables or set(table.urls) & set(reads.urls))
+    return False
+
+
+def _normalize_path(url: str) -> str:
+    return posixpath.normpath(re.sub("^file:/+", "/", url)) + "/"
+
+
+def _note_leaf(reads: Reads, leaf: Any) -> bool:
+    """Add what a leaf reads. Return False if it may hide files."""
+    kind = leaf.nodeName()
+    if kind == "LogicalRelation":
+        java_class = leaf.relation().getClass()
+        # Delta reads through a subclass of HadoopFsRelation that has no name.
+        kind = java_class.getSimpleName() or java_class.getSuperclass().getSimpleName()
+    if kind == "HadoopFsRelation":
+        reads.urls += leaf.relation().location().rootPaths().mkString("\n").splitlines()
+    elif kind == "JDBCRelation":
+        options = leaf.relation().jdbcOptions()
+        reads.jdbc.append((options.url(), options.tableOrQuery()))
+    elif kind == "DataSourceV2Relation":
+        reads.tables.add(leaf.name())
+    elif kind == "LogicalRDD":
+        reads.has_checkpoint |= leaf.rdd().checkpointData().isDefined()
+    return kind in ("CTERelationRef", "HadoopFsRelation", "JDBCRelation", "OneRowRelation", "Range")
+
+
+def _iterate(sequence: Any) -> Iterator[Any]:
+    return map(sequence.apply, range(sequence.size()))

@@ -1,0 +1,3 @@
+"""Keeps a released import path working."""
+
+from windowed_addons.copies.declarations import *  # noqa: F403
