@@ -1,16 +1,28 @@
 """The inputs, with one package for each source, and the sink for Kafka."""
 
 import logging
+from typing import TYPE_CHECKING
 
-# This comes first. Its error explains an unusable pyarrow.
-import windowed_base  # noqa: F401
+from windowed_base.packages import offer_on_demand
 
-# isort: split
-from connectors.files import FileInput
-from connectors.kafka import KafkaInput, KafkaSink
-from connectors.lakes import DeltaInput, IcebergInput
-from connectors.rabbit import RabbitInput
-from connectors.table import ChangeInput, TableInput, find_tables
+if TYPE_CHECKING:
+    from connectors.files import FileInput
+    from connectors.kafka import KafkaInput, KafkaSink
+    from connectors.lakes import DeltaInput, IcebergInput
+    from connectors.rabbit import RabbitInput
+    from connectors.table import ChangeInput, TableInput, find_tables
+else:
+    __getattr__, __dir__ = offer_on_demand(
+        globals(),
+        {
+            "connectors.files": ["FileInput"],
+            "connectors.kafka": ["KafkaInput", "KafkaSink"],
+            "connectors.lakes": ["DeltaInput", "IcebergInput"],
+            "connectors.rabbit": ["RabbitInput"],
+            "connectors.table": ["ChangeInput", "TableInput", "find_tables"],
+        },
+    )
+
 
 __all__ = [
     "ChangeInput",

@@ -59,20 +59,8 @@ KitError
 
 from __future__ import annotations
 
-from windowed.jobs.refusals import (
-    BatchDiffers,
-    BatchesMissing,
-    BatchRefused,
-    CheckpointBehind,
-    NotAdopted,
-    OtherQuery,
-    SinkChanged,
-    TakeoverInDoubt,
-    TargetMissing,
-)
-from windowed.jobs.runs import JobNameTaken, JobSinkChanged, RedoUnsupported
-from windowed.jobs.stream import TemporaryCheckpoint
-from windowed.jobs.writers.refusals import AppendInDoubt, AppendRepeated, RunNeeded, TargetExists
+from typing import TYPE_CHECKING
+
 from windowed.model.run_errors import (
     CannotListen,
     CannotStartOver,
@@ -134,6 +122,54 @@ from windowed_base.messages.errors import (
     TableEmptied,
     WouldDelete,
 )
+from windowed_base.packages import offer_on_demand
+
+if TYPE_CHECKING:
+    from windowed.jobs.refusals import (
+        BatchDiffers,
+        BatchesMissing,
+        BatchRefused,
+        CheckpointBehind,
+        NotAdopted,
+        OtherQuery,
+        SinkChanged,
+        TakeoverInDoubt,
+        TargetMissing,
+    )
+    from windowed.jobs.runs import JobNameTaken, JobSinkChanged, RedoUnsupported
+    from windowed.jobs.stream import TemporaryCheckpoint
+    from windowed.jobs.writers.refusals import (
+        AppendInDoubt,
+        AppendRepeated,
+        RunNeeded,
+        TargetExists,
+    )
+else:
+    __getattr__, __dir__ = offer_on_demand(
+        globals(),
+        {
+            "windowed.jobs.refusals": [
+                "BatchDiffers",
+                "BatchesMissing",
+                "BatchRefused",
+                "CheckpointBehind",
+                "NotAdopted",
+                "OtherQuery",
+                "SinkChanged",
+                "TakeoverInDoubt",
+                "TargetMissing",
+            ],
+            "windowed.jobs.runs": ["JobNameTaken", "JobSinkChanged", "RedoUnsupported"],
+            "windowed.jobs.stream": ["TemporaryCheckpoint"],
+            "windowed.jobs.writers.refusals": [
+                "AppendInDoubt",
+                "AppendRepeated",
+                "RunNeeded",
+                "TargetExists",
+            ],
+        },
+    )
+
 
 __all__ = [
     "AppendInDoubt",

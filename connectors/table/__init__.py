@@ -1,7 +1,18 @@
 """TableInput reads tables by a cursor or in full, and ChangeInput by their change log."""
 
+from typing import TYPE_CHECKING
+
 from connectors.table.finding import find_tables
 from connectors.table.input import TableInput
-from connectors.table.mirrors.input import ChangeInput
+from windowed_base.packages import offer_on_demand
+
+if TYPE_CHECKING:
+    from connectors.table.mirrors.input import ChangeInput
+else:
+    __getattr__, __dir__ = offer_on_demand(
+        globals(),
+        {"connectors.table.mirrors.input": ["ChangeInput"]},
+    )
+
 
 __all__ = ["ChangeInput", "TableInput", "find_tables"]

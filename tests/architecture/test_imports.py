@@ -60,9 +60,6 @@ WRONG = [
     ("windowlog", "pyspark"),
 ]
 
-# The imports of add-ons by the core that setup.cfg still allows. Lower this, and never raise it.
-FENCE_EXCEPTIONS = 118
-
 LINTER = [sys.executable, "-c", "from importlinter.cli import lint_imports_command as run; run()"]
 
 
@@ -94,13 +91,10 @@ def test_wrong_arrows_and_cycles_are_found(tmp_path: Path) -> None:
     assert re.search(r"\.(hen|egg) -> \.(egg|hen)", done.stdout)
 
 
-def test_the_exceptions_to_the_fence_around_add_ons_only_get_fewer() -> None:
-    """import-linter itself refuses an exception that no import needs."""
+def test_the_fence_around_add_ons_has_no_exceptions() -> None:
     settings = configparser.ConfigParser()
     settings.read(ROOT / "setup.cfg")
-    exceptions = settings["importlinter:contract:core_without_add_ons"]["ignored_imports"]
-    assert "*" not in exceptions
-    assert exceptions.count("->") == FENCE_EXCEPTIONS
+    assert "ignored_imports" not in settings["importlinter:contract:core_without_add_ons"]
 
 
 @pytest.mark.sample(2)

@@ -17,6 +17,8 @@ FACADES = [
     if source.path.name == "__init__.py" and not source.functions and len(source.tree.body) > 1
 ]
 
+NOT_OFFERED = ("__future__", "typing", "windowed_base.packages")
+
 # The public API; a name may be added, none may go.
 PROMISED = {
     "windowlog": {"KitError", "WindowLog"},
@@ -59,7 +61,7 @@ def test_all_is_sorted_and_complete(source: Source) -> None:
     imported = {
         alias.asname or alias.name
         for node in source.nodes
-        if isinstance(node, ast.ImportFrom) and node.module != "__future__"
+        if isinstance(node, ast.ImportFrom) and node.module not in NOT_OFFERED
         for alias in node.names
         if not alias.name.startswith("_")
     }
