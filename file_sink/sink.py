@@ -32,6 +32,9 @@ from file_sink.runs.single_file import SingleFileRun
 from file_sink.runs.windows import RedoRun, SinkRun, despite_driver
 from file_sink.settings import checked_settings, single_file_settings, tree_of
 from file_sink.writing.uploading import needs_for_uploads
+from windowed_addons.copies.abilities import StartsOver
+from windowed_addons.jobs.abilities import RedoesRuns, Rehearses
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.routing.ledger import FolderStore, LedgerStore
 from windowed_addons.routing.template import TableSink, Template, parse_template
 from windowed_base.arguments import known_arguments
@@ -40,18 +43,14 @@ from windowed_base.contracts import (
     KnowsColumns,
     ProposedChange,
     PublishesWindowIds,
-    RedoesRuns,
-    Rehearses,
     ReplacesWindows,
     RollsUp,
     SinkContext,
-    StartsOver,
     TakesWideWindows,
     UsesExecutors,
     WritesFiles,
 )
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.sink_abilities import KnowsOwners
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import (

@@ -51,7 +51,11 @@ from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
 from jdbc_sink.writing.rows import ONLY, large_bytes
 from jdbc_sink.writing.server_rows import ServerRows
+from windowed_addons.copies.abilities import StartsOver
+from windowed_addons.jobs.abilities import RedoesRuns
+from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges, feeds_mirror
 from windowed_addons.mirrors.sweeps import check_other_rows
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.rulings import (
     Ruling,
     judge_new_table,
@@ -66,24 +70,19 @@ from windowed_base.clients.sql.rights import need_file
 from windowed_base.clients.sql.server_urls import SERVER_ZONE, url_time_zone
 from windowed_base.contracts import (
     ExecutorNeeds,
-    FollowsSource,
     KnowsColumns,
-    MirrorsChanges,
     NeedsRest,
     PreviewsRows,
-    RedoesRuns,
     ReplacesWindows,
     Sink,
     StagesBatches,
-    StartsOver,
     TakesWideWindows,
     UsesExecutors,
     WritesFiles,
     stages_as_given,
 )
-from windowed_base.contracts.asking import feeds_mirror
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.errors import (
     BadArgument,
@@ -109,7 +108,6 @@ from windowed_base.model.wiring import (
     TargetColumns,
     TargetState,
 )
-from windowed_base.rows.guesses import Preview
 from windowed_base.rows.modes import Columns, WriteMode
 
 if TYPE_CHECKING:

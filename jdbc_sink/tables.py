@@ -35,11 +35,11 @@ from jdbc_sink.writing.writer import Writer
 from windowed_base.clients.sql.databases.names import TableName, execute, fold
 from windowed_base.clients.urls import redacted
 from windowed_base.contracts.news import Migration
+from windowed_base.contracts.previews import Preview
 from windowed_base.messages.errors import warn
 from windowed_base.messages.words import Fix
 from windowed_base.model.wiring import ROWS_COUNTED_MAX, SinkIdentity
 from windowed_base.rows.declared import declared_key, declared_type
-from windowed_base.rows.guesses import Preview
 from windowed_base.rows.pieces import slices
 from windowed_base.rows.row_numbers import filtered
 from windowed_base.spark.batches import collected

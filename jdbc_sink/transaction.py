@@ -33,8 +33,8 @@ from jdbc_sink.writing.rejects import Staged, sift_window
 from jdbc_sink.writing.renewing import SpareTable, brings_own_columns
 from jdbc_sink.writing.rows import large_bytes
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
+from windowed_addons.mirrors.abilities import mirrored_frames
 from windowed_base.clients.urls import redacted
-from windowed_base.contracts.asking import mirrored_frames
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import (
     CommitUnknown,

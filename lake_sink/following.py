@@ -27,6 +27,7 @@ from lake_sink.rows.fitting import Fitting, wider_in_table
 from lake_sink.table import Change, Table
 from windowed_addons.mirrors.history import TIMES
 from windowed_addons.mirrors.migrations import holds_type
+from windowed_base.contracts.previews import Preview
 from windowed_base.model.wiring import TargetColumns
 from windowed_base.rows.conversion import (
     Changed,
@@ -40,7 +41,7 @@ from windowed_base.rows.conversion import (
     shape_of,
     with_inner,
 )
-from windowed_base.rows.guesses import Preview, is_needless, may_retype
+from windowed_base.rows.guesses import is_needless, may_retype
 from windowed_base.rows.pieces import slices
 from windowed_base.rows.widening import common_type, widen_values
 

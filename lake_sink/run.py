@@ -49,13 +49,15 @@ from lake_sink.rows.modes import Mode
 from lake_sink.table import Change, Commit, Table
 from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from windowed_addons.copies.declarations.writes import NotHonoured
+from windowed_addons.jobs.abilities import Presence
 from windowed_addons.mirrors.changes import BadChanges
 from windowed_addons.ownership.rulings import (
     describe_start_over,
 )
-from windowed_base.contracts import Presence, ProposedChange, SinkContext
+from windowed_base.contracts import ProposedChange, SinkContext
 from windowed_base.contracts.claims import Claim
 from windowed_base.contracts.news import FrameNews, Migration, SinkNews
+from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import (
@@ -74,7 +76,6 @@ from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns
 from windowed_base.retries.retry import Backoff
 from windowed_base.retries.waiting import pause
 from windowed_base.rows.declared import tell_of_decimals_as_text
-from windowed_base.rows.guesses import Preview
 from windowed_base.rows.widening import makes_text
 from windowed_base.spark.batches import collected
 from windowed_base.spark.tasks import is_cluster

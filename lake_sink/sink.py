@@ -23,31 +23,28 @@ from lake_sink.ownership.owners import Owners
 from lake_sink.rows.modes import Mode
 from lake_sink.run import Options, Run
 from lake_sink.table import Change, Table
+from windowed_addons.copies.abilities import StartsOver
+from windowed_addons.jobs.abilities import Presence, RedoesRuns, Rehearses, TracesRows
 from windowed_addons.lakes.spark_catalogs import NO_SESSION, START_SESSION, active_session
+from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges
 from windowed_addons.mirrors.sweeps import Sweeps, check_other_rows
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.sharing import choose_answer
 from windowed_addons.routing.template import TableSink
 from windowed_base.arguments import check_choice
 from windowed_base.contracts import (
     ExecutorNeeds,
-    FollowsSource,
     KnowsColumns,
-    MirrorsChanges,
     NeedsRest,
-    Presence,
     PreviewsRows,
     ProposedChange,
-    RedoesRuns,
-    Rehearses,
     SinkContext,
-    StartsOver,
     TakesWideWindows,
-    TracesRows,
     UsesExecutors,
 )
 from windowed_base.contracts.asking import written_folders
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.errors import (
     BadArgument,
@@ -63,7 +60,6 @@ from windowed_base.model.special_kinds import Special
 from windowed_base.model.width import DRIVER_WINDOW_BYTES
 from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns, TargetState
 from windowed_base.retries.retry import check_seconds
-from windowed_base.rows.guesses import Preview
 from windowed_base.rows.modes import WriteMode
 
 if TYPE_CHECKING:

@@ -19,8 +19,8 @@ from windowed_addons.copies.declarations.names import (
     strip_default_schema,
     strip_schema,
 )
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_base.contracts import SinkContext, has_ability
-from windowed_base.contracts.sink_abilities import KnowsOwners
 from windowed_base.messages.errors import tell
 from windowed_base.model.templates import plain_name
 from windowed_copy.job_file import JobFile, read_saved_tables

@@ -30,26 +30,24 @@ from connectors.lakes.spans import MADE_AGAIN, Listing, spans_of
 from connectors.lakes.starts import find_start, move_position
 from connectors.lakes.table import Head, Table, VersionGone
 from connectors.lakes.tracing import trace_table
+from windowed_addons.mirrors.abilities import FeedsMirror, Original, ReportsNews
+from windowed_addons.ownership.abilities import Trace, TracesTables
 from windowed_base.contracts import (
     Batches,
     ExecutorNeeds,
     ExplainsErrors,
-    FeedsMirror,
     Frame,
     FrameNews,
     HandsOverRows,
     InfersColumns,
     Input,
     InputContext,
-    Original,
     ReadsBatches,
     ReadsFiles,
     RecordCounts,
-    ReportsNews,
     RereadsData,
     UsesExecutors,
 )
-from windowed_base.contracts.input_abilities import Trace, TracesTables
 from windowed_base.contracts.news import as_skipped
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import (

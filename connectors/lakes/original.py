@@ -11,7 +11,7 @@ from connectors.lakes.position import Position
 from connectors.lakes.reading import Step, Window, frame_schema, read_slices
 from connectors.lakes.settings import Settings
 from connectors.lakes.table import Table, VersionGone
-from windowed_base.contracts import Original
+from windowed_addons.mirrors.abilities import Original
 
 
 def find_original(table: Table, settings: Settings, held: Position | None) -> Original:

@@ -6,7 +6,7 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from windowed_base.contracts.input_abilities import StoredClaim, Trace
+from windowed_addons.ownership.abilities import StoredClaim, Trace
 from windowed_base.model.location import NO_DATABASE
 from windowed_base.model.wiring import held_from_json
 

@@ -43,7 +43,8 @@ from windowed_base.rows.unfit import is_mixed, own_field, unmixed
 from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
-    from windowed_base.contracts import Frame, InputContext, Original
+    from windowed_addons.mirrors.abilities import Original
+    from windowed_base.contracts import Frame, InputContext
 
 REJECTED = pyarrow.schema(
     (name, pyarrow.string())

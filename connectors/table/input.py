@@ -40,6 +40,7 @@ from connectors.table.settings import (
     checked_zone,
 )
 from connectors.tasks import Handover, as_dataframe
+from windowed_addons.ownership.abilities import ReadsTables, Trace, TracesTables
 from windowed_base.arguments import (
     check_choice,
     check_dimension,
@@ -56,14 +57,12 @@ from windowed_base.contracts import (
     Input,
     ReadsBatches,
     ReadsFrames,
-    ReadsTables,
     RecordCounts,
     ReleasesData,
     SetsAside,
     UsesExecutors,
     WindowLimits,
 )
-from windowed_base.contracts.input_abilities import Trace, TracesTables
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument, pipeline_command, tell, warn
 from windowed_base.messages.words import Fix

@@ -14,7 +14,7 @@ from urllib.parse import unquote
 
 from file_sink.layout import FILES, join_path, parent_of, published_file
 from file_sink.publishing.existing_files import visible_entries
-from windowed_base.contracts import Presence
+from windowed_addons.jobs.abilities import Presence
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Entry, Tree

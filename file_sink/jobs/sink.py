@@ -24,7 +24,7 @@ from file_sink.publishing.overwriting import SUCCESS, mark_success
 from file_sink.runs.windows import SinkRun
 from file_sink.settings import ANY, FAIL
 from file_sink.sink import FileSink
-from windowed_base.contracts import Presence, TracesRows
+from windowed_addons.jobs.abilities import Presence, TracesRows
 from windowed_base.messages.errors import RecordNotFound, tell, warn
 from windowed_base.spark.reads import reads_folder
 

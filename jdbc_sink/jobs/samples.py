@@ -19,8 +19,8 @@ import pyarrow.types as arrow
 
 from jdbc_sink.jobs.spans import Span, build_wider_condition, find_span, select_within
 from jdbc_sink.mirrors.stored_rows import cast_fetched
+from windowed_addons.jobs.abilities import Presence
 from windowed_base.clients.sql.databases.names import execute, fold, quote
-from windowed_base.contracts import Presence
 from windowed_base.rows.conversion import is_text
 
 if TYPE_CHECKING:

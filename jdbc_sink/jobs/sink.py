@@ -22,10 +22,10 @@ from jdbc_sink.writing.rows import ONLY, as_table
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.table import NewTable
 from windowed_addons.copies.declarations.writes import NotHonoured
+from windowed_addons.jobs.abilities import Presence, TracesRows
 from windowed_addons.mirrors.changes import BadChanges
 from windowed_base.clients.sql.databases.names import fold
 from windowed_base.clients.sql.databases.postgresql.catalog import ask_about_table, table_query
-from windowed_base.contracts import Presence, TracesRows
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -27,13 +27,14 @@ from windowed.commands._health import place_of, reported_health
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
 from windowed.spark.chosen_columns import chosen_original
+from windowed_addons.mirrors.abilities import FeedsMirror, MirrorsChanges
 from windowed_addons.mirrors.changes import ROW_KEY
-from windowed_base.contracts import FeedsMirror, MirrorsChanges, has_ability, with_ability
+from windowed_base.contracts import has_ability, with_ability
 from windowed_base.messages.errors import KitError
 
 if TYPE_CHECKING:
     from windowed.mirrors.comparison import Comparison, Difference
-    from windowed_base.contracts import Original
+    from windowed_addons.mirrors.abilities import Original
 
 _VALUE_LENGTH_MAX = 60
 _EXIT_INCOMPLETE = 3

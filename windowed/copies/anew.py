@@ -36,7 +36,9 @@ from windowed.recovery.refusals import (
     TargetLost,
 )
 from windowed.recovery.table import list_refusals
-from windowed_base.contracts.asking import feeds_mirror, inferred_schema, propose_clearing
+from windowed_addons.copies.abilities import propose_clearing
+from windowed_addons.mirrors.abilities import feeds_mirror
+from windowed_base.contracts.asking import inferred_schema
 from windowed_base.messages.errors import KitError
 from windowed_base.model.wiring import PARTLY_AHEAD
 from windowlog import records

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 from windowed.copies.copying import target_columns
 from windowed_addons.copies.declarations.names import is_pattern
-from windowed_base.contracts import ReadsTables, has_ability
-from windowed_base.contracts.asking import mirrored_frames
+from windowed_addons.mirrors.abilities import mirrored_frames
+from windowed_addons.ownership.abilities import ReadsTables
+from windowed_base.contracts import has_ability
 from windowed_base.messages.errors import BadArgument, NothingExcluded, NothingRenamed, warn
 from windowed_base.messages.words import Fix
 from windowed_base.rows.column_choice import ColumnChoice, is_excluded_by

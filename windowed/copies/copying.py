@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING
 from windowed.joins.dimensions import dimensions_of
 from windowed.model.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
-from windowed_base.contracts import ReadsTables, ReadsTopics, has_ability, with_ability
+from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables, Trace, TracesTables
+from windowed_base.contracts import ReadsTopics, has_ability, with_ability
 from windowed_base.contracts.asking import columns_of_target
 from windowed_base.contracts.claims import Claim, Writer, remaining_writers
-from windowed_base.contracts.input_abilities import Trace, TracesTables
 from windowed_base.contracts.sink import modes_of
-from windowed_base.contracts.sink_abilities import KnowsOwners
 from windowed_base.messages.errors import BadArgument, warn
 from windowed_base.messages.words import Fix
 from windowed_base.model.location import NO_DATABASE, ResolvedLocation

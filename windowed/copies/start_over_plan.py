@@ -19,6 +19,8 @@ from windowed.ownership.owners import Ledgers
 from windowed.progress import count_text
 from windowed.recovery.facts import fence_purpose, furthest_positions
 from windowed.recovery.naming import sink_location
+from windowed_addons.copies.abilities import propose_clearing
+from windowed_addons.mirrors.abilities import mirrored_frames
 from windowed_addons.ownership.rulings import (
     judge_start_over,
     may_follow_empty_table,
@@ -32,7 +34,7 @@ from windowed_base.contracts import (
     has_ability,
     has_fitting_preflight,
 )
-from windowed_base.contracts.asking import mirrored_frames, propose_clearing, propose_removal
+from windowed_base.contracts.asking import propose_removal
 from windowed_base.messages.errors import KitError, TableRenewed
 from windowed_base.model import guard
 from windowed_base.model.findings import Findings

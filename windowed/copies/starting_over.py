@@ -43,15 +43,11 @@ from windowed.recovery.facts import (
     read_facts,
 )
 from windowed.recovery.table import Decision, decide
+from windowed_addons.copies.abilities import propose_clearing
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.rulings import describe_changed_count, refuse_losses
 from windowed_base.contracts import StateContext, has_ability
-from windowed_base.contracts.asking import (
-    first_free_window,
-    inferred_schema,
-    knows_columns,
-    propose_clearing,
-)
-from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.asking import first_free_window, inferred_schema, knows_columns
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import calling
 from windowed_base.messages.errors import Fenced, KitError, LogUnusable, tell

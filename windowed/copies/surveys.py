@@ -18,11 +18,11 @@ from windowed.recovery.evidence import Evidence, StartOver
 from windowed.recovery.facts import REMOVED_INPUTS, ReadOnlyMemory
 from windowed.recovery.naming import sink_location
 from windowed.recovery.places import locate_sink
+from windowed_addons.copies.abilities import StartsOver, propose_clearing
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.rulings import rows_text
 from windowed_base.contracts import InputContext, has_ability
-from windowed_base.contracts.asking import propose_clearing
 from windowed_base.contracts.past_data import PastData, ShowsPastData
-from windowed_base.contracts.sink_abilities import KnowsOwners, StartsOver
 from windowed_base.messages.caller import calling
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request

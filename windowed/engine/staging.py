@@ -24,9 +24,9 @@ from windowed.spark.chosen_columns import chosen_batches, take_chosen_rows
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.stateful.keeper import Keeper
+from windowed_addons.mirrors.abilities import FollowsSource
 from windowed_addons.routing.sink import RoutingSink
 from windowed_base.contracts import (
-    FollowsSource,
     InfersColumns,
     NeedsWhole,
     PreviewsRows,
@@ -35,9 +35,9 @@ from windowed_base.contracts import (
     stages_as_given,
     with_ability,
 )
+from windowed_base.contracts.previews import Preview
 from windowed_base.messages.errors import RecordingLost
 from windowed_base.model.window import Window
-from windowed_base.rows.guesses import Preview
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -46,9 +46,8 @@ from windowed.spark.frames import (
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made
+from windowed_addons.jobs.abilities import RedoesRuns, find_obstacle_to_redo
 from windowed_base.arguments import check_choice, check_flag, known_arguments, signature_of
-from windowed_base.contracts import RedoesRuns
-from windowed_base.contracts.asking import find_obstacle_to_redo
 from windowed_base.contracts.sink import modes_of
 from windowed_base.messages.errors import (
     BadArgument,

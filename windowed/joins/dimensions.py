@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pyarrow
 
 from windowed.model.run_errors import DimensionNotReady
+from windowed_addons.ownership.abilities import ReadsTables
 from windowed_base.arguments import MAY_BE_EMPTY
 from windowed_base.contracts import (
     REJECTS,
@@ -31,7 +32,6 @@ from windowed_base.contracts import (
     Input,
     ReadsFiles,
     ReadsFrames,
-    ReadsTables,
     SetsAside,
     SkipsPieces,
     UsesExecutors,

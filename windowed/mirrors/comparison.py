@@ -24,7 +24,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from windowed_base.contracts import Original
+from windowed_addons.mirrors.abilities import Original
 from windowed_base.rows.conversion import is_bytes, is_number, is_text, leaves
 from windowed_base.rows.declared import declared_type
 from windowed_base.rows.pieces import slices

@@ -17,6 +17,8 @@ from windowed.copies.first_window import read_first_window
 from windowed.mirrors.announcing import keeps_history
 from windowed.model.run_errors import QueryChanged, ReadsOwnTarget, RowsDeleted, RowsWereDeleted
 from windowed.recovery.facts import resolve_local_path
+from windowed_addons.mirrors.abilities import feeds_mirror
+from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables
 from windowed_addons.ownership.rulings import (
     Ruling,
     judge_all_rows,
@@ -24,11 +26,9 @@ from windowed_addons.ownership.rulings import (
     request_for,
 )
 from windowed_addons.ownership.sharing import REQUESTS
-from windowed_base.contracts import ReadsTables, with_ability
-from windowed_base.contracts.asking import feeds_mirror
+from windowed_base.contracts import with_ability
 from windowed_base.contracts.claims import progress_of
 from windowed_base.contracts.protection import IGNORE, RELOAD
-from windowed_base.contracts.sink_abilities import KnowsOwners
 from windowed_base.messages.errors import tell, warn
 from windowed_base.model.findings import Findings
 from windowed_base.model.guard import Owner

@@ -11,8 +11,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from windowed.recovery.facts import local_path_in
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_base.contracts import OwnsResources, has_ability
-from windowed_base.contracts.sink_abilities import KnowsOwners
 from windowed_base.messages.errors import KitError
 from windowlog import records
 from windowlog.log import WindowLog

@@ -19,7 +19,8 @@ from windowed_base.spark.frames import note_source_schema, source_schema
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from windowed_base.contracts import Batches, Frame, Input, Original
+    from windowed_addons.mirrors.abilities import Original
+    from windowed_base.contracts import Batches, Frame, Input
 
 # For each DataFrame that was made here, its table and the DataFrame that its input knows.
 _origins: WeakKeyDictionary[DataFrame, tuple[str, DataFrame]] = WeakKeyDictionary()

@@ -15,23 +15,21 @@ import pytest
 from windowed.jobs.batch import write_once
 from windowed.testing.input_contract import MANY, NAME, InputPlace, InputRun
 from windowed.testing.sink_story import SCHEMA, SinkPlace, Story, frame, hold
+from windowed_addons.copies.abilities import StartsOver
+from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges, ReportsNews
 from windowed_addons.mirrors.changes import with_change_columns
 from windowed_base.contracts import (
-    FollowsSource,
     FrameNews,
     InfersSchema,
     Input,
     KnowsColumns,
-    MirrorsChanges,
     ReadsBatches,
     ReplacesWindows,
-    ReportsNews,
     RollsUp,
     Sink,
     SinkContext,
     SinkNews,
     StagesBatches,
-    StartsOver,
     TableCopy,
     has_ability,
 )

@@ -15,8 +15,9 @@ import pyarrow
 from windowed.progress import count_text
 from windowed.state import column_types
 from windowed.testing.faults import Crash
+from windowed_addons.copies.abilities import StartsOver
 from windowed_base.arguments import check_dimension, known_arguments
-from windowed_base.contracts import Checkpoint, Input, Sink, Staged, StartsOver, StateStore
+from windowed_base.contracts import Checkpoint, Input, Sink, Staged, StateStore
 from windowed_base.messages.errors import BadArgument, Fenced, RecordNotFound
 from windowed_base.model.expiry import check_expiry, check_hold
 from windowed_base.model.values import Bounds, Json, Part, Plan, Seek, Skip

@@ -24,7 +24,8 @@ from windowed.jobs.runs import BATCH_JOB
 from windowed.spark.frames import arrow_schema, session_of, type_name
 from windowed.testing.fakes import ListSink
 from windowed_addons.copies.declarations.writes import WriteRequest, WriteTarget
-from windowed_base.contracts import Rehearses, SinkContext, has_ability
+from windowed_addons.jobs.abilities import Rehearses
+from windowed_base.contracts import SinkContext, has_ability
 from windowed_base.contracts.asking import written_folders
 from windowed_base.messages.errors import BadArgument
 from windowed_base.model.values import Plan

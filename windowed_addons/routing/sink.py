@@ -6,6 +6,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from windowed_addons.copies.abilities import StartsOver, propose_clearing
+from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.routing.attempt import Attempt, Previews, decide_on_empty_frames
 from windowed_addons.routing.ledger import LEDGER_NAME, CommonLedger
 from windowed_addons.routing.table import RoutedTable
@@ -13,9 +16,7 @@ from windowed_addons.routing.tables import Tables
 from windowed_addons.routing.template import TableSink, Template
 from windowed_base.contracts import (
     ExecutorNeeds,
-    FollowsSource,
     KnowsColumns,
-    MirrorsChanges,
     NeedsRest,
     PreviewsRows,
     ProposedChange,
@@ -23,7 +24,6 @@ from windowed_base.contracts import (
     RollsUp,
     Sink,
     SinkContext,
-    StartsOver,
     TakesWideWindows,
     UsesExecutors,
     WritesFiles,
@@ -32,15 +32,9 @@ from windowed_base.contracts import (
     stages_as_given,
     takes_input_rows,
 )
-from windowed_base.contracts.asking import (
-    columns_of_target,
-    first_free_window,
-    propose_clearing,
-    written_folders,
-)
+from windowed_base.contracts.asking import columns_of_target, first_free_window, written_folders
 from windowed_base.contracts.claims import Claim
 from windowed_base.contracts.news import SinkNews
-from windowed_base.contracts.sink_abilities import KnowsOwners
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.errors import SinkUsedAlone
 from windowed_base.model.findings import Findings

@@ -5,23 +5,18 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
+from windowed_addons.mirrors.abilities import FollowsSource
+from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.routing.ledger import Position, TableNote
 from windowed_addons.routing.template import TableSink
-from windowed_base.contracts import (
-    FollowsSource,
-    PreviewsRows,
-    SinkContext,
-    has_ability,
-    stages_as_given,
-)
+from windowed_base.contracts import PreviewsRows, SinkContext, has_ability, stages_as_given
 from windowed_base.contracts.news import SinkNews
-from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import TableOutOfStep
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import Held
-from windowed_base.rows.guesses import Preview
 
 if TYPE_CHECKING:
     import pyarrow

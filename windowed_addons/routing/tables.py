@@ -6,13 +6,13 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
 
+from windowed_addons.mirrors.abilities import feeds_mirror
 from windowed_addons.ownership.rulings import Ruling, judge_new_table, refuse_losses, rows_text
 from windowed_addons.ownership.sharing import REMOVE
 from windowed_addons.routing.ledger import CommonLedger, Position, Progress, TableNote
 from windowed_addons.routing.table import RoutedTable
 from windowed_addons.routing.template import TableSink, Template, find_free_name, is_reserved
 from windowed_base.contracts import SinkContext
-from windowed_base.contracts.asking import feeds_mirror
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError, TableTaken, TargetNotEmpty, warn
 from windowed_base.messages.words import Fix

@@ -8,7 +8,6 @@ from windowed_base.contracts.abilities import has_ability
 from windowed_base.contracts.base import ProposedChange
 from windowed_base.contracts.input import Input
 from windowed_base.contracts.input_abilities import (
-    FeedsMirror,
     InfersColumns,
     InfersSchema,
     OwnsResources,
@@ -17,8 +16,6 @@ from windowed_base.contracts.sink import Sink
 from windowed_base.contracts.sink_abilities import (
     KnowsColumns,
     PublishesWindowIds,
-    RedoesRuns,
-    StartsOver,
     WritesFiles,
 )
 from windowed_base.model.values import Json, Plan
@@ -35,33 +32,11 @@ def inferred_schema(source: Input, position: Json) -> str | None:
     return source.schema_at(position) if has_ability(source, InfersSchema) else None
 
 
-def mirrored_frames(source: Input, position: Json) -> Sequence[str] | None:
-    """Name the frames that the input follows at this position. None if it feeds no mirror."""
-    return source.frames_at(position) if has_ability(source, FeedsMirror) else None
-
-
-def feeds_mirror(source: Input) -> bool:
-    """Tell whether the input begins each new frame with all of its rows."""
-    return mirrored_frames(source, None) is not None
-
-
 def propose_removal(source: Input, position: Json) -> ProposedChange:
     """Describe what the input keeps at its source, with the function that removes it."""
     if has_ability(source, OwnsResources):
         return source.removal(position)
     return ["this input keeps nothing at its source"], None
-
-
-def propose_clearing(sink: Sink, *, keeps_rows: bool) -> ProposedChange | None:
-    """Return the sink's offer to clear its target, or None if it cannot start over."""
-    return sink.clearing(keeps_rows=keeps_rows) if has_ability(sink, StartsOver) else None
-
-
-def find_obstacle_to_redo(sink: Sink) -> str | None:
-    """Say in a clause why the sink cannot write a batch run again, or return None if it can."""
-    if has_ability(sink, RedoesRuns):
-        return sink.cannot_redo()
-    return "it does not implement Sink.redo"
 
 
 def first_free_window(sink: Sink) -> int:

@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from windowed_base.arguments import known_arguments
 from windowed_base.contracts.abilities import Ability
 from windowed_base.contracts.base import Batches, Frame, ProposedChange, required
-from windowed_base.contracts.news import FrameNews
-from windowed_base.model.location import ResolvedLocation
 from windowed_base.model.values import Json, Plan, Seek, Skip
-from windowed_base.model.wiring import Held, InputIdentity
+from windowed_base.model.wiring import InputIdentity
 
 if TYPE_CHECKING:
     import pyarrow
@@ -284,99 +279,4 @@ class ReadsTopics(Ability):
         """Tell whether it only adds frames to what it read before. Called before `open`.
 
         It then keeps its position without `adopt`, and must read the added ones in full.
-        """
-
-
-class ReadsTables(Ability):
-    """An input of database tables, which the kit then keeps the same job from deleting."""
-
-    @required
-    def locate_tables(self) -> Mapping[str, ResolvedLocation]:
-        """Ask the database which table each frame has. Called without `open`.
-
-        The key "" stands for the sole frame, or for all that are not known in advance.
-        """
-
-
-@dataclass(frozen=True, slots=True)
-class StoredClaim:
-    """What a source's ledger has stored about one sink that writes one of the source's tables."""
-
-    table: str
-    pipeline: str
-    sink: str
-    held: Held
-    body: Json
-
-
-@dataclass(frozen=True, slots=True)
-class Trace:
-    """A frame's location with its `query_tables`, and the claims on the tables that it reads."""
-
-    location: ResolvedLocation
-    claims: Sequence[StoredClaim]
-
-
-class TracesTables(Ability):
-    """An input of tables that can ask its source where their rows came from.
-
-    The kit's own inputs have it. It is not yet meant for others, since its types may change.
-    """
-
-    @required
-    def trace_tables(self) -> Mapping[str, Trace]:
-        """Ask the source about each frame, under the rules of `ReadsTables.locate_tables`."""
-
-
-@known_arguments
-@dataclass(frozen=True, slots=True)
-class Original:
-    """A source's table, with which its mirror is compared.
-
-    Attributes:
-        schema: The table's columns.
-        key: The names of its key columns.
-        rows: Reads all present rows in pieces. It is None while the mirror's copy is unfinished.
-        changed: Yields the keys of all changes so far that the mirror may have lacked when it was
-            read. A truncation has NULL as its key, and a change without a key as its number.
-    """
-
-    schema: pyarrow.Schema
-    key: Sequence[str]
-    rows: Callable[[], Iterator[pyarrow.Table]] | None
-    changed: Callable[[], Iterator[pyarrow.Table]]
-
-
-class FeedsMirror(Ability):
-    """An input that copies whole tables and then follows their changes."""
-
-    @required
-    def frames_at(self, position: Json) -> Sequence[str] | None:
-        """Name the frames that a mirror follows at this position. Called without `open`.
-
-        Any other frame begins with all of its rows, so a sink can be given a table for it without
-        `adopt`. None means that the input makes no such promise.
-        """
-
-    @required
-    def original_frames(self, position: Json) -> Sequence[str]:
-        """Name the frames for `compare`, also those that the source has gained since `position`."""
-
-    @required
-    def original(self, frame: str, position: Json) -> AbstractContextManager[Original] | None:
-        """Offer the table behind a frame of changes to `compare`, or return None.
-
-        The mirror has reached `position`. It is read inside the block, while a run may move on.
-        """
-
-
-class ReportsNews(Ability):
-    """An input of changes that logs its copies and migrations, for a sink that `FollowsSource`."""
-
-    @required
-    def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
-        """Return the news of the frames that have any, from the plan alone. May precede `read`.
-
-        A frame with a migration, or whose copy begins or ends, is never left out as idle, and has
-        the columns of the plan's time. A copy whose rows are skipped must not be named.
         """

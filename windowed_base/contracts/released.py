@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any
 
 from windowed_base.contracts.base import Batches, Frame, ProposedChange
 from windowed_base.contracts.news import FrameNews, SinkNews
+from windowed_base.contracts.previews import Preview
 from windowed_base.model.values import NOT_COUNTED, Json, Plan, RecordCounts, Seek, Skip
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import InputIdentity, StoredRows, TargetColumns
-from windowed_base.rows.guesses import Preview
 
 if TYPE_CHECKING:
     import pyarrow

@@ -3,19 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from enum import Enum
-from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from windowed_base.contracts.abilities import Ability
 from windowed_base.contracts.base import ProposedChange, required
-from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.news import SinkNews
-from windowed_base.contracts.targets import Target
-from windowed_base.model.location import ResolvedLocation
+from windowed_base.contracts.previews import Preview
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import StoredRows, TargetColumns
-from windowed_base.rows.guesses import Preview
 
 if TYPE_CHECKING:
     import pyarrow
@@ -62,17 +56,6 @@ class KnowsColumns(Ability):
     @required
     def target_columns(self, table: str | None) -> TargetColumns:
         """Describe one of `tables`, or the sole target. Changes nothing."""
-
-
-class Rehearses(Ability):
-    """A sink that lets `run_batches` and `run_job` refuse the rows that it would refuse."""
-
-    @required
-    def build_rehearsal(self, folder: Path) -> Any:
-        """Return a sink with the same settings, whose target lies in this temporary folder.
-
-        It must not use the real target or the network. The folder has a test's earlier writes.
-        """
 
 
 class PreviewsRows(Ability):
@@ -123,109 +106,7 @@ class NeedsRest(Ability):
 
 
 # ----------------------------------------------------------------------------
-# Mirrors
-
-
-class MirrorsChanges(Ability):
-    """A sink with the mode `apply_changes`, whose rows `windowed compare` can read back."""
-
-    @required
-    def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
-        """Offer the present rows of a mirror to `compare`, or return None if the table is none.
-
-        `table` is one of `tables`, or None. The pieces have those columns of the source's `schema`
-        that the table has, in any type that can be cast to the source's.
-        """
-
-
-class FollowsSource(Ability):
-    """A sink that follows the copies and migrations of an input that `ReportsNews`.
-
-    Those of its `tables` that apply changes are left out of a window while they are idle.
-    """
-
-    @required
-    def follows_migrations(self, table: str | None) -> bool:
-        """Tell whether one of `tables`, or the sole table, needs no new copy after a `Migration`.
-
-        It may still refuse one that its settings forbid. Changes nothing.
-        """
-
-    @required
-    def announce(self, window: Window, news: SinkNews) -> None:
-        """Learn the news of a window, before each attempt to stage it. Changes nothing visible.
-
-        After a migration, `prepare` follows even if the columns are the same. The `truncate` row of
-        a copy need not empty the table, if the copy's end removes the keys that it has not seen.
-        """
-
-
-# ----------------------------------------------------------------------------
-# Replacing and deleting
-
-
-class RedoesRuns(Ability):
-    """A sink that can write a run again, for `write_once(redo=True)`."""
-
-    @required
-    def cannot_redo(self) -> str | None:
-        """Say why `redo` is not supported, or return None if it is. May precede `open`."""
-
-    @required
-    def redo(self, window: Window) -> None:
-        """Like `hold`, but replace the rows of a run that is held.
-
-        With `keeps_runs`, the ledger must be at this window, with the digest `window.previous`.
-        Otherwise this is the ledger's next window. Readers must see the old rows or the new ones,
-        never both or neither.
-        """
-
-
-class Presence(Enum):
-    """Whether a target still has the rows of a window.
-
-    Attributes:
-        PRESENT: Nothing shows that another program has removed any of them.
-        UNCHECKED: The same, but the sink may have missed a delete.
-        PARTLY: Rows of the window were deleted or changed, and others may be there.
-        GONE: None of the rows is there, not even in a copy such as a compaction makes.
-        UNKNOWN: Another program has replaced or rewritten data, and may have kept the rows.
-    """
-
-    PRESENT = "present"
-    UNCHECKED = "unchecked"
-    PARTLY = "partly"
-    GONE = "gone"
-    UNKNOWN = "unknown"
-
-
-class TracesRows(Ability):
-    """A sink that notices when rows were removed, so that `once` does not skip their append."""
-
-    @required
-    def has_rows(self) -> bool | None:
-        """Tell cheaply whether the target has anyone's rows. None means that it cannot tell."""
-
-    @required
-    def make_receipt(self, run: str) -> str:
-        """Return a few characters for `check_receipt`. It is called between `stage` and `hold`.
-
-        The ledger keeps a receipt for each run, so limit random text, which does not compress.
-        """
-
-    @required
-    def check_receipt(
-        self, window_id: int, receipt: str, others: Mapping[int, str] | None = None
-    ) -> Presence:
-        """Tell whether the rows of a published window are still there. Changes nothing.
-
-        The caller allows for the partitions that later windows of this ledger have replaced.
-        `others` has the receipts of windows that are known to have no copy of these rows.
-        """
-
-    def has_published_earlier_rows(self) -> bool:
-        """Tell whether `committed` has made rows visible that another call had committed."""
-        return False
+# Replacing
 
 
 class ReplacesWindows(Ability):
@@ -254,42 +135,3 @@ class ReplacesWindows(Ability):
         returns stays as it is. Errors are those of `hold`: Fenced if the number is higher already,
         or if the sink no longer holds this window of this log.
         """
-
-
-class StartsOver(Ability):
-    """A sink whose target can be cleared, so that a pipeline begins again."""
-
-    @required
-    def clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
-        """Say what starting over would delete, with the function that does it. Changes nothing.
-
-        The function empties the target, or removes one that this sink has created. With
-        `keeps_rows`, it only removes a target that this sink has created and that has no rows. It
-        leaves the ledger to `adopt`, which may then start a new log at window 1. It works whatever
-        the ledger holds, and can be repeated after a kill. None means that the sink cannot do it.
-        """
-
-
-class KnowsOwners(Ability):
-    """A sink whose ledger keeps claims, so that the guard knows whose data it would delete.
-
-    The kit's own sinks have it. It is not yet meant for others, since its types may change.
-    """
-
-    @required
-    def locate_target(self) -> ResolvedLocation | None:
-        """Return the database, folder or lake table. Changes nothing."""
-
-    @required
-    def survey_targets(self) -> Sequence[Target]:
-        """Describe each table or folder with its writers. One that is missing may be left out."""
-
-    @required
-    def store_claim(self, table: str | None, claim: Claim) -> None:
-        """Replace this sink's claim on a target, and leave its ledger where it is."""
-
-    @required
-    def read_target(
-        self, table: str | None, schema: pyarrow.Schema
-    ) -> Iterator[pyarrow.Table] | None:
-        """Offer a target's rows in any mode, in the form of `mirrored`. None if it cannot."""

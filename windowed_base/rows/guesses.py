@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from windowed_base.contracts.previews import Preview
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import UnrelatedColumns
 from windowed_base.model import guard
@@ -21,21 +21,6 @@ Fit = Callable[["pyarrow.ChunkedArray"], bool]
 # A web page that is read as CSV can have thousands of long names.
 _NAMES_SHOWN = 5
 _NAME_CHARACTERS_SHOWN = 40
-
-
-@dataclass(frozen=True, slots=True)
-class Preview:
-    """What a sink learns of a table's next rows before it alters the table for them.
-
-    Attributes:
-        rows: All of the window's rows, or None if they are not in the driver.
-        is_guessed: Tells whether an input has inferred the type of the column of this name.
-        in_batches: The rows are offered to `stage_batches`. If it declines, a preview follows.
-    """
-
-    rows: pyarrow.Table | None
-    is_guessed: Callable[[str], bool]
-    in_batches: bool = False
 
 
 def is_needless(

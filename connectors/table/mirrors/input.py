@@ -42,20 +42,19 @@ from connectors.table.mirrors.window.news import (
     news_to_json,
 )
 from connectors.table.settings import Settings, frame_name
+from windowed_addons.mirrors.abilities import FeedsMirror, ReportsNews
 from windowed_addons.mirrors.changes import key_of
+from windowed_addons.ownership.abilities import ReadsTables
 from windowed_base.arguments import check_count, known_arguments
 from windowed_base.contracts import (
     REJECTS,
     ChecksOtherInputs,
-    FeedsMirror,
     HandsOverRows,
     Input,
     OwnsResources,
     ReadsFrames,
-    ReadsTables,
     RecordCounts,
     ReleasesData,
-    ReportsNews,
     WatchesSource,
 )
 from windowed_base.messages.errors import BadArgument, OtherRowsKept, pipeline_command, warn
@@ -72,8 +71,9 @@ if TYPE_CHECKING:
     from connectors.table.mirrors.tables import Tables
     from connectors.table.mirrors.window.planner import Planner
     from connectors.table.mirrors.window.rows import TableRows
+    from windowed_addons.mirrors.abilities import Original
     from windowed_base.clients.sql.servers import Password
-    from windowed_base.contracts import Frame, FrameNews, InputContext, Original, ProposedChange
+    from windowed_base.contracts import Frame, FrameNews, InputContext, ProposedChange
     from windowed_base.contracts.news import Migration
 
 # The part of a window that has no rows, and only moves the position.

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import sqlalchemy as sql
 
+from windowed_addons.ownership.abilities import StoredClaim, Trace
 from windowed_base.clients.sql.databases.names import TableName, fold
-from windowed_base.contracts.input_abilities import StoredClaim, Trace
 from windowed_base.model.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:

@@ -17,8 +17,9 @@ from typing import TYPE_CHECKING
 
 from windowed.jobs.runs import BATCH_JOB, ListedRun, SeparateRun, batch_log_id
 from windowed.jobs.writers.history import History
-from windowed_base.contracts import Presence, PublishesWindowIds, TracesRows, has_ability
-from windowed_base.contracts.sink_abilities import KnowsOwners
+from windowed_addons.jobs.abilities import Presence, TracesRows
+from windowed_addons.ownership.abilities import KnowsOwners
+from windowed_base.contracts import PublishesWindowIds, has_ability
 from windowed_base.messages.errors import tell
 from windowed_base.model.values import Plan
 from windowed_base.model.window import Window

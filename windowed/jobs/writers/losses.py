@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from windowed_base.contracts import Presence
+from windowed_addons.jobs.abilities import Presence
 from windowed_base.spark.batches import collected
 from windowed_base.spark.casts import quoted
 

@@ -40,7 +40,7 @@ from windowed.jobs.writers.refusals import (
 from windowed.model.run_errors import RetryInDoubt
 from windowed.progress import count_text
 from windowed.spark.frames import arrow_schema, cached
-from windowed_base.contracts import Presence
+from windowed_addons.jobs.abilities import Presence
 from windowed_base.contracts.asking import written_folders
 from windowed_base.messages.errors import BadArgument, KitError, tell, warn
 from windowed_base.rows.modes import WriteMode

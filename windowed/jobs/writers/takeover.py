@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 
 from windowed.jobs.checkpoint import NEW_QUERY
 from windowed.jobs.refusals import Standing, TakeoverInDoubt, confirmation_code, refusal_error
-from windowed_base.contracts import TracesRows, has_ability
+from windowed_addons.jobs.abilities import TracesRows
+from windowed_base.contracts import has_ability
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -31,7 +31,8 @@ from windowed_base.rows.pieces import map_slices
 from windowed_base.rows.unfit import is_mixed, mixed, own_field, unmixed
 
 if TYPE_CHECKING:
-    from windowed_base.contracts import InputContext, Original
+    from windowed_addons.mirrors.abilities import Original
+    from windowed_base.contracts import InputContext
     from windowed_base.model.values import Json
     from windowed_base.model.wiring import TargetColumns
 

@@ -1,0 +1,31 @@
+"""What a sink can add for starting over."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from windowed_base.contracts.abilities import Ability, has_ability
+from windowed_base.contracts.base import ProposedChange, required
+from windowed_base.contracts.sink import Sink
+
+if TYPE_CHECKING:
+    pass
+
+
+class StartsOver(Ability):
+    """A sink whose target can be cleared, so that a pipeline begins again."""
+
+    @required
+    def clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
+        """Say what starting over would delete, with the function that does it. Changes nothing.
+
+        The function empties the target, or removes one that this sink has created. With
+        `keeps_rows`, it only removes a target that this sink has created and that has no rows. It
+        leaves the ledger to `adopt`, which may then start a new log at window 1. It works whatever
+        the ledger holds, and can be repeated after a kill. None means that the sink cannot do it.
+        """
+
+
+def propose_clearing(sink: Sink, *, keeps_rows: bool) -> ProposedChange | None:
+    """Return the sink's offer to clear its target, or None if it cannot start over."""
+    return sink.clearing(keeps_rows=keeps_rows) if has_ability(sink, StartsOver) else None
