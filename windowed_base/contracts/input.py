@@ -15,6 +15,7 @@ from windowed_base.contracts.base import (
 )
 from windowed_base.contracts.released import ReleasedInput
 from windowed_base.model.findings import Findings
+from windowed_base.model.policy import RunPolicy, choose_policy
 from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
 from windowed_base.model.values import (
     NOT_COUNTED,
@@ -298,3 +299,8 @@ class InputContext:
     widen: Callable[[WindowLimits, WindowLimits], WindowLimits] = field(
         default=keep_usual, kw_only=True
     )
+
+    @property
+    def policy(self) -> RunPolicy:
+        """The decisions that follow from `is_copy`. The kit's connectors ask for these."""
+        return choose_policy(is_copy=self.is_copy)

@@ -22,6 +22,7 @@ from windowed_base.contracts.released import ReleasedSink
 from windowed_base.contracts.storage import Storage
 from windowed_base.model.findings import Findings
 from windowed_base.model.location import NO_DATABASE, ResolvedLocation
+from windowed_base.model.policy import RunPolicy, choose_policy
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
 from windowed_base.model.window import Window
@@ -226,6 +227,11 @@ class SinkContext:
         default=lambda _: NO_DATABASE, compare=False, repr=False
     )
     starts_over: bool = field(default=False, compare=False, repr=False)
+
+    @property
+    def policy(self) -> RunPolicy:
+        """The decisions that follow from `is_copy`. The kit's connectors ask for these."""
+        return choose_policy(is_copy=self.is_copy)
 
 
 def modes_of(sink: Sink) -> list[WriteMode]:
