@@ -20,7 +20,11 @@ import pyarrow.types as arrow
 
 from connectors.table.errors import InfinityAsNumber, ValueUnsupported
 from connectors.tasks import as_dataframe
-from windowed_addons.mirrors.changes import (
+from windowed_base.arguments import check_choice
+from windowed_base.messages.errors import warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
+from windowed_base.rows.change_columns import (
     KEY,
     OPERATION,
     POSITION,
@@ -28,10 +32,6 @@ from windowed_addons.mirrors.changes import (
     key_of,
     with_current_key,
 )
-from windowed_base.arguments import check_choice
-from windowed_base.messages.errors import warn
-from windowed_base.messages.words import Fix
-from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
 from windowed_base.rows.conversion import is_bytes, is_text
 from windowed_base.rows.declared import Declared, declared_type, with_declared
 from windowed_base.rows.pieces import ROW_BYTES, slices

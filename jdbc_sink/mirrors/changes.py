@@ -20,19 +20,23 @@ from jdbc_sink.mirrors.stored_json import parse_stored_json
 from jdbc_sink.mirrors.stored_rows import StoredRows
 from jdbc_sink.modes import Mode, Upsert
 from windowed_addons.mirrors import changes, history, keyless
-from windowed_addons.mirrors.changes import DELETED, ROW_DIGEST, ROW_NUMBER, BadChanges
-from windowed_addons.mirrors.history import (
-    CONFIRMED_AT,
-    DIGEST,
-    ORIGIN,
-    TIMES,
-    VALID_FROM,
-    VALID_TO,
-)
+from windowed_addons.mirrors.changes import BadChanges
+from windowed_addons.mirrors.history import ORIGIN
 from windowed_addons.ownership.sharing import Risk
 from windowed_base.clients.sql.databases.names import fold
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import HistoryInDoubt, warn
+from windowed_base.rows.canonical import digests
+from windowed_base.rows.change_columns import (
+    CONFIRMED_AT,
+    DELETED,
+    DIGEST,
+    ROW_DIGEST,
+    ROW_NUMBER,
+    TIMES,
+    VALID_FROM,
+    VALID_TO,
+)
 from windowed_base.rows.pieces import by_key, in_key_order, map_slices
 from windowed_base.rows.row_numbers import filtered, numbered, positions, taken
 from windowed_base.rows.spill import Spill
@@ -216,7 +220,7 @@ class Changes:
             self._confirm_truncation(connection, target, shared)
         with self.refusing():
             for read, seen in zip(self._reads, self._seen.tables(), strict=True):
-                if history.digests(read(seen.remove_column(0), connection)) != seen[0]:
+                if digests(read(seen.remove_column(0), connection)) != seen[0]:
                     raise RuntimeError(f"another run changed rows of table {self._table} meanwhile")
 
     def write(
@@ -260,7 +264,7 @@ class Changes:
         keys = _converted(writer, keys)
         stored = transact(partial(read, keys))
         self._reads.append(read)
-        self._seen.add(keys.add_column(0, DIGEST, history.digests(stored)))
+        self._seen.add(keys.add_column(0, DIGEST, digests(stored)))
         if stored[0].null_count == len(stored):  # The frame's column may have no type yet.
             return pyarrow.chunked_array([pyarrow.nulls(len(stored), field.type)])
         # The values pass through the conversion again, which must not change them.
@@ -372,7 +376,7 @@ class History(Changes):
             return 0
         target, key = writer.target, self._events.mode.key
         values = rows.select([n for n in writer.kinds if n not in (*key, *TIMES, DELETED, DIGEST)])
-        rows = rows.drop_columns(DIGEST).append_column(DIGEST, history.digests(values))
+        rows = rows.drop_columns(DIGEST).append_column(DIGEST, digests(values))
         events, table = self._events._replace(rows=rows), StoredRows(connection, target)
         where = f"Sink {self._sink}, table {self._table}"
         with self.refusing():
@@ -420,7 +424,7 @@ def _versions(table: StoredRows, events: history.Events, where: str) -> pyarrow.
         _, every = table.find(None, schema, events.since)
         others = Spill()
         for pair in by_key(key, every, found, row_bytes=changes.KEY_BYTES):
-            is_known = compute.is_in(*(history.digests(each.select(key)) for each in pair))
+            is_known = compute.is_in(*(digests(each.select(key)) for each in pair))
             others.add(pair[0].filter(compute.invert(is_known)))
         stored = pyarrow.concat_tables([stored, others.table()])
     if count := stored[DIGEST].null_count:

@@ -25,9 +25,7 @@ from jdbc_sink.writing.conversions import converted_schema, for_database
 from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_type, is_exact_number
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from jdbc_sink.writing.widening import wider_type
-from windowed_addons.mirrors import history
-from windowed_addons.mirrors.changes import DELETED, BadChanges
-from windowed_addons.mirrors.history import DIGEST, TIMES, VALID_FROM, VALID_TO
+from windowed_addons.mirrors.changes import BadChanges
 from windowed_addons.mirrors.migrations import confirmed, holds_type, kept_name
 from windowed_addons.ownership.sharing import Risk, Sharing
 from windowed_base.clients.sql.databases.catalog import Origin
@@ -36,6 +34,8 @@ from windowed_base.clients.urls import redacted
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import HistoryInDoubt, tell, warn
 from windowed_base.messages.words import Fix
+from windowed_base.rows.canonical import digests
+from windowed_base.rows.change_columns import DELETED, DIGEST, TIMES, VALID_FROM, VALID_TO
 from windowed_base.rows.conversion import is_text, lacks_type, leaves, normalized
 from windowed_base.rows.declared import JSON_TYPES
 
@@ -568,8 +568,7 @@ def renew_digests(connection: Connection, writer: Writer, frame: pyarrow.Schema)
         text = f"{error}. The next row of each key begins a new version, even if it is the same."
         warn(HistoryInDoubt(f"Sink {writer.target.sink}, table {writer.target.name}: {text}"))
         return
-    digests = history.digests(rows.select(values))
-    table.set_digests(rows.select(key).append_column(DIGEST, digests))
+    table.set_digests(rows.select(key).append_column(DIGEST, digests(rows.select(values))))
 
 
 def _is_wider(one: pyarrow.DataType | None, other: pyarrow.DataType | None) -> bool:

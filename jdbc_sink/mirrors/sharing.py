@@ -11,11 +11,11 @@ from contextlib import contextmanager
 from functools import partial
 from typing import TYPE_CHECKING
 
-from windowed_addons.mirrors.history import VALID_TO
 from windowed_addons.ownership.sharing import Sharing, choose_answer
 from windowed_base.clients.sql.databases.names import TableName, execute, quote
 from windowed_base.contracts.protection import Protection
 from windowed_base.messages.errors import NotHeld, tell
+from windowed_base.rows.change_columns import VALID_TO
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

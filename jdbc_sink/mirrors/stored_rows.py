@@ -20,9 +20,9 @@ from jdbc_sink.writing.dividing import Divider
 from jdbc_sink.writing.statement_sizes import Work
 from jdbc_sink.writing.statements import RANK, Terms, repeated_key_sql
 from windowed_addons.mirrors.changes import BadChanges
-from windowed_addons.mirrors.history import CONFIRMED_AT, DIGEST, VALID_FROM, VALID_TO
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.messages.caller import words
+from windowed_base.rows.change_columns import CONFIRMED_AT, DIGEST, VALID_FROM, VALID_TO
 from windowed_base.rows.conversion import is_bytes, is_text
 from windowed_base.rows.pieces import map_slices, slices
 from windowed_base.rows.row_numbers import numbered

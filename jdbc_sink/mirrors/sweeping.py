@@ -20,10 +20,10 @@ from jdbc_sink.mirrors.sharing import count_current_rows, refuse_old_snapshot
 from jdbc_sink.mirrors.stored_rows import StoredRows
 from jdbc_sink.writing.rejects import sift_values
 from jdbc_sink.writing.rows import ONLY
-from windowed_addons.mirrors.history import VALID_TO
 from windowed_addons.mirrors.sweeps import Sweeps, without_keys
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.messages.errors import warn
+from windowed_base.rows.change_columns import VALID_TO
 from windowed_base.rows.pieces import map_slices
 from windowed_base.spark.batches import collected
 

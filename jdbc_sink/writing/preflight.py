@@ -19,9 +19,9 @@ from jdbc_sink.generic.database import Generic
 from jdbc_sink.writing import statements
 from jdbc_sink.writing.conversions import converted_column
 from jdbc_sink.writing.rejects import sift
-from windowed_addons.mirrors.history import DIGEST
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.clients.urls import redacted
+from windowed_base.rows.change_columns import DIGEST
 from windowed_base.rows.conversion import Changed
 
 if TYPE_CHECKING:

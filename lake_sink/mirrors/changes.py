@@ -22,10 +22,16 @@ from lake_sink.rows.modes import Mode, matches, without
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, Table
 from windowed_addons.mirrors import changes, history, keyless
-from windowed_addons.mirrors.changes import DELETED, ROW_DIGEST, ROW_KEY
-from windowed_addons.mirrors.history import VALID_FROM, VALID_TO
 from windowed_addons.ownership.sharing import Risk
 from windowed_base.messages.caller import words
+from windowed_base.rows.change_columns import (
+    DELETED,
+    ROW_DIGEST,
+    ROW_KEY,
+    TIMES,
+    VALID_FROM,
+    VALID_TO,
+)
 from windowed_base.rows.modes import WriteMode
 from windowed_base.rows.pieces import ROW_BYTES, by_key, distinct, map_slices, piece_bytes
 from windowed_base.rows.row_numbers import filtered, positions
@@ -171,7 +177,7 @@ class _History(Derived):
 
     def _change(self, rows: pyarrow.Table, table: Table) -> Change:
         names = self.upsert.stored(self.schema).names
-        own = [name for name in names if name not in history.TIMES]
+        own = [name for name in names if name not in TIMES]
         values = as_stored(table, rows.select(own)).columns
         values += as_stored(table, pyarrow.table({VALID_FROM: rows[self.mode.order_by]})).columns
         for name, column in zip([*own, self.mode.order_by], values, strict=True):

@@ -16,10 +16,9 @@ from lake_sink.mirrors.changes import Derived, as_stored
 from lake_sink.rows.columns import find_field
 from lake_sink.table import Change, Table
 from windowed_addons.mirrors import changes
-from windowed_addons.mirrors.changes import DELETED, OPERATION, POSITION, UNCHANGED
-from windowed_addons.mirrors.history import VALID_TO
 from windowed_addons.mirrors.sweeps import without_keys
 from windowed_base.messages.errors import OtherRowsKept, warn
+from windowed_base.rows.change_columns import DELETED, OPERATION, POSITION, UNCHANGED, VALID_TO
 from windowed_base.rows.pieces import distinct, map_slices
 from windowed_base.rows.row_numbers import filtered
 from windowed_base.rows.spill import Spill

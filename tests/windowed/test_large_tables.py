@@ -11,7 +11,7 @@ from windowed.mirrors.comparison import compared
 from windowed.mirrors.dropped import DroppedChanges
 from windowed.model.run_errors import ChangesDropped
 from windowed_addons.mirrors.abilities import Original
-from windowed_addons.mirrors.changes import OPERATION, POSITION
+from windowed_base.rows.change_columns import OPERATION, POSITION
 
 pytestmark = pytest.mark.usefixtures("tiny_budget")
 

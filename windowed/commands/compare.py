@@ -28,9 +28,9 @@ from windowed.progress import count_text
 from windowed.recovery.naming import command_line
 from windowed.spark.chosen_columns import chosen_original
 from windowed_addons.mirrors.abilities import FeedsMirror, MirrorsChanges
-from windowed_addons.mirrors.changes import ROW_KEY
 from windowed_base.contracts import has_ability, with_ability
 from windowed_base.messages.errors import KitError
+from windowed_base.rows.change_columns import ROW_KEY
 
 if TYPE_CHECKING:
     from windowed.mirrors.comparison import Comparison, Difference

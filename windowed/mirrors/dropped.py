@@ -9,8 +9,8 @@ import pyarrow
 import pyarrow.compute as compute
 
 from windowed.model.run_errors import ChangesDropped
-from windowed_addons.mirrors.changes import OPERATION, POSITION
 from windowed_base.messages.errors import warn
+from windowed_base.rows.change_columns import OPERATION, POSITION
 from windowed_base.rows.pieces import by_key, map_slices
 from windowed_base.rows.row_numbers import filtered
 from windowed_base.rows.spill import Spill

@@ -11,8 +11,8 @@ from weakref import WeakKeyDictionary
 
 import pyarrow
 
-from windowed_addons.mirrors.changes import KEY, OPERATION, UNCHANGED
 from windowed_base.contracts import HandsOverRows, has_ability
+from windowed_base.rows.change_columns import KEY, OPERATION, UNCHANGED
 from windowed_base.spark.casts import quoted
 from windowed_base.spark.frames import note_source_schema, source_schema
 

@@ -1,4 +1,4 @@
-"""Frames of changes: their columns, and the net effect of a window on a table."""
+"""Frames of changes, and the net effect of a window on a table."""
 
 from __future__ import annotations
 
@@ -11,19 +11,23 @@ import pyarrow.compute as compute
 
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KeyInDoubt, warn
+from windowed_base.rows.change_columns import (
+    COMMITTED_AT,
+    DELETED,
+    KEY,
+    OPERATION,
+    POSITION,
+    RESERVED,
+    ROW_KEY,
+    UNCHANGED,
+    key_of,
+)
 from windowed_base.rows.declared import Declared, declared_type, with_declared
 from windowed_base.rows.pieces import by_key, slices
 from windowed_base.rows.row_numbers import filtered, integers, numbered, taken, zeros
 from windowed_base.rows.special import has_infinity, printed, units
 from windowed_base.rows.spill import Spill
 
-OPERATION, POSITION, COMMITTED_AT = "_op", "_position", "_committed_at"
-UNCHANGED, KEY = "_unchanged", "_key"
-# The column by which the net rows delete their keys.
-DELETED = "_deleted"
-RESERVED = (OPERATION, POSITION, COMMITTED_AT, UNCHANGED, KEY, DELETED)
-# The key that the changes of a table without one have; see keyless.py.
-ROW_KEY = ROW_DIGEST, ROW_NUMBER = "_row_digest", "_row_number"
 # A record of a keyed topic does not say whether its key is new, so it is an "upsert".
 OPERATIONS = ("copy", "insert", "update", "upsert", "delete", "truncate")
 _RECORDS = Declared("kafka", "record")
@@ -78,15 +82,6 @@ def with_change_columns(rows: pyarrow.Table, key: Sequence[str], *values: Any) -
     return rows.append_column(KEY, keys)
 
 
-def with_current_key(rows: pyarrow.Table) -> pyarrow.Table:
-    """Give the key of changes the types and values that its columns have now."""
-    names = key_of(rows.schema)
-    if not names or not {OPERATION, *names} <= set(rows.column_names):
-        return rows
-    keys = pyarrow.StructArray.from_arrays([rows[name].combine_chunks() for name in names], names)
-    return rows.set_column(rows.column_names.index(KEY), rows.field(KEY).with_type(keys.type), keys)
-
-
 def as_records(changes: pyarrow.Table) -> pyarrow.Table:
     """Mark changes as the records of a keyed topic, as opposed to those of a database's table."""
     at = changes.column_names.index(OPERATION)
@@ -111,12 +106,6 @@ def has_truncation(changes: pyarrow.Table) -> bool:
 def without_truncations(changes: pyarrow.Table) -> pyarrow.Table:
     """Return all other changes."""
     return filtered(changes, lambda _: ~compute.field(OPERATION).isin(["truncate"]))
-
-
-def key_of(schema: pyarrow.Schema) -> tuple[str, ...]:
-    """Return the names of the source's key, or none if the frame does not say."""
-    is_known = KEY in schema.names and pyarrow.types.is_struct(schema.field(KEY).type)
-    return tuple(field.name for field in schema.field(KEY).type) if is_known else ()
 
 
 def checked_key(schema: pyarrow.Schema, key: Sequence[str]) -> tuple[str, ...]:

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from functools import partial
-from hashlib import sha256
 from typing import Any, NamedTuple
 
 import pyarrow
@@ -17,32 +16,31 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from windowed_addons.mirrors import changes, timelines
-from windowed_addons.mirrors.changes import (
-    COMMITTED_AT,
-    DELETED,
-    KEY_BYTES,
-    OPERATION,
-    POSITION,
-    BadChanges,
-)
+from windowed_addons.mirrors.changes import KEY_BYTES, BadChanges
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import HistoryInDoubt, warn
-from windowed_base.rows.canonical import row_texts, value_texts
+from windowed_base.rows.canonical import digests, row_texts, value_texts
+from windowed_base.rows.change_columns import (
+    COMMITTED_AT,
+    CONFIRMED_AT,
+    DELETED,
+    DIGEST,
+    OPERATION,
+    POSITION,
+    RESERVED,
+    TIMES,
+    VALID_FROM,
+    VALID_TO,
+)
 from windowed_base.rows.modes import WriteMode
 from windowed_base.rows.pieces import by_key, map_slices, slices
 from windowed_base.rows.row_numbers import filtered, numbered, positions, taken
 from windowed_base.rows.spill import Spill
 
-VALID_FROM, VALID_TO = "valid_from", "valid_to"
-# When a row last had the version's values. They are valid again from there after a late row.
-CONFIRMED_AT = "_confirmed_at"
-TIMES = (VALID_FROM, VALID_TO, CONFIRMED_AT)
-DIGEST, ORIGIN = "_digest", "_windowed_origin"
+ORIGIN = "_windowed_origin"
 _TIMELINE_NAMES = {VALID_FROM: "start", VALID_TO: "end", CONFIRMED_AT: "confirmed"}
-# What a row costs while `edits` works on it, and a value in `digests`.
-_ROW_BYTES, _VALUE_BYTES = 400, 30
-# As text, the items of a list take many times their bytes in Arrow.
-_DIGESTED_BYTES = 2 * 2**20
+# What a row costs while `edits` works on it.
+_ROW_BYTES = 400
 
 # Given distinct keys, or None for all, it returns their stored versions. It may add those of other
 # keys, and leave out those whose valid_to is less than the second argument. It is called for each
@@ -105,7 +103,7 @@ def _has_changes(schema: pyarrow.Schema) -> bool:
 
 
 def _own(schema: pyarrow.Schema, order: str | None) -> list[pyarrow.Field]:
-    others = (order, *changes.RESERVED) if _has_changes(schema) else (order,)
+    others = (order, *RESERVED) if _has_changes(schema) else (order,)
     return [field.with_nullable(True) for field in schema if field.name not in others]
 
 
@@ -172,7 +170,7 @@ def events(rows: pyarrow.Table, mode: WriteMode, current: changes.Stored) -> Eve
     """Give each row its time, and the values that it lacks. Raises BadChanges."""
     mode, schema = checked(mode, rows.schema), versions_schema(rows.schema, mode)
     if _has_changes(rows.schema):
-        if mode.order_by not in (changes.COMMITTED_AT, POSITION):
+        if mode.order_by not in (COMMITTED_AT, POSITION):
             changes.refuse_partial_records(rows, str(mode.order_by))
         rows = changes.completed(rows, mode.key, current)
     others, truncations = Spill(), Spill()
@@ -423,22 +421,6 @@ def _as_array(values: pyarrow.ChunkedArray) -> pyarrow.Array:
 
 # ----------------------------------------------------------------------------
 # Comparing values
-
-
-def digests(rows: pyarrow.Table) -> pyarrow.ChunkedArray:
-    """Hash each row. Wider types, the order of columns and added NULLs make no difference.
-
-    Tables store the digests, so never change what this returns.
-    """
-    if not rows.num_columns:  # Such a table cannot be sliced.
-        rows = pyarrow.table({"": pyarrow.nulls(len(rows))})
-    names = [name.lower() for name in rows.column_names]
-    found = Spill()
-    for some in slices(rows, _DIGESTED_BYTES, row_bytes=_VALUE_BYTES * len(names)):
-        texts = row_texts(names, some.columns, len(some)).view(pyarrow.large_binary())
-        marks = [sha256(text).hexdigest()[:32] for text in texts.to_pylist()]
-        found.add(pyarrow.table({DIGEST: pyarrow.array(marks, pyarrow.string())}))
-    return found.table()[0]
 
 
 def _key_texts(rows: pyarrow.Table, key: Sequence[str]) -> pyarrow.Array:

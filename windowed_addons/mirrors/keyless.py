@@ -14,19 +14,11 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as compute
 
-from windowed_addons.mirrors.changes import (
-    KEY_BYTES,
-    OPERATION,
-    POSITION,
-    ROW_DIGEST,
-    ROW_KEY,
-    ROW_NUMBER,
-    checked_key,
-    with_change_columns,
-)
-from windowed_addons.mirrors.history import digests
+from windowed_addons.mirrors.changes import KEY_BYTES, checked_key, with_change_columns
 from windowed_base.messages.errors import KeyInDoubt, warn
 from windowed_base.rows import row_numbers
+from windowed_base.rows.canonical import digests
+from windowed_base.rows.change_columns import OPERATION, POSITION, ROW_DIGEST, ROW_KEY, ROW_NUMBER
 from windowed_base.rows.pieces import by_key, map_slices, slices
 from windowed_base.rows.row_numbers import filtered, zeros
 

@@ -16,7 +16,7 @@ from datetime import datetime
 import pyarrow
 import pyarrow.compute as compute
 
-from windowed_addons.mirrors.changes import COMMITTED_AT, KEY_BYTES, OPERATION, POSITION
+from windowed_addons.mirrors.changes import KEY_BYTES
 from windowed_addons.mirrors.seen_keys import Note, SeenKeys
 from windowed_addons.ownership.sharing import (
     KEEP,
@@ -35,6 +35,7 @@ from windowed_base.messages.errors import OtherRowsKept, RecordingLost, pipeline
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request, Verdict
 from windowed_base.model.window import Window
+from windowed_base.rows.change_columns import COMMITTED_AT, OPERATION, POSITION
 from windowed_base.rows.modes import WriteMode
 from windowed_base.rows.pieces import by_key, distinct, map_slices, slices
 from windowed_base.rows.row_numbers import filtered, numbered

@@ -7,8 +7,8 @@ from collections.abc import Iterable, Iterator
 
 import pyarrow
 
-from windowed_addons.mirrors.history import digests
 from windowed_base.contracts.targets import GROUPS_MAX
+from windowed_base.rows.canonical import digests
 from windowed_base.rows.pieces import slices
 
 _DIGEST_LENGTH = 10

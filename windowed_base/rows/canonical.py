@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from decimal import Decimal
+from hashlib import sha256
 from typing import Any
 
 import pyarrow
@@ -16,11 +17,17 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from windowed_base.rows.conversion import as_list, is_bytes
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.spill import Spill
 
 _TEXT = pyarrow.large_string()
 # Times are printed in nanoseconds. Zeros are appended, because a product could overflow.
 _ZEROS = {"s": 9, "ms": 6, "us": 3, "ns": 0}
 _SECONDS_PER_DAY = 86_400
+# What a value costs in `digests`.
+_VALUE_BYTES = 30
+# As text, the items of a list take many times their bytes in Arrow.
+_DIGESTED_BYTES = 2 * 2**20
 
 
 def row_texts(names: Sequence[str], columns: Sequence[Any], count: int) -> pyarrow.Array:
@@ -150,3 +157,19 @@ def _printed_by(text_of: Callable[[Any], str], values: pyarrow.Array) -> pyarrow
 
 def _text(text: str | None) -> pyarrow.Scalar:
     return pyarrow.scalar(text, _TEXT)
+
+
+def digests(rows: pyarrow.Table) -> pyarrow.ChunkedArray:
+    """Hash each row. Wider types, the order of columns and added NULLs make no difference.
+
+    Tables store the digests, so never change what this returns.
+    """
+    if not rows.num_columns:  # Such a table cannot be sliced.
+        rows = pyarrow.table({"": pyarrow.nulls(len(rows))})
+    names = [name.lower() for name in rows.column_names]
+    found = Spill()
+    for some in slices(rows, _DIGESTED_BYTES, row_bytes=_VALUE_BYTES * len(names)):
+        texts = row_texts(names, some.columns, len(some)).view(pyarrow.large_binary())
+        marks = [sha256(text).hexdigest()[:32] for text in texts.to_pylist()]
+        found.add(pyarrow.table({"digest": pyarrow.array(marks, pyarrow.string())}))
+    return found.table()[0]

@@ -24,8 +24,8 @@ from windowed_addons.copies.declarations.names import (
 from windowed_addons.copies.declarations.options import split_commas
 from windowed_addons.copies.declarations.places import split_words
 from windowed_addons.copies.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
-from windowed_addons.mirrors.changes import RESERVED
 from windowed_base.messages.errors import BadArgument, tell
+from windowed_base.rows.change_columns import RESERVED
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

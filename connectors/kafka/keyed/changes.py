@@ -17,7 +17,8 @@ from connectors.kafka.keyed.keys import RecordKeys, Sample
 from connectors.kafka.keyed.layout import Layout
 from connectors.kafka.keyed.settings import APPLY, IGNORE
 from connectors.kafka.reading.missing_fields import are_flagged
-from windowed_addons.mirrors.changes import KEY_BYTES, POSITION
+from windowed_addons.mirrors.changes import KEY_BYTES
+from windowed_base.rows.change_columns import POSITION
 from windowed_base.rows.pieces import by_key
 from windowed_base.rows.row_numbers import filtered
 

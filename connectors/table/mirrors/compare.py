@@ -22,8 +22,8 @@ from connectors.table.mirrors.slot.server import Server, peek
 from connectors.table.mirrors.window.routing import Router
 from connectors.table.mirrors.window.rows import WindowRows
 from windowed_addons.mirrors.abilities import Original
-from windowed_addons.mirrors.changes import ROW_KEY
 from windowed_addons.mirrors.keyless import FIELDS, with_key
+from windowed_base.rows.change_columns import ROW_KEY
 from windowed_base.rows.spill import Spill
 
 _FRAME = "keys"

@@ -43,7 +43,6 @@ from connectors.table.mirrors.window.news import (
 )
 from connectors.table.settings import Settings, frame_name
 from windowed_addons.mirrors.abilities import FeedsMirror, ReportsNews
-from windowed_addons.mirrors.changes import key_of
 from windowed_addons.ownership.abilities import ReadsTables
 from windowed_base.arguments import check_count, known_arguments
 from windowed_base.contracts import (
@@ -62,6 +61,7 @@ from windowed_base.model.findings import Findings
 from windowed_base.model.location import ResolvedLocation
 from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
+from windowed_base.rows.change_columns import key_of
 
 if TYPE_CHECKING:
     from sqlalchemy import Engine

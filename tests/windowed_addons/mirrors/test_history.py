@@ -13,8 +13,9 @@ from hypothesis import strategies as st
 
 from tests.jdbc_sink.mirrors.test_changes import BUDGETS, STEPS, budget, changes, happened
 from windowed_addons.mirrors.changes import BadChanges
-from windowed_addons.mirrors.history import digests, versions, versions_schema
+from windowed_addons.mirrors.history import versions, versions_schema
 from windowed_base.messages.errors import HistoryInDoubt
+from windowed_base.rows.canonical import digests
 from windowed_base.rows.modes import history
 
 BY_TIME = history("id", order_by="at")

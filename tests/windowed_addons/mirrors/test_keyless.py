@@ -7,8 +7,8 @@ import pyarrow
 import pytest
 
 from windowed_addons.mirrors import changes, keyless
-from windowed_addons.mirrors.changes import ROW_DIGEST, ROW_KEY, ROW_NUMBER
 from windowed_base.messages.errors import KeyInDoubt
+from windowed_base.rows.change_columns import ROW_DIGEST, ROW_KEY, ROW_NUMBER
 
 SCHEMA = pyarrow.schema({"a": pyarrow.string(), "b": pyarrow.string()})
 VALUES = [(None, None), ("", None), (None, ""), ("x", ""), ("", "x")]

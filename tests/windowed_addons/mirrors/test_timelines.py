@@ -17,8 +17,9 @@ from tests.jdbc_sink.mirrors.test_changes import budget
 from tests.windowed_addons.mirrors import history_by_rows as model
 from tests.windowed_addons.mirrors.test_history import BY_TIME, INSTANT, plain
 from windowed_addons.mirrors.changes import BadChanges
-from windowed_addons.mirrors.history import TIMES, Events, distinct_keys, edits, versions
+from windowed_addons.mirrors.history import Events, distinct_keys, edits, versions
 from windowed_base.messages.errors import HistoryInDoubt
+from windowed_base.rows.change_columns import TIMES
 from windowed_base.rows.modes import history
 
 KEYS = [

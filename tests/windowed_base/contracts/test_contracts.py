@@ -2,8 +2,8 @@
 
 import pytest
 
-from windowed_base import contracts
 from windowed_base.contracts import Input, Sink, Storage, bypassed_hold
+from windowlog import contracts
 
 
 class PlainSink:

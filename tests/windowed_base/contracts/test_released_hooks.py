@@ -9,11 +9,11 @@ from file_sink import FileSink
 from jdbc_sink import JdbcSink
 from lake_sink import DeltaSink, IcebergSink
 from tests.windowed.made import pipeline, rows
-from windowed_base import contracts
 from windowed_base.contracts import Input, RecordCounts, Sink, TargetColumns, has_ability
 from windowed_base.contracts.abilities import Ability
 from windowed_base.contracts.base import required_methods
 from windowed_base.contracts.released import read_record_counts
+from windowlog import contracts
 
 # Each hook with its arguments and its default answer, as released. These tables must never change.
 INPUT_HOOKS = {

@@ -11,8 +11,7 @@ from hypothesis import strategies as st
 
 from tests.jdbc_sink.mirrors.test_changes import BUDGETS, budget
 from tests.windowed_addons.mirrors.history_by_rows import text_of
-from windowed_addons.mirrors.history import digests
-from windowed_base.rows.canonical import value_texts
+from windowed_base.rows.canonical import digests, value_texts
 
 
 def decimals(kind):

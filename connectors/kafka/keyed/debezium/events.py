@@ -24,7 +24,7 @@ from connectors.kafka.keyed.debezium.sources import (
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns
 from connectors.kafka.registry.avro_schemas import id_header
 from connectors.kafka.registry.client import Registry
-from windowed_addons.mirrors.changes import RESERVED
+from windowed_base.rows.change_columns import RESERVED
 from windowed_base.rows.column_choice import ColumnChoice
 
 TOMBSTONE = "tombstone"

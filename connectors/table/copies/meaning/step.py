@@ -21,10 +21,10 @@ import pyarrow.types as arrow
 from connectors.table.copies.meaning.base import Column, Conversion, Meaning, items_of, stored_items
 from connectors.table.copies.meaning.by_type import MEANINGS, Rules, find_difference, find_meaning
 from connectors.table.copies.meaning.padding import is_padded, trimming, wants_trimming
-from windowed_addons.mirrors.changes import with_current_key
 from windowed_base.contracts import NeedsWhole
 from windowed_base.contracts.news import Migration
 from windowed_base.messages.errors import tell
+from windowed_base.rows.change_columns import with_current_key
 from windowed_base.rows.conversion import is_text
 from windowed_base.rows.declared import declared_type, with_declarations
 from windowed_base.rows.pieces import map_slices

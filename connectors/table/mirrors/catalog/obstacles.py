@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from connectors.table.mirrors.catalog.reader import Table
-from windowed_addons.mirrors.changes import RESERVED, ROW_KEY
 from windowed_base.messages.caller import words
 from windowed_base.messages.words import Fix
+from windowed_base.rows.change_columns import RESERVED, ROW_KEY
 
 # From this version on, a replica identity may have only generated columns that are published.
 GENERATED_FROM = 18

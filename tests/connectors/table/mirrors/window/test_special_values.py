@@ -15,7 +15,7 @@ from tests.connectors.table.mirrors.test_compare import KINDS
 from tests.connectors.table.test_special_values import CREATE, SPECIAL, TEXTS, insert, lacked_by
 from windowed import Pipeline
 from windowed.testing import ListSink
-from windowed_addons.mirrors.changes import RESERVED
+from windowed_base.rows.change_columns import RESERVED
 
 IN_UTC = "SET TimeZone = 'UTC'"
 EQUAL = "equals its source"
