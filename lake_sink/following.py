@@ -25,7 +25,6 @@ from lake_sink.rows.evolving import (
 )
 from lake_sink.rows.fitting import Fitting, wider_in_table
 from lake_sink.table import Change, Table
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_base.contracts.previews import Preview
 from windowed_base.model.wiring import TargetColumns
 from windowed_base.rows.change_columns import TIMES
@@ -43,7 +42,7 @@ from windowed_base.rows.conversion import (
 )
 from windowed_base.rows.guesses import is_needless, may_retype
 from windowed_base.rows.pieces import slices
-from windowed_base.rows.widening import common_type, widen_values
+from windowed_base.rows.widening import common_type, holds_type, widen_values
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,12 +10,12 @@ import pyarrow
 
 from connectors.lakes.settings import Settings
 from connectors.lakes.table import FIELD_ID, HAS_DEFAULT, Head
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_base.contracts import Migration
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.words import Fix
 from windowed_base.rows.change_columns import RESERVED
+from windowed_base.rows.widening import holds_type
 
 
 @dataclass(frozen=True)

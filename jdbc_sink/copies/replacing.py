@@ -17,11 +17,10 @@ import pyarrow.types as arrow
 from jdbc_sink.writing.altering import Altering
 from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_type
 from jdbc_sink.writing.widening import column_type
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.rows.conversion import completed, is_bytes, is_number, is_text, leaves
 from windowed_base.rows.pieces import distinct
-from windowed_base.rows.widening import makes_text
+from windowed_base.rows.widening import holds_type, makes_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

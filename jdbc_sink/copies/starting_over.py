@@ -21,7 +21,6 @@ from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
 from jdbc_sink.ownership.owners import may_hide_rows
 from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.stored_columns import held_type
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_addons.ownership.rulings import describe_start_over, judge_start_over, refuse_losses
 from windowed_base.clients.sql.databases.catalog import Origin
 from windowed_base.clients.sql.databases.names import TableName, execute, fold
@@ -29,6 +28,7 @@ from windowed_base.clients.urls import redacted
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request
 from windowed_base.rows.conversion import completed, is_text, lacks_type
+from windowed_base.rows.widening import holds_type
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

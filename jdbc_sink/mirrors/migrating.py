@@ -26,7 +26,7 @@ from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_t
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from jdbc_sink.writing.widening import wider_type
 from windowed_addons.mirrors.changes import BadChanges
-from windowed_addons.mirrors.migrations import confirmed, holds_type, kept_name
+from windowed_addons.mirrors.migrations import confirmed, kept_name
 from windowed_addons.ownership.sharing import Risk, Sharing
 from windowed_base.clients.sql.databases.catalog import Origin
 from windowed_base.clients.sql.databases.names import execute, fold, quote
@@ -38,6 +38,7 @@ from windowed_base.rows.canonical import digests
 from windowed_base.rows.change_columns import DELETED, DIGEST, TIMES, VALID_FROM, VALID_TO
 from windowed_base.rows.conversion import is_text, lacks_type, leaves, normalized
 from windowed_base.rows.declared import JSON_TYPES
+from windowed_base.rows.widening import holds_type
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

@@ -10,10 +10,15 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import pyarrow.types as arrow
 
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_base.clients.sql.databases.names import execute, quote
 from windowed_base.rows.conversion import Changed, lacks_type, leaves, normalized, shape_of
-from windowed_base.rows.widening import DIGITS_MAX, DOUBLE_DIGITS, digits_of, widen_values
+from windowed_base.rows.widening import (
+    DIGITS_MAX,
+    DOUBLE_DIGITS,
+    digits_of,
+    holds_type,
+    widen_values,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -16,7 +16,7 @@ from pyarrow import types
 from lake_sink.rows.columns import conform, find_field, stored_type
 from lake_sink.rows.evolving import Permits, new_field, widened
 from lake_sink.rows.text_lengths import has_lengths
-from windowed_addons.mirrors.migrations import holds_type, kept_name
+from windowed_addons.mirrors.migrations import kept_name
 from windowed_addons.ownership.sharing import Risk, Sharing
 from windowed_base.model.guard import Verdict
 from windowed_base.rows.change_columns import CONFIRMED_AT, VALID_FROM, VALID_TO
@@ -24,6 +24,7 @@ from windowed_base.rows.conversion import is_text, lacks_type
 from windowed_base.rows.pieces import ROW_BYTES, by_key, slices
 from windowed_base.rows.row_numbers import filtered
 from windowed_base.rows.spill import Spill
+from windowed_base.rows.widening import holds_type
 
 if TYPE_CHECKING:
     from windowed_base.contracts.news import Migration

@@ -6,12 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import replace
 from itertools import count
 
-import pyarrow
-import pyarrow.types as arrow
-
 from windowed_base.contracts.news import Migration
-from windowed_base.rows.conversion import inner_types, normalized, shape_of
-from windowed_base.rows.widening import common_type, digits_of
 
 # PostgreSQL's limit is the lowest.
 _NAME_BYTES_MAX = 63
@@ -35,22 +30,6 @@ def confirmed(migration: Migration, names: Sequence[str]) -> Migration:
     others = {*renamed.values(), *added} - {*moved.values(), *reused}
     rewritten = (*migration.rewritten, *sorted(others))
     return replace(migration, renamed=moved, added=reused, rewritten=rewritten)
-
-
-def holds_type(stored: pyarrow.DataType, new: pyarrow.DataType) -> bool:
-    """Tell whether a column keeps every value of another type, so that none need be checked."""
-    stored = normalized(stored)
-    new = normalized(new)
-    if stored == new or arrow.is_null(new):
-        return True
-    if shape_of(stored) and shape_of(stored) == shape_of(new):
-        known = inner_types(stored)
-        given = inner_types(new).items()
-        return all(name in known and holds_type(known[name], kind) for name, kind in given)
-    if common_type(stored, new) != stored or arrow.is_floating(stored):
-        return False
-    # A decimal of the greatest size gains places at the cost of digits.
-    return not arrow.is_decimal(stored) or digits_of(stored)[0] >= digits_of(new)[0]
 
 
 def kept_name(name: str, taken: Collection[str]) -> str:

@@ -90,6 +90,22 @@ def _common_time(coarse: pyarrow.DataType, fine: pyarrow.DataType) -> pyarrow.Da
     return fine
 
 
+def holds_type(stored: pyarrow.DataType, new: pyarrow.DataType) -> bool:
+    """Tell whether a column keeps every value of another type, so that none need be checked."""
+    stored = normalized(stored)
+    new = normalized(new)
+    if stored == new or arrow.is_null(new):
+        return True
+    if shape_of(stored) and shape_of(stored) == shape_of(new):
+        known = inner_types(stored)
+        given = inner_types(new).items()
+        return all(name in known and holds_type(known[name], kind) for name, kind in given)
+    if common_type(stored, new) != stored or arrow.is_floating(stored):
+        return False
+    # A decimal of the greatest size gains places at the cost of digits.
+    return not arrow.is_decimal(stored) or digits_of(stored)[0] >= digits_of(new)[0]
+
+
 def merge_nested(
     known: pyarrow.DataType,
     found: pyarrow.DataType,

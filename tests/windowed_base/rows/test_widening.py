@@ -7,9 +7,8 @@ from itertools import product
 import pyarrow
 import pytest
 
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_base.rows.conversion import Changed
-from windowed_base.rows.widening import common_type, widen_values, widened_type
+from windowed_base.rows.widening import common_type, holds_type, widen_values, widened_type
 
 EXACT_NUMBERS = {
     **{f"int{bits}": [-(2 ** (bits - 1)), 2 ** (bits - 1) - 1] for bits in (8, 16, 32, 64)},

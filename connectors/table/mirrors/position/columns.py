@@ -9,8 +9,8 @@ from typing import Literal, NamedTuple
 import pyarrow
 import pyarrow.types as arrow
 
-from windowed_addons.mirrors.migrations import holds_type
 from windowed_base.rows.declared import declared_type
+from windowed_base.rows.widening import holds_type
 
 # The ids of PostgreSQL's types. The integers are in the order of their sizes.
 INTEGERS = (21, 23, 20)  # smallint, integer, bigint
