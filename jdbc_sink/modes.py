@@ -10,7 +10,7 @@ from difflib import get_close_matches
 from itertools import chain
 from typing import TYPE_CHECKING, Any
 
-from jdbc_sink.writing.statements import (
+from jdbc_sink.databases.mode_statements import (
     Terms,
     accumulate_statements,
     ambiguous_key_sql,

@@ -29,28 +29,28 @@ from jdbc_sink.connections import Connections
 from jdbc_sink.copies import starting_over
 from jdbc_sink.dialects import database_of
 from jdbc_sink.errors import TableShared, ZoneKept
-from jdbc_sink.jobs.table_names import find_spark_names
-from jdbc_sink.jobs.takeover import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from jdbc_sink.ledgers.ledger import REDO, Ledger, row_name
 from jdbc_sink.ledgers.site import Search, Site
+from jdbc_sink.ledgers.table_names import find_spark_names
 from jdbc_sink.loads.choice import Loads
 from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.server_limit import ServerLimit
 from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
 from jdbc_sink.mirrors.comparing import all_rows
-from jdbc_sink.mirrors.sharing import SharedTables
 from jdbc_sink.mirrors.sweeping import Sweeper
 from jdbc_sink.modes import ReplaceWindow
 from jdbc_sink.ownership.owners import Owners
-from jdbc_sink.preflight import check_rights, check_rows
+from jdbc_sink.ownership.sharing import SharedTables
 from jdbc_sink.routing.template import refuse_unfit_names, warn_of_rows
-from jdbc_sink.tables import Ready, Tables, by_frame
+from jdbc_sink.runs.preflight import check_rights, check_rows
+from jdbc_sink.runs.tables import Ready, Tables, by_frame
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
 from jdbc_sink.writing.rows import ONLY, large_bytes
 from jdbc_sink.writing.server_rows import ServerRows
+from jdbc_sink.writing.spark_zones import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from windowed_addons.copies.abilities import StartsOver
 from windowed_addons.jobs.abilities import RedoesRuns
 from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges, feeds_mirror

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Any
 import sqlalchemy as sql
 
 from jdbc_sink.connections import Begun, Connections, one_line
-from jdbc_sink.copies.replacing import Replacing
 from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
 from jdbc_sink.databases.parts.sessions import NeedsMemory
 from jdbc_sink.errors import (
@@ -28,9 +27,10 @@ from jdbc_sink.ledgers.ledger import UNFINISHED, Verdict, judge_commit
 from jdbc_sink.mirrors.changes import SEE_EXISTING
 from jdbc_sink.modes import Overwrite, ReplaceWindow
 from jdbc_sink.ownership.owners import Owners, count_rows
-from jdbc_sink.tables import IN_TABLE, Tables
+from jdbc_sink.runs.tables import IN_TABLE, Tables
 from jdbc_sink.writing.rejects import Staged, sift_window
 from jdbc_sink.writing.renewing import SpareTable, brings_own_columns
+from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.rows import large_bytes
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowed_addons.mirrors.abilities import mirrored_frames

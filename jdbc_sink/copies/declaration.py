@@ -1,9 +1,9 @@
-"""Declares the tables of a SQL database as a target of `windowed copy` and of `once`."""
+"""Declares the tables of a SQL database as a target of `windowed copy`."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from windowed_addons.copies.declarations import (
     Call,
@@ -25,17 +25,13 @@ from windowed_addons.copies.declarations.table_targets import (
     build_write_options,
     name_rejects_table,
 )
-from windowed_addons.copies.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
 from windowed_base.messages.errors import BadArgument
-
-if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
 
 _MODE_ARGUMENTS = ("allow_empty", "by", "key", "order_by")
 _MIRROR_MODES = ("apply_changes", "history", "append")
 
 
-class DatabaseTarget(WritesManyTables, TakesSparkWrites):
+class DatabaseTarget(WritesManyTables):
     """Builds a JdbcSink. It also gets the URLs of SQLAlchemy's other dialects."""
 
     schemes = DATABASE_SCHEMES
@@ -83,12 +79,6 @@ class DatabaseTarget(WritesManyTables, TakesSparkWrites):
             **drop_empty(properties=sink_call.options.get("properties")),
         }
         return replace(sink_call, options=options)
-
-    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
-        """Return the table that Spark's format jdbc would write."""
-        from jdbc_sink.jobs import translation
-
-        return translation.translate_write(request, frame)
 
 
 def _move_mode_to_tables(options: dict[str, Any], tables: list[str]) -> dict[str, Any]:

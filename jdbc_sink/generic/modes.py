@@ -20,9 +20,9 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.casts.values import is_delete
+from jdbc_sink.databases.parts.batches import batches_of
 from jdbc_sink.generic.types import plain_type
 from jdbc_sink.modes import Accumulate, Mode, ReplaceWindow, Upsert
-from jdbc_sink.writing.rows import batches_of
 from windowed_base.clients.sql.databases.names import TableName, fold
 from windowed_base.messages.caller import words
 from windowed_base.rows.change_columns import CONFIRMED_AT, VALID_FROM, VALID_TO

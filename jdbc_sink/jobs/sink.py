@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.jobs.samples import Sample, find_sample, sample_driver_rows, sample_server_rows
-from jdbc_sink.jobs.takeover import find_jvm_zone
 from jdbc_sink.ledgers.ledger import Ledger
 from jdbc_sink.ownership.owners import may_hide_rows
 from jdbc_sink.sink import JdbcSink
 from jdbc_sink.writing.rows import ONLY, as_table
 from jdbc_sink.writing.server_rows import ServerRows
+from jdbc_sink.writing.spark_zones import find_jvm_zone
 from jdbc_sink.writing.table import NewTable
 from windowed_addons.copies.declarations.writes import NotHonoured
 from windowed_addons.jobs.abilities import Presence, TracesRows

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from jdbc_sink.dialects import database_of
 from jdbc_sink.jobs.new_table import describe_new_table
 from jdbc_sink.jobs.sink import OnceSink
-from jdbc_sink.jobs.table_names import parse_sql_name
+from jdbc_sink.ledgers.table_names import parse_sql_name
 from jdbc_sink.writing.table import WIDEN, NewTable
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowed_base.clients.sql.jdbc_properties import with_properties

@@ -20,7 +20,7 @@ import pyarrow.compute as compute
 
 from jdbc_sink.writing.conversions import rounded_values
 from jdbc_sink.writing.server_rows import RowRules, packed, unpacked
-from windowed_addons.ownership.groups import count_by_group
+from windowed_base.contracts.groups import count_by_group
 from windowed_base.contracts.targets import GROUPS_MAX
 from windowed_base.rows.conversion import cast_table
 from windowed_base.spark.shipping import shipped

@@ -15,10 +15,10 @@ import pyarrow.types as arrow
 
 from jdbc_sink.casts.values import per_second
 from jdbc_sink.errors import MirrorHasTrigger, TargetUnsuitable
-from jdbc_sink.mirrors.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from jdbc_sink.mirrors.stored_json import parse_stored_json
 from jdbc_sink.mirrors.stored_rows import StoredRows
 from jdbc_sink.modes import Mode, Upsert
+from jdbc_sink.ownership.sharing import SharedTables, count_current_rows, refuse_old_snapshot
 from windowed_addons.mirrors import changes, history, keyless
 from windowed_addons.mirrors.changes import BadChanges
 from windowed_addons.mirrors.history import ORIGIN

@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING
 import pyarrow
 import sqlalchemy as sql
 
-from jdbc_sink.copies.replacing import IN_THE_WAY, is_same_key
 from jdbc_sink.errors import NotFollowed
 from jdbc_sink.mirrors.stored_rows import StoredRows
 from jdbc_sink.writing.altering import Altering
 from jdbc_sink.writing.conversions import converted_schema, for_database
+from jdbc_sink.writing.replacing import IN_THE_WAY, is_same_key
 from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_type, is_exact_number
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from jdbc_sink.writing.widening import wider_type

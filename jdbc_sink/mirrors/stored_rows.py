@@ -13,12 +13,12 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
+from jdbc_sink.databases.mode_statements import RANK, Terms, repeated_key_sql
 from jdbc_sink.databases.parts.loader import ROWS_PER_PIECE
 from jdbc_sink.databases.parts.statements import Merge
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.writing.dividing import Divider
 from jdbc_sink.writing.statement_sizes import Work
-from jdbc_sink.writing.statements import RANK, Terms, repeated_key_sql
 from windowed_addons.mirrors.changes import BadChanges
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.messages.caller import words

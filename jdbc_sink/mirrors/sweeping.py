@@ -16,8 +16,8 @@ import sqlalchemy as sql
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.mirrors.changes import History, Transact
-from jdbc_sink.mirrors.sharing import count_current_rows, refuse_old_snapshot
 from jdbc_sink.mirrors.stored_rows import StoredRows
+from jdbc_sink.ownership.sharing import count_current_rows, refuse_old_snapshot
 from jdbc_sink.writing.rejects import sift_values
 from jdbc_sink.writing.rows import ONLY
 from windowed_addons.mirrors.sweeps import Sweeps, without_keys
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.mirrors.changes import Changes
-    from jdbc_sink.mirrors.sharing import SharedTables
+    from jdbc_sink.ownership.sharing import SharedTables
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
     from windowed_addons.mirrors.sweeps import Sweep

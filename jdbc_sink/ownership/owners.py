@@ -21,7 +21,6 @@ from jdbc_sink.writing.clearing import Clearing
 from jdbc_sink.writing.rows import ONLY
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.writer import Writer
-from windowed_addons.ownership.groups import count_by_group
 from windowed_addons.ownership.rulings import (
     Replacement,
     Ruling,
@@ -38,6 +37,7 @@ from windowed_base.clients.sql.locating import (
     locate_by_url,
 )
 from windowed_base.contracts.claims import Claim
+from windowed_base.contracts.groups import count_by_group
 from windowed_base.contracts.targets import Target, is_current
 from windowed_base.messages.errors import TableEmptied, warn
 
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from jdbc_sink.connections import Connections
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledgers.ledger import Ledger
-    from jdbc_sink.tables import Tables
+    from jdbc_sink.runs.tables import Tables
     from jdbc_sink.writing.rejects import Staged
     from jdbc_sink.writing.rows import Rows
     from jdbc_sink.writing.table import TargetTable

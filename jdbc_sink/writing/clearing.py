@@ -11,6 +11,12 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 
 import pyarrow
 
+from jdbc_sink.databases.mode_statements import (
+    Terms,
+    group_deletion,
+    in_groups_sql,
+    null_columns_sql,
+)
 from jdbc_sink.databases.parts.checks import RowSecurity
 from jdbc_sink.databases.parts.statements import Deletion
 from jdbc_sink.errors import DeleteFiltered, DeleteInDoubt, ForeignRows
@@ -18,7 +24,6 @@ from jdbc_sink.generic.database import Generic
 from jdbc_sink.writing.dividing import Divider
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import Work
-from jdbc_sink.writing.statements import Terms, group_deletion, in_groups_sql, null_columns_sql
 from windowed_base.clients.sql.databases.names import execute, fold, quote
 from windowed_base.messages.errors import warn
 from windowed_base.model import guard

@@ -12,11 +12,11 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
+from jdbc_sink.databases.mode_statements import RANK
 from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
 from jdbc_sink.databases.parts.loader import FromItem
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import Work
-from jdbc_sink.writing.statements import RANK
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.rows.pieces import by_key, distinct, piece_bytes
 from windowed_base.rows.row_numbers import numbered

@@ -14,9 +14,9 @@ import sqlalchemy as sql
 
 from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.connections import Connections, one_line
+from jdbc_sink.databases import mode_statements as statements
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
-from jdbc_sink.writing import statements
 from jdbc_sink.writing.conversions import converted_column
 from jdbc_sink.writing.rejects import sift
 from windowed_base.clients.sql.databases.names import execute, fold

@@ -1,8 +1,8 @@
-"""A window's rows in a spool's files, and in batches for a database's driver."""
+"""A window's rows in the driver or in a spool's files."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeAlias
@@ -12,13 +12,10 @@ import pyarrow.parquet as parquet
 
 from windowed_base.rows import spill
 from windowed_base.rows.conversion import cast_table
-from windowed_base.rows.pieces import piece_bytes, slices
 from windowed_base.rows.spill import Spill
 
 # The frame name of a sink that was given `table=`.
 ONLY = ""
-# A Python value takes about 60 bytes, however small it is in Arrow.
-ROWS_PER_BATCH = 8192
 # Below so many times the budget, what an embedded database takes is not worth slowing it down.
 _LARGE_FROM_BUDGETS = 4
 
@@ -66,12 +63,6 @@ class Incomplete(Exception):
 
 
 Rows: TypeAlias = "pyarrow.Table | Spool"
-
-
-def batches_of(rows: pyarrow.Table) -> Iterator[pyarrow.RecordBatch]:
-    """Yield batches that also fit into memory as text or Python values. None is empty."""
-    for some in slices(rows, piece_bytes() // 4):
-        yield from filter(len, some.to_batches(ROWS_PER_BATCH))
 
 
 def large_bytes(frames: Iterable[Rows]) -> int:

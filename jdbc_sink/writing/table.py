@@ -13,6 +13,7 @@ import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink.casts.policy import ValuePolicy
+from jdbc_sink.databases.mode_statements import RANK, Terms
 from jdbc_sink.databases.parts.ddl import key_sql
 from jdbc_sink.errors import DecimalsAsText, KeyFormDiffers, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
@@ -24,7 +25,6 @@ from jdbc_sink.writing.conversions import (
     for_database,
 )
 from jdbc_sink.writing.statement_sizes import StatementSizes
-from jdbc_sink.writing.statements import RANK, Terms
 from jdbc_sink.writing.stored_columns import has_values
 from windowed_base.clients.sql.databases.catalog import Column, Origin
 from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote

@@ -15,6 +15,12 @@ import pyarrow.types as arrow
 from jdbc_sink.casts.rules import Rounded
 from jdbc_sink.casts.values import findings_by_column, has_null
 from jdbc_sink.databases.guard import Aborted, Ended
+from jdbc_sink.databases.mode_statements import (
+    Terms,
+    insert_first_sql,
+    insert_unknown_sql,
+    repeated_key_sql,
+)
 from jdbc_sink.errors import (
     AmbiguousKey,
     BadValue,
@@ -31,12 +37,6 @@ from jdbc_sink.writing.dividing import Divider, Part, are_compared_alike
 from jdbc_sink.writing.rows import as_table
 from jdbc_sink.writing.server_rows import RowRules, ServerRows
 from jdbc_sink.writing.statement_sizes import Work
-from jdbc_sink.writing.statements import (
-    Terms,
-    insert_first_sql,
-    insert_unknown_sql,
-    repeated_key_sql,
-)
 from jdbc_sink.writing.table import WIDEN, TargetTable
 from windowed_base.clients.sql.databases.names import execute, fold
 from windowed_base.messages.caller import words

@@ -35,7 +35,7 @@ from lake_sink.rows.modes import Mode, refuse_nulls
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, ReplacedGroups
 from lake_sink.tasks import FileAccess, TaskFile, write_files
-from windowed_addons.ownership.groups import count_by_group
+from windowed_base.contracts.groups import count_by_group
 from windowed_base.contracts.targets import GROUPS_MAX
 from windowed_base.rows.pieces import distinct, gathered, slices
 from windowed_base.rows.row_numbers import positions, sorted_by

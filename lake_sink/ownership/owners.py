@@ -11,7 +11,6 @@ from functools import cache, partial
 import pyarrow
 
 from lake_sink.table import Change, Table
-from windowed_addons.ownership.groups import count_by_group, count_in_groups
 from windowed_addons.ownership.rulings import (
     Replacement,
     Ruling,
@@ -21,6 +20,7 @@ from windowed_addons.ownership.rulings import (
 )
 from windowed_addons.ownership.sharing import Sharing
 from windowed_base.contracts.claims import Claim, Writer
+from windowed_base.contracts.groups import count_by_group, count_in_groups
 from windowed_base.contracts.targets import Target, is_current
 from windowed_base.messages.errors import tell
 from windowed_base.model.location import ResolvedLocation

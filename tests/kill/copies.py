@@ -18,7 +18,7 @@ from connectors import KafkaInput, TableInput
 from connectors.kafka.cluster import client, native, ranges
 from file_sink import FileSink
 from jdbc_sink import JdbcSink
-from jdbc_sink.tables import Tables
+from jdbc_sink.runs.tables import Tables
 from tests import servers
 from tests.kill import copy_job, moments, sending, story
 from tests.kill.forks import in_child

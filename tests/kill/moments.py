@@ -14,7 +14,7 @@ import sqlalchemy
 from connectors import FileInput
 from jdbc_sink import JdbcSink
 from jdbc_sink.ledgers.ledger import Ledger
-from jdbc_sink.tables import Tables
+from jdbc_sink.runs.tables import Tables
 from windowlog.storage import local
 from windowlog.storage.local import LocalStorage
 

@@ -20,7 +20,7 @@ from connectors.rabbit.consumer import Consumer
 from connectors.rabbit.memory import IdMemory
 from connectors.table.databases.parts.rows import Rows
 from jdbc_sink import JdbcSink, accumulate, append
-from jdbc_sink.tables import Tables
+from jdbc_sink.runs.tables import Tables
 from tests.kill.moments import after, before
 from tests.kill.plain_gear import OFTEN, RANDOM
 from windowed import Listener, Pipeline

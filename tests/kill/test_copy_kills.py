@@ -13,7 +13,7 @@ from tests.connectors.kafka.conftest import broker  # noqa: F401 (a fixture)
 from tests.kill import copy_job
 
 pytestmark = pytest.mark.kill
-WRITTEN = "jdbc_sink.tables:Tables.append"
+WRITTEN = "jdbc_sink.runs.tables:Tables.append"
 # The method, which call of it is the last, and how many windows are visible afterwards.
 MOMENTS = [
     ("windowlog.log:WindowLog.append", 1, 0),

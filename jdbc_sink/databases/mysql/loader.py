@@ -11,8 +11,8 @@ import sqlalchemy as sql
 
 from jdbc_sink.databases.mysql import load as mysql_load
 from jdbc_sink.databases.mysql.ddl import TABLE_OPTIONS_SQL
+from jdbc_sink.databases.parts.batches import batches_of
 from jdbc_sink.databases.parts.loader import RELATION, Loader
-from jdbc_sink.writing.rows import batches_of
 from windowed_base.clients.sql.databases.names import execute, quote
 
 if TYPE_CHECKING:

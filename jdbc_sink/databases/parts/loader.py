@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import sqlalchemy as sql
 
+from jdbc_sink.databases.parts.batches import batches_of
 from jdbc_sink.databases.parts.sessions import Sessions
-from jdbc_sink.writing.rows import batches_of
 from windowed_base.clients.sql.databases.catalog import Catalog
 from windowed_base.clients.sql.databases.names import TableName, escaped_percent, execute, quote
 from windowed_base.clients.sql.databases.types import Types

@@ -11,10 +11,10 @@ import pyarrow.types as arrow
 import sqlalchemy as sql
 
 from jdbc_sink.casts.values import first_beyond, per_second, sqlite_values, to_json
+from jdbc_sink.databases.parts.batches import batches_of
 from jdbc_sink.databases.parts.loader import RELATION, FromItem, Loader
 from jdbc_sink.databases.postgresql import copy as postgresql_copy
 from jdbc_sink.databases.postgresql.sessions import driver_of
-from jdbc_sink.writing.rows import batches_of
 from windowed_base.clients.sql.databases.names import TableName, execute, quote
 from windowed_base.clients.sql.databases.postgresql.catalog import (
     COLUMNS_QUERY,

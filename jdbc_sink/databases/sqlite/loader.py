@@ -12,9 +12,9 @@ import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink.casts.values import sqlite_values
+from jdbc_sink.databases.parts.batches import batches_of
 from jdbc_sink.databases.parts.loader import RELATION, Loader
 from jdbc_sink.databases.sqlite.times import shorten_times, shortened_sql
-from jdbc_sink.writing.rows import batches_of
 from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
 from windowed_base.clients.sql.databases.sqlite.types import SHORT_TIMES
 

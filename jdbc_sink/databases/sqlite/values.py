@@ -16,9 +16,9 @@ from jdbc_sink.casts.values import (
     repeated_key,
     sqlite_values,
 )
+from jdbc_sink.databases.parts.batches import batches_of
 from jdbc_sink.databases.parts.values import Values
 from jdbc_sink.databases.sqlite.decimals import FLOAT_DIGITS
-from jdbc_sink.writing.rows import batches_of
 from windowed_base.clients.sql.databases.catalog import Column
 from windowed_base.clients.sql.databases.sqlite.types import AS_NUMBER, AS_TEXT
 from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special

@@ -447,7 +447,7 @@ def test_sqlite_commits_after_its_readers(read_file, waits):
 
 def test_a_reader_does_not_make_sqlite_fill_the_memory(read_file, monkeypatch):
     monkeypatch.setattr("jdbc_sink.databases.sqlite.loader.UNWRITTEN_BYTES_MAX", 2**20)
-    monkeypatch.setattr("jdbc_sink.writing.rows.ROWS_PER_BATCH", 10)
+    monkeypatch.setattr("jdbc_sink.databases.parts.batches.ROWS_PER_BATCH", 10)
     story, reader = read_file
     window = story.window()
     rows = [(WORD * 5000, n) for n in range(100)]

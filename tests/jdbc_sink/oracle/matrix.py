@@ -3,7 +3,7 @@
 from contextlib import contextmanager
 from urllib.parse import urlsplit
 
-from jdbc_sink.jobs.takeover import _jvm_zones
+from jdbc_sink.writing.spark_zones import _jvm_zones
 from tests.servers import connect, run
 from windowed.testing.services.daemon import fetch_jars
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 _FILES = "file_sink.copies.declaration:FileTarget"
 _DECLARATIONS = {
     **dict.fromkeys(("parquet", "csv", "json", "orc", "text", "avro", "xml"), _FILES),
-    "jdbc": "jdbc_sink.copies.declaration:DatabaseTarget",
+    "jdbc": "jdbc_sink.jobs.declaration:JdbcFormat",
     "kafka": "connectors.kafka.copies.declaration:KafkaTarget",
     "delta": "lake_sink.delta.declaration:DeltaTarget",
     "iceberg": "lake_sink.iceberg.declaration:IcebergTarget",

@@ -14,7 +14,6 @@ import sqlalchemy as sql
 
 from jdbc_sink.casts.values import VALUE_BYTES, is_delete
 from jdbc_sink.connections import one_line
-from jdbc_sink.copies.replacing import Replacing
 from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.loads.choice import Loads, Request
@@ -27,6 +26,7 @@ from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
 from jdbc_sink.writing.conversions import converted_schema, rounded_values
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
 from jdbc_sink.writing.renewing import brings_own_columns, may_renew, plan_renewal, renew_table
+from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.rows import ONLY, as_table
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import StatementSizes
@@ -51,7 +51,7 @@ if TYPE_CHECKING:
     from jdbc_sink.databases.base import Database
     from jdbc_sink.ledgers.ledger import Ledger
     from jdbc_sink.loads.early_append import EarlyAppend
-    from jdbc_sink.mirrors.sharing import SharedTables
+    from jdbc_sink.ownership.sharing import SharedTables
     from jdbc_sink.routing.template import Template
     from jdbc_sink.writing.rejects import DeadLetters
     from jdbc_sink.writing.rows import Rows
