@@ -13,15 +13,11 @@ from dataclasses import replace
 from uuid import uuid4
 
 from windowed_addons.copies.declarations import CopyRequest, UsageError
-from windowed_addons.copies.declarations.names import (
-    has_pattern,
-    schema_of,
-    strip_default_schema,
-    strip_schema,
-)
+from windowed_addons.copies.declarations.names import has_pattern
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_base.contracts import SinkContext, has_ability
 from windowed_base.messages.errors import tell
+from windowed_base.model.table_names import schema_of, strip_default_schema, strip_schema
 from windowed_base.model.templates import plain_name
 from windowed_copy.job_file import JobFile, read_saved_tables
 

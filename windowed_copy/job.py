@@ -20,9 +20,10 @@ from windowed_addons.copies.declarations import (
     Frames,
     UsageError,
 )
-from windowed_addons.copies.declarations.names import has_pattern, strip_default_schema
+from windowed_addons.copies.declarations.names import has_pattern
 from windowed_addons.copies.declarations.options import drop_empty
 from windowed_base.messages.errors import KitError
+from windowed_base.model.table_names import strip_default_schema
 from windowed_base.rows.column_choice import ColumnChoice
 from windowed_copy.combinations import check_flags, check_input_flags
 from windowed_copy.equal_names import separate_equal_names

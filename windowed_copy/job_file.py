@@ -21,7 +21,6 @@ from typing import Any
 from windowed.own_packages import SAVED_JOB_HEADER
 from windowed.pipeline import LOCATED, Pipeline
 from windowed_addons.copies.declarations import Call
-from windowed_addons.copies.declarations.names import strip_default_schema
 from windowed_addons.copies.declarations.options import (
     VariableText,
     contains_secret,
@@ -30,6 +29,7 @@ from windowed_addons.copies.declarations.options import (
 from windowed_base.arguments import check_keywords
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.redaction import as_argument
+from windowed_base.model.table_names import strip_default_schema
 
 _WIDTH = 80  # This leaves room for the name in front of a value.
 

@@ -14,8 +14,9 @@ from pathlib import Path
 
 from windowed.copies.saved_copies import COPIES_FOLDER, JOB_FILE, list_saved_jobs
 from windowed_addons.copies.declarations import CopyRequest, LocalPath, NamesTopics
-from windowed_addons.copies.declarations.names import make_identifier, strip_schema
+from windowed_addons.copies.declarations.names import make_identifier
 from windowed_base.clients.local_paths import HOME
+from windowed_base.model.table_names import strip_schema
 from windowed_base.model.templates import filled
 from windowed_copy.job_file import read_saved_target
 from windowed_copy.paths import is_same_place

@@ -14,9 +14,9 @@ from windowed_addons.copies.declarations import (
     SourceDeclaration,
     UsageError,
 )
-from windowed_addons.copies.declarations.names import strip_schema
 from windowed_addons.copies.declarations.options import drop_empty, split_commas
 from windowed_addons.copies.declarations.places import parse_local_path, split_words
+from windowed_base.model.table_names import strip_schema
 from windowed_base.rows.column_choice import ColumnChoice
 
 _FLAGS = (

@@ -13,7 +13,6 @@ from windowed_addons.copies.declarations import (
     Location,
     WritesManyTables,
 )
-from windowed_addons.copies.declarations.names import strip_schema
 from windowed_addons.copies.declarations.options import drop_empty, select_access_options
 from windowed_addons.copies.declarations.places import (
     DATABASE_SCHEMES,
@@ -26,6 +25,7 @@ from windowed_addons.copies.declarations.table_targets import (
     name_rejects_table,
 )
 from windowed_base.messages.errors import BadArgument
+from windowed_base.model.table_names import strip_schema
 
 _MODE_ARGUMENTS = ("allow_empty", "by", "key", "order_by")
 _MIRROR_MODES = ("apply_changes", "history", "append")

@@ -14,16 +14,12 @@ from windowed.model.components import close_quietly
 from windowed.ownership import owners
 from windowed_addons.copies.declarations import CommandLine, CopyRequest, UsageError
 from windowed_addons.copies.declarations.command_line import Offer
-from windowed_addons.copies.declarations.names import (
-    EACH_TABLE,
-    make_identifier,
-    schema_of,
-    strip_schema,
-)
+from windowed_addons.copies.declarations.names import EACH_TABLE, make_identifier
 from windowed_addons.ownership.rulings import Ruling, judge_all_rows, request_for
 from windowed_base.messages.errors import KitError
 from windowed_base.model.findings import Findings
 from windowed_base.model.guard import Verdict
+from windowed_base.model.table_names import schema_of, strip_schema
 from windowed_copy.corrections import add_take_over, remove_start_over
 from windowed_copy.job import build_job
 from windowed_copy.paths import detect_database_url

@@ -20,12 +20,13 @@ from windowed.errors import (
 from windowed.recovery.offers import Rank
 from windowed_addons.copies.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
 from windowed_addons.copies.declarations.command_line import Offer
-from windowed_addons.copies.declarations.names import make_identifier, strip_schema
+from windowed_addons.copies.declarations.names import make_identifier
 from windowed_addons.copies.declarations.options import split_commas
 from windowed_addons.ownership.sharing import KEEPING
 from windowed_base.contracts.protection import IGNORE, RELOAD
 from windowed_base.messages.errors import KitError, UnknownArgument, WrongPipeline
 from windowed_base.messages.words import Fix
+from windowed_base.model.table_names import strip_schema
 from windowed_copy.corrections import add_take_over, apply_fix, remove_start_over, rename_option
 from windowed_copy.job import build_job
 from windowed_copy.job_file import JobFile

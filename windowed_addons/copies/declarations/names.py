@@ -9,7 +9,6 @@ from collections.abc import Iterable
 EACH_TOPIC = "{topic}"
 EACH_TABLE = "{table}"
 
-_DEFAULT_SCHEMAS = ("public", "main")
 _TRANSFORM_PARAMETERS = ("window", "state")
 _IDENTIFIER_LENGTH_MAX = 50
 
@@ -22,21 +21,6 @@ def is_pattern(name: str) -> bool:
 def has_pattern(names: Iterable[str]) -> bool:
     """Tell whether any of the names has a wildcard."""
     return any(is_pattern(name) for name in names)
-
-
-def schema_of(table: str) -> str:
-    """Return the schema in a table's name, or an empty text."""
-    return table.rpartition(".")[0]
-
-
-def strip_schema(table: str) -> str:
-    """Return a table's name without its schema."""
-    return table.rpartition(".")[2]
-
-
-def strip_default_schema(table: str) -> str:
-    """Return `orders` for `public.orders` or `main.orders`, and any other name unchanged."""
-    return strip_schema(table) if schema_of(table) in _DEFAULT_SCHEMAS else table
 
 
 def make_identifier(text: str) -> str:
