@@ -11,7 +11,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from connectors.files.copies.detection import LakeTable, formats_in, lake_table_in, uploads_in
+from connectors.files.copies.detection import formats_in, lake_table_in, uploads_in
+from connectors.files.planning.repeated_rows import LakeTable
 from connectors.files.planning.scopes import named
 from connectors.files.settings import filesystem_at
 from windowed_addons.copies.declarations import (

@@ -10,10 +10,10 @@ from itertools import compress
 from typing import TYPE_CHECKING
 
 from connectors.files.arguments import CheckedArguments
-from connectors.files.copies.detection import LakeTables, warn_of_roll_ups, warn_of_uploads
 from connectors.files.filesystems.file_readers import Read
 from connectors.files.formats import Format
 from connectors.files.planning.index import FileRange, printable, ranges_of, to_part
+from connectors.files.planning.repeated_rows import LakeTables, warn_of_roll_ups, warn_of_uploads
 from connectors.files.planning.windows import WindowPlanner
 from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, TooManyRejects
 from connectors.files.reading.groups import find_groups

@@ -6,8 +6,9 @@ import deltalake
 import pyarrow
 import pytest
 
-from connectors.files.copies.detection import LakeTable, lake_table_in
+from connectors.files.copies.detection import lake_table_in
 from connectors.files.errors import FileInDoubt
+from connectors.files.planning.repeated_rows import LakeTable
 from connectors.files.settings import filesystem_at
 from tests.connectors.files.bucket import Bucket, Recorder
 from tests.connectors.files.hdfs_world import HdfsWorld
