@@ -50,12 +50,12 @@ from connectors.kafka.cluster.settings import (
     milliseconds,
 )
 from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
-from connectors.kafka.copies.handover import warn_of_new_table
 from connectors.kafka.errors import (
     AccessDenied,
     TableUnknown,
     TopicMissing,
 )
+from connectors.kafka.handover import warn_of_new_table
 from connectors.kafka.input_warnings import InputWarnings
 from connectors.kafka.keyed.debezium.settings import Tables, checked_tables
 from connectors.kafka.keyed.debezium.windows import ChangeWindows, with_columns_of
