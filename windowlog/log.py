@@ -38,16 +38,10 @@ from windowed_base.model.values import Json, Plan
 from windowed_base.model.window import Draft, Window, from_json, to_json
 from windowed_base.model.wiring import Header
 from windowlog import records
+from windowlog.memories import LogMemory
+from windowlog.notes import Notes
 from windowlog.recordings import LogRecorder, Recordings
-from windowlog.records import (
-    NO_HEADER,
-    LogMemory,
-    Marks,
-    Notes,
-    create_exclusively,
-    new_header,
-    stored_header,
-)
+from windowlog.records import NO_HEADER, Marks, create_exclusively, new_header, stored_header
 from windowlog.redos import Redos
 from windowlog.storage import Place, open_sides
 from windowlog.storage.memory import MemoryStorage

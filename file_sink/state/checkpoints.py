@@ -31,7 +31,9 @@ from windowed_base.rows import parquet
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.batches import collected
 from windowed_base.state.layers import STAMP, Layer, Layers, Shape, with_state
-from windowlog.records import STATES, CheckpointRecords, Saved, SavedFile, SavedLayer, staged_window
+from windowed_base.state.saved import Saved, SavedFile, SavedLayer
+from windowlog.checkpoints import STATES, CheckpointRecords
+from windowlog.records import staged_window
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Frame, StateContext

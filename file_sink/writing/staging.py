@@ -25,7 +25,7 @@ from windowed_base.messages.errors import KitError, RecordNotFound
 from windowed_base.model.width import DRIVER_WINDOW_BYTES
 from windowed_base.retries.threads import ThreadPool
 from windowlog import records
-from windowlog.records import STATES
+from windowlog.checkpoints import STATES
 from windowlog.storage.local import explain_os_error
 
 if TYPE_CHECKING:

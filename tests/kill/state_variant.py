@@ -20,7 +20,7 @@ from tests.kill.variants import Rows, Variant, Windows
 from windowed.stateful import lookups
 from windowed_base.spark.versions import to_arrow, to_dataframe
 from windowed_base.state import index
-from windowlog.records import CheckpointRecords
+from windowlog.checkpoints import CheckpointRecords
 
 SCHEMA = pyarrow.schema([("word", pyarrow.string()), ("count", pyarrow.int64())])
 OF_A_STATE = (

@@ -12,7 +12,8 @@ from windowed_base.contracts import Checkpoint
 from windowed_base.messages.errors import NewerFormat
 from windowed_base.model import codec
 from windowed_base.model.expiry import StateClock
-from windowlog.records import CheckpointRecords, Saved, SavedFile, SavedLayer
+from windowed_base.state.saved import Saved, SavedFile, SavedLayer
+from windowlog.checkpoints import CheckpointRecords
 from windowlog.storage.local import LocalStorage
 from windowlog.storage.memory import MemoryStorage
 

@@ -10,7 +10,7 @@ from tests.windowlog.drafts import PIPELINE, opened
 from windowed.testing.faults import ForgetfulStorage, every_fault
 from windowed_base.messages.errors import RecordNotFound, RecordTorn
 from windowed_base.model import codec
-from windowlog.records import LogMemory
+from windowlog.memories import LogMemory
 from windowlog.storage.memory import MemoryStorage
 
 

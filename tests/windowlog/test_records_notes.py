@@ -10,7 +10,7 @@ from windowed.testing.faults import ForgetfulStorage, every_fault
 from windowed_base.messages.errors import LogUnusable, RecordExists
 from windowed_base.model.values import Json, Skip
 from windowed_base.model.wiring import Adoption, InputIdentity
-from windowlog.records import Notes
+from windowlog.notes import Notes
 from windowlog.storage.memory import MemoryStorage
 
 SKIP = Skip(7, "lines", "a.txt", "3 lines", "deleted by mistake")

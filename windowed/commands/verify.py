@@ -19,6 +19,7 @@ from windowed.progress import count_text
 from windowed_base.messages.errors import KitError, RecordNotFound
 from windowed_base.model import codec
 from windowlog import records
+from windowlog.memories import MEMORY_KIND
 from windowlog.recordings import DECISION_KIND, ROWS_KIND
 from windowlog.redos import REDO_KIND
 from windowlog.storage.mirrored import pair_of
@@ -94,7 +95,7 @@ PLURALS = {
     "mark": "marks",
     "skip": "skips",
     "adoption": "adoptions",
-    records.MEMORY_KIND: "input memories",
+    MEMORY_KIND: "input memories",
     DECISION_KIND: "decisions",
     REDO_KIND: "records of redos",
     ROWS_KIND: "pieces of recorded rows",
@@ -207,7 +208,7 @@ def _memories(opened: Opened, report: Report) -> None:
     log, storage = opened.facts.log, opened.parts.log.storage.within(records.INPUTS)
     for name in sorted(opened.parts.inputs.keys() | opened.facts.recorded_inputs().keys()):
         versions = storage.within(name)
-        _decode_all(versions, records.MEMORY_KIND, report, floor=0)
+        _decode_all(versions, MEMORY_KIND, report, floor=0)
         for version in records.attempts_by_record(versions.list()):
             if version > log.newest:
                 ahead = f"the memory of input {name} is at window {version}"

@@ -23,7 +23,8 @@ from windowed_base.messages.errors import KitWarning, RecordTorn, tell, warn
 from windowed_base.model.codec import format_time, parse_time
 from windowed_base.model.expiry import EPOCH, as_microseconds
 from windowed_base.model.values import Bounds, Json, Lag, Plan
-from windowlog.records import EXPIRY, LogMemory
+from windowlog.memories import LogMemory
+from windowlog.records import EXPIRY
 
 if TYPE_CHECKING:
     from windowed.model.components import Parts

@@ -33,14 +33,9 @@ from windowed_base.state.layers import (
     with_state,
     without_added_columns,
 )
-from windowlog.records import (
-    STATES,
-    CheckpointRecords,
-    Saved,
-    SavedFile,
-    folder_name,
-    removable_names,
-)
+from windowed_base.state.saved import Saved, SavedFile
+from windowlog.checkpoints import STATES, CheckpointRecords, folder_name
+from windowlog.records import removable_names
 from windowlog.storage.memory import MemoryStorage
 
 if TYPE_CHECKING:

@@ -25,7 +25,7 @@ from windowed_base.spark.casts import quoted
 from windowed_base.spark.frames import as_frame
 from windowed_base.spark.versions import to_nullable
 from windowed_base.state.keys import TEMP, selected, without_keys
-from windowlog.records import Saved, SavedFile, SavedLayer
+from windowed_base.state.saved import Saved, SavedFile, SavedLayer
 
 if TYPE_CHECKING:
     from pyspark.sql.types import StructType

@@ -36,7 +36,7 @@ from windowed_base.model import codec
 from windowed_base.model.values import Json
 from windowed_base.retries.retry import RetryPolicy
 from windowlog import records
-from windowlog.records import MEMORY_KIND as MEMORY
+from windowlog.memories import MEMORY_KIND as MEMORY
 from windowlog.records import read_header
 
 logger = logging.getLogger(__name__)

@@ -15,7 +15,7 @@ from tests.windowed.file_world import FileWorld, counted
 from tests.windowed.worlds import RUNNING, command
 from windowed.testing.faults import Crash, Fuse, fused
 from windowed_base.messages.errors import KitError
-from windowlog.records import LogMemory
+from windowlog.memories import LogMemory
 
 LATER = ["later1", "later2"]
 MORE = "line6 word"

@@ -24,7 +24,8 @@ from windowed_base.model.wiring import Held
 from windowlog import log as log_module
 from windowlog import records
 from windowlog.log import WindowLog
-from windowlog.records import LogMemory, Marks
+from windowlog.memories import LogMemory
+from windowlog.records import Marks
 
 
 class AnyDigest(ListSink):

@@ -13,7 +13,8 @@ from typing import Any
 
 from windowed.testing.fakes import ListStore
 from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound
-from windowlog.records import CHECKPOINTS, WINDOWS
+from windowlog.checkpoints import CHECKPOINTS
+from windowlog.records import WINDOWS
 
 
 @dataclass(frozen=True, slots=True)
