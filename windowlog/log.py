@@ -1,27 +1,28 @@
 """WindowLog: the durable sequence of windows.
 
-    headers/000000000001.json      log id, pipeline, first window: created before the first plan
-    windows/000000000042.json      plan 42 (…042.1.json: a second attempt, beside a torn one)
-    marks/000000000040.json        low-water mark: below it nothing is trusted or resumed (I8)
-    skips/000000000042.1.json      the first skip of plan 42
-    adoptions/000000000042.1.json  the first decision about an input beside plan 42
-    inputs/lines/000000000040.json what input `lines` remembers after window 40
+A window is a numbered batch, and its *plan* says which ranges each input reads. The plan is stored
+here before a row is read, and never changes, so a replay reads the same rows. The log does not
+record commits: each sink's ledger says which window that sink holds.
+
+    headers/000000000001.json      the log's id, pipeline and first window; precedes the first plan
+    windows/000000000042.json      plan 42 (…042.1.json is a second attempt, beside a torn one)
+    marks/000000000040.json        the low-water mark: nothing below it is trusted or resumed (I8)
+    skips/, adoptions/             a user's decisions about a plan; see notes.py
+    inputs/lines/000000000040.json what input `lines` remembers after window 40; see memories.py
     rows/, decisions/              recorded rows and outputs; see recordings.py
     redos/                         redos of past windows; see redos.py
 
-A log may be opened by two drivers at once; each record is created exclusively, so at most one of
-them owns window n. Nothing is locked: a lock that outlives a killed driver is worse than a fence.
+Two drivers may open a log at once. Each record is created exclusively, so at most one of them owns
+window n, and the other is *fenced*. There is no lock, because a lock can outlive a killed driver.
 """
 
 from __future__ import annotations
 
 import logging
-from collections import deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from windowed_addons.mirrors.seen_keys import still_needed
 from windowed_base.arguments import known_arguments
 from windowed_base.contracts import Storage
 from windowed_base.messages.errors import (
@@ -40,7 +41,8 @@ from windowed_base.model.wiring import Header
 from windowlog import records
 from windowlog.memories import LogMemory
 from windowlog.notes import Notes
-from windowlog.recordings import LogRecorder, Recordings
+from windowlog.plan_names import PlanNames
+from windowlog.recordings import LogRecorder, Recordings, find_lasting
 from windowlog.records import NO_HEADER, Marks, create_exclusively, new_header, stored_header
 from windowlog.redos import Redos
 from windowlog.storage import Place, open_sides
@@ -60,12 +62,16 @@ logger = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class LogState:
-    """A log at one moment: `mark` (low-water mark), `oldest` kept plan F and `newest` intact plan
-    L.
+    """A log at one moment.
 
-    Without plans `newest` is first - 1 and `oldest` is first. `torn` says that L+1 is there and
-    damaged, `damaged` lists windows that are missing or damaged where they must not be. `window` is
-    plan L.
+    Attributes:
+        first: The id of the log's first window.
+        mark: The low-water mark.
+        oldest: The oldest plan that is kept, or `first` if there is no plan yet.
+        newest: The newest intact plan, or `first` - 1 if there is no plan yet.
+        torn: The record after `newest` exists and is damaged.
+        damaged: The windows that are missing or damaged where a kill cannot explain it.
+        window: The plan of window `newest`.
     """
 
     first: int
@@ -78,7 +84,7 @@ class LogState:
 
 
 def attempts_above_mark(names: Iterable[str], mark: int) -> dict[int, int]:
-    """Window -> its highest attempt, ascending, for the names at or above the mark."""
+    """Return the highest attempt at each window at or above the mark, in the order of windows."""
     return {
         window_id: attempts[-1]
         for window_id, attempts in records.attempts_by_record(names).items()
@@ -89,63 +95,28 @@ def attempts_above_mark(names: Iterable[str], mark: int) -> dict[int, int]:
 def derive_state(
     first: int, mark: int, attempts: Mapping[int, int], newest: Window | None
 ) -> LogState:
-    """The state, once the newest intact window has been found by reading from the top."""
-    last = newest.id if newest is not None else mark - 1
-    beyond = [window_id for window_id in attempts if window_id > last]
-    torn = beyond == [last + 1]
-    damaged = [] if torn else beyond
-    oldest = min((window_id for window_id in attempts if window_id <= last), default=last + 1)
-    # Purge deletes from below and spares the newest plan: with a mark past the first window, some
-    # plan must be there.
+    """Return the state, given the newest intact window and the attempts that a listing shows."""
+    newest_id = newest.id if newest is not None else mark - 1
+    unreadable = [window_id for window_id in attempts if window_id > newest_id]
+    is_torn = unreadable == [newest_id + 1]
+    kept = [window_id for window_id in attempts if window_id <= newest_id]
+    oldest = min(kept, default=newest_id + 1)
+
+    damaged = {window_id for window_id in range(oldest, newest_id) if window_id not in attempts}
+    if not is_torn:
+        damaged.update(unreadable)
+    # A purge spares the newest plan, so a log whose mark has moved must have one.
     if newest is None and mark > first:
-        damaged = [mark, *damaged]
-    damaged += [w for w in range(oldest, last) if w not in attempts]
-    return LogState(first, mark, oldest, last, torn, tuple(sorted(set(damaged))), newest)
-
-
-# ----------------------------------------------------------------------------
-# Purged plans
-
-
-class PlanNames:
-    """Tracks the names in `windows`. Those below the mark are debris, deleted lazily (I8)."""
-
-    def __init__(self, windows: Storage, notes: Notes) -> None:
-        self._windows = windows
-        self._notes = notes
-        self._kept: set[str] = set()
-        self._debris: deque[str] = deque()
-        self._mark = 0
-
-    def refresh(self) -> set[str]:
-        """List the folder again. This also finds what an interrupted purge left."""
-        self._kept = set(self._windows.list())
-        self._debris.clear()
-        return set(self._kept)
-
-    def add(self, name: str) -> None:
-        """Note a record that this driver created."""
-        self._kept.add(name)
-
-    def expire(self, mark: int) -> None:
-        """Queue the records below `mark` for deletion."""
-        below = {
-            name for name in self._kept if (records.parse_record_name(name) or (mark,))[0] < mark
-        }
-        self._kept -= below
-        self._debris.extend(sorted(below))
-        self._mark = mark
-
-    def sweep(self, at_once: int | None) -> int:
-        """Delete at most `at_once` queued records (None: all), oldest first. Return the count."""
-        count = min(len(self._debris), len(self._debris) if at_once is None else at_once)
-        for _ in range(count):
-            self._windows.delete(self._debris[0], durable=False)
-            self._debris.popleft()
-        # Notes are deleted after their plans, so that a readable plan always has its skips.
-        if count and not self._debris:
-            self._notes.purge(self._mark)
-        return count
+        damaged.add(mark)
+    return LogState(
+        first=first,
+        mark=mark,
+        oldest=oldest,
+        newest=newest_id,
+        torn=is_torn,
+        damaged=tuple(sorted(damaged)),
+        window=newest,
+    )
 
 
 # ----------------------------------------------------------------------------
@@ -205,7 +176,7 @@ class WindowLog:
     @classmethod
     @known_arguments
     def in_memory(cls) -> WindowLog:
-        """A log that lives as long as this object: for unit tests."""
+        """Return a log that lives only as long as this object, for unit tests."""
         return cls(MemoryStorage())
 
     def for_pipeline(self, pipeline: str) -> WindowLog:
@@ -214,20 +185,22 @@ class WindowLog:
         return self if own is None else WindowLog(own)
 
     def describe(self) -> str:
-        """Where the log is, for messages."""
+        """Return the log's location, for messages."""
         return self.storage.describe()
 
     def open(self, pipeline: str, run_id: str) -> Header:
         """Read the header. A new log gets one in memory, so a refused start writes nothing."""
-        if (own := self.storage.for_pipeline(pipeline)) is not None:
-            self._use(own)
+        own_storage = self.storage.for_pipeline(pipeline)
+        if own_storage is not None:
+            self._use(own_storage)
         check_alone(self.storage)
         self.recordings.pipeline = pipeline
-        self._failure = self._state = None
+        self._failure = None
+        self._state = None
         self._attempts = {}
         first = self._newest_header()
         if first is None:
-            return self.renew(pipeline, run_id, 1, {})
+            return self.renew(pipeline, run_id, first=1, positions={})
         self._header = stored_header(self._headers, first, self.describe())
         if self._header.pipeline != pipeline:
             found = self._header.pipeline
@@ -239,9 +212,11 @@ class WindowLog:
         return max(records.attempts_by_record(self._headers.list()), default=None)
 
     def overtaken(self) -> bool:
-        """True when another driver has created a header since `open`."""
+        """Tell whether another driver has created a header since `open`."""
         newest = self._newest_header()
-        return newest is not None and (not self.header.exists or newest > self.header.first)
+        if newest is None:
+            return False
+        return not self.header.exists or newest > self.header.first
 
     def renew(
         self, pipeline: str, run_id: str, first: int, positions: Mapping[str, Json]
@@ -262,8 +237,7 @@ class WindowLog:
         return self._header is not None and self._header.exists
 
     def create(self) -> None:
-        """Create the header exclusively, if it is not there yet. Fenced if another driver was
-        faster."""
+        """Store the header, if it is new. Raises Fenced if another driver was faster."""
         if self.header.exists:
             return
         self._create(self._headers, self.header.first, 0, self._header_bytes)
@@ -332,32 +306,42 @@ class WindowLog:
             PlanTooLarge: The record would exceed 64 MiB.
         """
         last = self._last()
-        assert draft.window_id == last.newest + 1, "windows are dense"
-        moment = draft.planned_at
-        if last.window is not None:
-            moment = max(moment, last.window.planned_at)
-        previous = last.window.digest if last.window is not None else self.header.digest
-        body = to_json(draft, log_id=self.header.log_id, previous=previous, planned_at=moment)
+        window_id = draft.window_id
+        assert window_id == last.newest + 1, "window ids have no gaps"
+        data = self._encode_plan(draft, previous=last.window)
+        # A torn record stays in place: renaming it could take a good record from a slow driver.
+        attempt = self._attempts[window_id] + 1 if last.torn else 0
+        # From here on the window exists, and every later run replays it as it is (I1, I2).
+        self._create(self._windows, window_id, attempt, data)
+        self._names.add(records.record_name(window_id, attempt))
+        self._attempts[window_id] = attempt
+        logger.debug("Logged the plan of window %d (%d bytes)", window_id, len(data))
+        # Decode the stored bytes, so that the first run sees exactly what a replay will see.
+        body = codec.decode(data, kind="window", record_id=window_id, name="draft")
+        window = from_json(body, digest=codec.digest(data))
+        self._state = replace(last, newest=window_id, torn=False, window=window)
+        # The name may have been free only because another driver has long purged this window.
+        # The record is then left in place, below the mark, where nobody trusts it.
+        self.fence(window_id)
+        return window
+
+    def _encode_plan(self, draft: Draft, previous: Window | None) -> bytes:
+        """Return the record of a plan. It names the digest of the previous plan, or the header."""
+        planned_at = draft.planned_at
+        previous_digest = self.header.digest
+        if previous is not None:
+            planned_at = max(planned_at, previous.planned_at)
+            previous_digest = previous.digest
+        log_id = self.header.log_id
+        body = to_json(draft, log_id=log_id, previous=previous_digest, planned_at=planned_at)
         data = codec.encode("window", draft.window_id, body)
         if len(data) > RECORD_BYTES_MAX:
             raise PlanTooLarge(window_id=draft.window_id, size=len(data), limit=RECORD_BYTES_MAX)
-        # A torn record stays in place: renaming it could take a good record from a slow driver.
-        attempt = self._attempts[draft.window_id] + 1 if last.torn else 0
-        self._create(self._windows, draft.window_id, attempt, data)
-        self._names.add(records.record_name(draft.window_id, attempt))
-        self._attempts[draft.window_id] = attempt
-        logger.debug("Logged the plan of window %d (%d bytes)", draft.window_id, len(data))
-        # Decode the stored bytes, so that the first run sees exactly what a replay will see.
-        written = codec.decode(data, kind="window", record_id=draft.window_id, name="draft")
-        window = from_json(written, digest=codec.digest(data))
-        self._state = replace(last, newest=window.id, torn=False, window=window)
-        # The record stays, fenced or not: others may have seen it; below the mark it is debris.
-        self.fence(window.id)
-        return window
+        return data
 
     @property
     def newest(self) -> int:
-        """L: the newest window; first - 1 before the first one."""
+        """The id of the newest window, or `first` - 1 before the first one."""
         return self._last().newest
 
     @property
@@ -368,7 +352,7 @@ class WindowLog:
 
     @property
     def begun(self) -> bool:
-        """True once the log has a window."""
+        """Whether the log has a window."""
         return self._last().newest >= self.header.first
 
     def low_water_mark(self) -> int:
@@ -395,26 +379,40 @@ class WindowLog:
             if reached > floor:
                 raise self._fenced(f"the low-water mark is already {reached}, past {floor}")
             self._state = replace(last, mark=floor, oldest=max(floor, last.oldest))
-            self._attempts = {w: a for w, a in self._attempts.items() if w >= floor}
+            self._attempts = {
+                window_id: attempt
+                for window_id, attempt in self._attempts.items()
+                if window_id >= floor
+            }
             self._names.expire(floor)
             logger.debug("Moved the low-water mark to window %d", floor)
         return self.sweep(at_once)
 
-    def purge_recordings(self, reused: Callable[[Window], set[str]] | None = None) -> None:
+    def purge_recordings(
+        self,
+        reused: Callable[[Window], set[str]] | None = None,
+        still_needed: Callable[[Sequence[str], int], set[str]] = find_lasting,
+    ) -> None:
         """Delete the recordings of the windows below the mark.
 
-        `reused` names the pieces that a window has taken over from the window before it. So the
-        oldest kept window names all old pieces that any later window needs.
+        Args:
+            reused: Names the pieces that a window has taken over from the window before it. The
+                oldest kept window therefore names all old pieces that any later window needs.
+            still_needed: Chooses the recordings that outlast their window, given all names and the
+                mark. Default: all that may do so.
         """
-        mark = self._last().mark
-        try:
-            spared = reused(self.read(self._last().oldest)) if reused and self.begun else set()
-        except RecordTorn:
-            return  # A later purge has another oldest window.
+        last = self._last()
+        spared: set[str] = set()
+        if reused is not None and self.begun:
+            try:
+                spared = reused(self.read(last.oldest))
+            except RecordTorn:
+                return  # A later purge has another oldest window.
         # Only a durable mark keeps their plans from being used again after a power cut.
         self._marks.sync()
         self.recordings.purge(
-            lambda at: at < mark, lambda names: spared | still_needed(names, mark)
+            is_done=lambda window_id: window_id < last.mark,
+            spared=lambda names: spared | still_needed(names, last.mark),
         )
 
     def sweep(self, at_once: int | None = None) -> int:
@@ -429,23 +427,30 @@ class WindowLog:
     def plans_after(self, name: str, window_id: int) -> Iterator[tuple[int, Plan]]:
         """Implement `InputContext.plans_after` for the input `name`."""
         last = self._last()
-        start = self.header.first - 1
-        if window_id <= start and name in self.header.positions:
-            yield start, Plan((), self.header.positions[name])
-        for at in range(max(window_id, last.mark - 1, start), last.newest + 1):
-            if at > window_id and at >= last.mark and name in (plans := self.read(at).plans):
-                yield at, plans[name]
-            with self._unless_purged(at):
-                adoptions = self.notes.adoptions(at)
+        before_first = self.header.first - 1
+        if window_id <= before_first and name in self.header.positions:
+            yield before_first, Plan((), self.header.positions[name])
+        # An adoption stands beside a plan, but takes effect after it.
+        begin = max(window_id, last.mark - 1, before_first)
+        for later_id in range(begin, last.newest + 1):
+            if later_id > window_id and later_id >= last.mark:
+                plans = self.read(later_id).plans
+                if name in plans:
+                    yield later_id, plans[name]
+            with self._unless_purged(later_id):
+                adoptions = self.notes.adoptions(later_id)
             for adoption in adoptions:
                 if adoption.input == name:
-                    yield at, Plan((), adoption.end)
+                    yield later_id, Plan((), adoption.end)
 
     def memory(self, name: str) -> LogMemory:
-        """The durable records of input `name`, and those of an earlier log that it continues."""
+        """Return an input's memory. It includes an earlier log's if the input continues from it."""
         header = self._header
-        floor = 0 if header is None or name in header.positions else header.first - 1
-        return LogMemory(self.storage.within(records.INPUTS).within(name), floor)
+        floor = 0
+        if header is not None and name not in header.positions:
+            floor = header.first - 1
+        storage = self.storage.within(records.INPUTS).within(name)
+        return LogMemory(storage, floor)
 
     def recorder(self, run_id: str | None = None) -> LogRecorder:
         """Return a recorder for the inputs of a run. Without a run, it stores nothing."""
@@ -458,6 +463,7 @@ class WindowLog:
         self.storage.close()
 
     def _last(self) -> LogState:
+        """Return the last known state. After a failed write it is unknown, so refuse (I7)."""
         if self._failure is not None:
             raise PreviousFailure(what=f"The window log {self.describe()}", reason=self._failure)
         assert self._state is not None, "scan() comes first"
@@ -466,11 +472,11 @@ class WindowLog:
     def _create(self, storage: Storage, record_id: int, attempt: int, data: bytes) -> None:
         name = records.record_name(record_id, attempt)
         try:
-            ours = create_exclusively(storage, name, data)
+            is_ours = create_exclusively(storage, name, data)
         except BaseException as failure:
             self._failure = str(failure) or type(failure).__name__
             raise
-        if not ours:
+        if not is_ours:
             raise self._fenced(f"it has created {name} in {storage.describe()}")
 
     @contextmanager

@@ -10,7 +10,7 @@ Both are created after their pieces are durable, and before any sink commits (I9
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
@@ -32,6 +32,8 @@ PIECE_BYTES = 6 * 2**20
 _PLAIN_BYTES = 2**16
 ROWS_KIND = "rows"
 DECISION_KIND = "decision"
+# A recording whose label begins like this may be needed long after its window.
+LASTING = "seen-"
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,6 +154,11 @@ class Recordings:
     def _fenced(self, done: str, name: str) -> Fenced:
         evidence = f"it has {done} {name} in {self._decisions.describe()}"
         return Fenced(pipeline=self.pipeline, evidence=evidence)
+
+
+def find_lasting(names: Sequence[str], mark: int) -> set[str]:
+    """Return the recordings that may outlast their window. Only their writer knows for how long."""
+    return {name for name in names if name.partition(".")[2].startswith(LASTING)}
 
 
 def _token(data: bytes) -> str:

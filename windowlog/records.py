@@ -52,32 +52,36 @@ _STAGED = re.compile(r"(\d{12,18})\.([\w-]{1,64})\.([0-9a-f]{32})")
 
 
 def record_name(record_id: int, attempt: int = 0) -> str:
-    """The name of attempt `attempt` at record `record_id`."""
+    """Return the name of one attempt at a record."""
     return f"{record_id:012d}.json" if attempt == 0 else f"{record_id:012d}.{attempt}.json"
 
 
 def parse_record_name(name: str) -> tuple[int, int] | None:
-    """(record id, attempt), or None for a name that is not one of ours."""
+    """Return a record's id and attempt, or None for a name that the kit does not use."""
     match = _NUMBERED.fullmatch(name)
     if match is None:
         return None
-    key = int(match[1]), int(match[2] or 0)
+    record_id = int(match[1])
+    attempt = int(match[2] or 0)
     # Each record has exactly one name, so reject other spellings such as an extra leading zero.
-    return key if record_name(*key) == name else None
+    if record_name(record_id, attempt) != name:
+        return None
+    return record_id, attempt
 
 
 def attempts_by_record(names: Iterable[str]) -> dict[int, list[int]]:
-    """Record id -> its attempts, ascending, for all names that are ours."""
+    """Return the attempts at each record, both in ascending order. Other names are ignored."""
     found: dict[int, list[int]] = {}
     for name in names:
-        key = parse_record_name(name)
-        if key is not None:
-            found.setdefault(key[0], []).append(key[1])
+        parsed = parse_record_name(name)
+        if parsed is not None:
+            record_id, attempt = parsed
+            found.setdefault(record_id, []).append(attempt)
     return {record_id: sorted(found[record_id]) for record_id in sorted(found)}
 
 
 def staged_name(window_id: int, run_id: str, token: str) -> str:
-    """The name of one attempt of one run at one window."""
+    """Return the name of one attempt of one run at one window."""
     return f"{window_id:012d}.{run_id}.{token}"
 
 
@@ -87,7 +91,7 @@ def new_staged_name(window_id: int, run_id: str) -> str:
 
 
 def staged_window(name: str) -> int | None:
-    """The window that was staged under this name; None if it is not one of ours."""
+    """Return the window that was staged under this name, or None for any other name."""
     match = _STAGED.fullmatch(name)
     return int(match[1]) if match else None
 
@@ -98,13 +102,12 @@ def removable_names(names: Iterable[str], kept: Iterable[str], floor: int) -> li
     Later ones may belong to another running driver.
     """
     spared = set(kept)
-    return [
-        name
-        for name in names
-        if (window_id := staged_window(name)) is not None
-        and window_id < floor
-        and name not in spared
-    ]
+    removable = []
+    for name in names:
+        window_id = staged_window(name)
+        if window_id is not None and window_id < floor and name not in spared:
+            removable.append(name)
+    return removable
 
 
 def check_name(name: object, argument: str = "name") -> None:
@@ -136,9 +139,9 @@ def create_exclusively(storage: Storage, name: str, data: bytes) -> bool:
         try:
             if storage.read(name) != data:
                 return False
-            storage.sync(name)  # the reply that was lost may have been an error
+            storage.sync(name)  # The lost response may have been an error.
         except RecordNotFound:
-            return False  # its owner has purged it meanwhile
+            return False  # Its owner has purged it meanwhile.
     return True
 
 
@@ -147,7 +150,7 @@ def create_once(storage: Storage, name: str, data: bytes) -> bool:
     try:
         storage.create(name, data)
     except RecordExists:
-        # Another driver's may not be durable yet; if it is gone by now, a higher one is.
+        # The other driver's record may not be durable yet. If it is gone, a higher one is durable.
         with suppress(RecordNotFound):
             storage.sync(name)
         return False
@@ -179,7 +182,14 @@ def new_header(
         "created_at": format_time(datetime.now(UTC)),
     }
     data = codec.encode(HEADER_KIND, first, body)
-    header = Header(log_id, pipeline, first, positions, codec.digest(data), exists=False)
+    header = Header(
+        log_id=log_id,
+        pipeline=pipeline,
+        first=first,
+        positions=positions,
+        digest=codec.digest(data),
+        exists=False,
+    )
     return header, data
 
 
@@ -197,7 +207,7 @@ def read_header(data: bytes, first: int) -> Header:
 
 
 def stored_header(headers: Storage, first: int, where: str) -> Header:
-    """The header in this folder of the log at `where`. LogUnusable if it is damaged."""
+    """Read the header of the log at `where`, or raise LogUnusable if it is damaged."""
     name = record_name(first)
     # It may have been created after the listing was made durable.
     headers.sync(name)
@@ -238,13 +248,14 @@ class Marks:
 
         Changes nothing if the mark is already past `floor`.
         """
-        older = list(attempts_by_record(self._storage.list()))
-        if floor < max(older, default=floor):
-            with suppress(RecordNotFound):  # a higher mark has replaced it
-                self._storage.sync(record_name(max(older)))
-            return max(older)
+        marks = list(attempts_by_record(self._storage.list()))
+        highest = max(marks, default=floor)
+        if floor < highest:
+            with suppress(RecordNotFound):  # A still higher mark has replaced it.
+                self._storage.sync(record_name(highest))
+            return highest
         self.create(floor)
-        for mark in older:
+        for mark in marks:
             if mark < floor:
                 self._storage.delete(record_name(mark), durable=False)
         return floor

@@ -297,3 +297,15 @@ def test_a_log_without_windows_has_no_recordings_to_spare(storage: MemoryStorage
     log = begun(storage, 0)
     log.purge_recordings(reused=lambda window: pytest.fail(f"there is no window {window.id}"))
     assert storage.within("rows").list() == []
+
+
+def test_a_lasting_recording_is_deleted_only_on_its_writers_word(storage: MemoryStorage) -> None:
+    log = begun(storage, 3)
+    rows = pyarrow.table({"n": [1]})
+    log.recordings.write(1, "run-a", rows)
+    lasting = log.recordings.write(1, "seen-shop-0a", rows)
+    log.purge(3)
+    log.purge_recordings()
+    assert storage.within("rows").list() == lasting
+    log.purge_recordings(still_needed=lambda names, mark: set())
+    assert storage.within("rows").list() == []

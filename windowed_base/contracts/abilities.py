@@ -33,6 +33,16 @@ class Ability(ABC):  # noqa: B024 (see `required`)
                     f" {', '.join(missing)}. Define them, or remove that base class."
                 )
 
+    @classmethod
+    def __subclasshook__(cls, other: type) -> Any:
+        """Accept a class that defines all methods, so that it need not import an add-on's class."""
+        if Ability not in cls.__bases__:
+            return NotImplemented
+        methods = [getattr(other, name, None) for name in required_methods(cls)]
+        if methods and all(map(callable, methods)) and not any(map(is_released_default, methods)):
+            return True
+        return NotImplemented
+
 
 def _undefined_methods(cls: type, ability: type) -> list[str]:
     return [
@@ -46,8 +56,8 @@ def _undefined_methods(cls: type, ability: type) -> list[str]:
 def has_ability(connector: object, ability: Callable[[], _Able]) -> TypeIs[_Able]:
     """Tell whether a connector has an ability, such as `RollsUp`.
 
-    Unlike `isinstance`, this goes by the methods, so a wrapper keeps the abilities that it passes
-    on. Give an object that does not inherit from its interface to `adapt` first.
+    Unlike `isinstance`, this asks the object and not its class, so a wrapper keeps the abilities
+    that it passes on. Give an object that does not inherit from its interface to `adapt` first.
     """
     return defines_hooks(connector, required_methods(cast("type", ability)))
 
