@@ -49,7 +49,6 @@ from connectors.kafka.cluster.settings import (
     first_position,
     milliseconds,
 )
-from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
 from connectors.kafka.errors import (
     AccessDenied,
     TableUnknown,
@@ -60,6 +59,7 @@ from connectors.kafka.input_warnings import InputWarnings
 from connectors.kafka.keyed.debezium.settings import Tables, checked_tables
 from connectors.kafka.keyed.debezium.windows import ChangeWindows, with_columns_of
 from connectors.kafka.keyed.settings import Keyed, adapt_to_changes, checked_keyed, value_formats
+from connectors.kafka.keyed.timestamps import look_at_one_time, stopping_at
 from connectors.kafka.keyed.windows import TopicWindows, frames_at, rewind_unready_ranges
 from connectors.kafka.reading.columns import TopicColumns
 from connectors.kafka.reading.decoded import Decoded

@@ -12,9 +12,9 @@ import pyarrow.compute as arrow
 from connectors.decoding.flattening import NO_FIELDS
 from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons, with_role
 from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.cluster.order import time_ranks
 from connectors.kafka.keyed.keys import RecordKeys, Sample
 from connectors.kafka.keyed.layout import Layout
+from connectors.kafka.keyed.order import time_ranks
 from connectors.kafka.keyed.settings import APPLY, IGNORE
 from connectors.kafka.reading.missing_fields import are_flagged
 from windowed_addons.mirrors.changes import KEY_BYTES

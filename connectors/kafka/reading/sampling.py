@@ -12,7 +12,6 @@ from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
 from connectors.kafka.cluster.client import A_READ, Client, Connection
-from connectors.kafka.cluster.cut import TimeCut
 from connectors.kafka.cluster.fetch import (
     Stalled,
     Undecodable,
@@ -23,7 +22,8 @@ from connectors.kafka.cluster.fetch import (
     to_chunks,
 )
 from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
-from connectors.kafka.cluster.timestamps import cut_by_time
+from connectors.kafka.keyed.cut import TimeCut
+from connectors.kafka.keyed.timestamps import cut_by_time
 from windowed_base.model.width import WindowLimits
 
 logger = logging.getLogger(__name__)

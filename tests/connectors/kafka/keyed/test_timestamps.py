@@ -9,7 +9,7 @@ from kafka import KafkaProducer
 
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import Position
-from connectors.kafka.cluster.timestamps import look_at_one_time, stopping_at
+from connectors.kafka.keyed.timestamps import look_at_one_time, stopping_at
 from connectors.kafka.reading.readers import Measurer
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.widths import usual_limits

@@ -24,7 +24,7 @@ from connectors.kafka.cluster.offsets import (
     share_limit,
     with_new_partitions,
 )
-from connectors.kafka.cluster.order import FOLLOWERS, steady_times
+from connectors.kafka.keyed.order import FOLLOWERS, steady_times
 
 # Topic and partition.
 Place: TypeAlias = tuple[str, int]

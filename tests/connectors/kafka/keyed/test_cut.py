@@ -10,7 +10,6 @@ from dataclasses import dataclass
 import pyarrow
 import pytest
 
-from connectors.kafka.cluster.cut import TimeCut
 from connectors.kafka.cluster.offsets import (
     PartitionSnapshot,
     Position,
@@ -18,7 +17,8 @@ from connectors.kafka.cluster.offsets import (
     TopicSnapshot,
     plan_ranges,
 )
-from connectors.kafka.cluster.order import time_order, time_ranks
+from connectors.kafka.keyed.cut import TimeCut
+from connectors.kafka.keyed.order import time_order, time_ranks
 
 NOW, FUTURE, MISSING = 10**9, 10**12, -1
 

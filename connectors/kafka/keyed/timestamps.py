@@ -8,12 +8,12 @@ from collections.abc import Callable, Mapping, Sequence
 
 from connectors.kafka.cluster.client import A_READ, Client, Connection
 from connectors.kafka.cluster.columns import Columns
-from connectors.kafka.cluster.cut import Place, Stamp, TimeCut
 from connectors.kafka.cluster.fetch import Range, Stalled, Undecodable, fetch_ranges
 from connectors.kafka.cluster.offsets import Snapshot
+from connectors.kafka.keyed.cut import Place, Stamp, TimeCut
 from windowed_base.messages.errors import tell
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.cluster.timestamps")
 
 # A fetch may bring thousands of records. So many of them save a bisection a few steps.
 _STAMPS_MAX = 256
