@@ -1,4 +1,8 @@
-"""KafkaInput, which reads topics by exact ranges of offsets."""
+"""KafkaInput, which reads topics by exact ranges of offsets.
+
+`primary_key`, `by_topic` and value="debezium" need the add-on in `keyed/`. It is imported only for
+an input that has one of them.
+"""
 
 from __future__ import annotations
 
@@ -43,12 +47,15 @@ from connectors.kafka.cluster.past_records import find_past_records
 from connectors.kafka.cluster.settings import (
     DEBEZIUM,
     Decoding,
+    Formats,
     Settings,
     checked_decoding,
     checked_settings,
     first_position,
     milliseconds,
+    refuse_keyed_arguments,
 )
+from connectors.kafka.cluster.window_ends import WindowEnds
 from connectors.kafka.errors import (
     AccessDenied,
     TableUnknown,
@@ -56,12 +63,7 @@ from connectors.kafka.errors import (
 )
 from connectors.kafka.handover import warn_of_new_table
 from connectors.kafka.input_warnings import InputWarnings
-from connectors.kafka.keyed.debezium.settings import Tables, checked_tables
-from connectors.kafka.keyed.debezium.windows import ChangeWindows, with_columns_of
-from connectors.kafka.keyed.settings import Keyed, adapt_to_changes, checked_keyed, value_formats
-from connectors.kafka.keyed.timestamps import look_at_one_time, stopping_at
-from connectors.kafka.keyed.windows import TopicWindows, frames_at, rewind_unready_ranges
-from connectors.kafka.reading.columns import TopicColumns
+from connectors.kafka.reading.columns import TopicColumns, state_at
 from connectors.kafka.reading.decoded import Decoded
 from connectors.kafka.reading.executor_needs import needs_of_tasks
 from connectors.kafka.reading.failures import explain_read_error
@@ -105,6 +107,7 @@ from windowed_base.messages.errors import BadArgument, tell
 from windowed_base.messages.words import Fix
 from windowed_base.model.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity, TargetColumns
+from windowed_base.packages import has_module
 from windowed_base.retries.waiting import pause
 from windowed_base.rows.column_choice import ColumnChoice, fits_column
 from windowed_base.spark.tasks import is_cluster
@@ -115,6 +118,10 @@ if TYPE_CHECKING:
     from pyspark.sql.types import StructType
 
     from connectors.kafka.cluster.offsets import OffsetRange
+    from connectors.kafka.keyed.debezium.settings import Tables
+    from connectors.kafka.keyed.debezium.windows import ChangeWindows
+    from connectors.kafka.keyed.settings import Keyed
+    from connectors.kafka.keyed.windows import TopicWindows
     from connectors.kafka.reading.learning import InTasks
     from windowed_base.contracts import Batches, Frame, InputContext
 
@@ -137,18 +144,30 @@ _HALF_MOVED = (
 
 
 def _checked_formats(
-    formats: tuple[Any, ...], evolve: Any, shape: tuple[Any, ...], topics: Any, pattern: Any
-) -> tuple[Decoding, Tables | None]:
-    key, value, schema, on_bad_record, max_rejects, json, registry, key_schema = formats
-    if value != DEBEZIUM:
-        rest = on_bad_record, max_rejects, json, registry, key_schema, evolve
-        return checked_decoding(key, value, schema, *rest).flattened(*shape), None
-    flatten, metadata, _, columns = shape
-    return Decoding(DEBEZIUM), checked_tables(
-        topics, schema, key_schema, json, registry, pattern=pattern, key=key,
-        on_bad_record=on_bad_record, evolve=evolve, flatten=flatten, metadata=metadata,
-        columns=columns,
-    )  # fmt: skip
+    formats: Formats, *, primary_key: Any, deletes: Any, missing_fields: Any
+) -> tuple[Decoding, Keyed | None]:
+    """Return how records are decoded, and with `primary_key` how they become changes."""
+    if primary_key is None:
+        refuse_keyed_arguments(deletes=deletes, missing_fields=missing_fields, key=formats.key)
+        decoding = Decoding(DEBEZIUM) if formats.value == DEBEZIUM else checked_decoding(formats)
+        return decoding, None
+    from connectors.kafka.keyed.settings import adapt_to_changes, checked_keyed, value_formats
+
+    keyed = checked_keyed(
+        formats, primary_key=primary_key, deletes=deletes, missing_fields=missing_fields
+    )
+    decoding = checked_decoding(value_formats(keyed, formats))
+    keyed, decoding = adapt_to_changes(keyed, decoding)
+    return decoding, keyed
+
+
+def _checked_tables(formats: Formats, *, topics: Any, pattern: Any) -> Tables | None:
+    """Return the tables of value="debezium", or None for any other format."""
+    if formats.value != DEBEZIUM:
+        return None
+    from connectors.kafka.keyed.debezium.settings import checked_tables
+
+    return checked_tables(formats, topics=topics, pattern=pattern)
 
 
 def _checked_choice(
@@ -169,6 +188,18 @@ def _checked_choice(
             allowed = f"The column {name} is also excluded. Use each name for only one purpose"
             raise BadArgument(argument="rename", value=rename, allowed=allowed)
     return choice
+
+
+def _with_states_of(end: Any, earlier: Json) -> Json:
+    """Give the position after a reset what the earlier one says of the columns."""
+    if not has_module("connectors.kafka.keyed"):
+        return {**end, **state_at(earlier)}
+    # The earlier position may be that of a keyed input, even if this one is not.
+    from connectors.kafka.keyed.debezium.windows import with_columns_of
+    from connectors.kafka.keyed.windows import frames_at
+
+    kept: Json = with_columns_of(end | frames_at(earlier), earlier)
+    return kept
 
 
 @known_arguments
@@ -323,23 +354,42 @@ class KafkaInput(
         times = {"epoch_unit": epoch_unit, "time_zone": time_zone, "truncate_nanos": truncate_nanos}
         json = checked_json_options(value, (JSON, AVRO, DEBEZIUM), unwrap, options, key, **times)
         json = replace(json, is_framed=key == JSON and schema_registry is not None)
-        keyed = checked_keyed(
-            primary_key, deletes, key, key_schema, value, schema_registry, missing_fields
+        formats = Formats(
+            key=key,
+            value=value,
+            schema=schema,
+            key_schema=key_schema,
+            registry=schema_registry,
+            json=json,
+            on_bad_record=on_bad_record,
+            max_rejects=max_rejects,
+            evolve=evolve,
+            flatten=flatten or False,
+            metadata=metadata,
+            rename=rename,
+            columns=columns,
         )
-        if keyed is not None:
-            key, key_schema, schema_registry = value_formats(
-                keyed, value, metadata, key_schema, schema_registry
-            )
-        formats = key, value, schema, on_bad_record, max_rejects, json, schema_registry, key_schema
-        shape = flatten or keyed is not None, metadata, rename, columns
-        decoding, tables = _checked_formats(formats, evolve, shape, topics, pattern)
-        if keyed is not None:
-            keyed, decoding = adapt_to_changes(keyed, decoding)
-        ranges = tables.names if tables else topics, pattern, start, fallback, stop_at
-        rest = group_id, reader, stall_timeout_s, client, decoding, max_bytes_per_window
-        given = *ranges, max_records_per_window, *rest, max_rows_per_window
+        decoding, keyed = _checked_formats(
+            formats, primary_key=primary_key, deletes=deletes, missing_fields=missing_fields
+        )
+        tables = _checked_tables(formats, topics=topics, pattern=pattern)
         settings = checked_settings(
-            bootstrap_servers, *given, is_keyed=keyed is not None, by_topic=by_topic
+            bootstrap_servers=bootstrap_servers,
+            topics=tables.names if tables else topics,
+            pattern=pattern,
+            start=start,
+            fallback=fallback,
+            stop_at=stop_at,
+            max_records_per_window=max_records_per_window,
+            max_rows_per_window=max_rows_per_window,
+            max_bytes_per_window=max_bytes_per_window,
+            group_id=group_id,
+            reader=reader,
+            stall_timeout_s=stall_timeout_s,
+            client=client,
+            decoding=decoding,
+            is_keyed=keyed is not None,
+            by_topic=by_topic,
         )
         choice = _checked_choice(settings, tables, exclude_columns, rename)
         settings = replace(settings, decoding=replace(decoding, choice=choice))
@@ -374,15 +424,35 @@ class KafkaInput(
         self._decoded = Decoded(decoding, self._name, self._columns)
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
-        self._changes = ChangeWindows(self._tables, self._connection) if self._tables else None
-        self._windows: TopicWindows | None = None
-        if context is not None and (self._keyed or self._settings.by_topic):
-            self._windows = TopicWindows(self._connection, context, self._keyed)
+        self._ends = self._create_ends()
+        self._changes = self._create_change_windows()
+        self._windows = self._create_topic_windows()
         self._snapshot: Snapshot | None = None
         self._lag_meter = LagMeter()
         # Why the last plan has left readable records where they are, if it has.
         self._unplanned_reason = ""
         self._watcher = Watcher(Connection(self._settings, self._name))
+
+    def _create_ends(self) -> WindowEnds:
+        if self._keyed is None:
+            return WindowEnds(self._connection)
+        from connectors.kafka.keyed.timestamps import CommonTimeEnds
+
+        return CommonTimeEnds(self._connection)
+
+    def _create_change_windows(self) -> ChangeWindows | None:
+        if self._tables is None:
+            return None
+        from connectors.kafka.keyed.debezium.windows import ChangeWindows
+
+        return ChangeWindows(self._tables, self._connection)
+
+    def _create_topic_windows(self) -> TopicWindows | None:
+        if self._context is None or not (self._keyed or self._settings.by_topic):
+            return None
+        from connectors.kafka.keyed.windows import TopicWindows
+
+        return TopicWindows(self._connection, self._context, self._keyed)
 
     @property
     def _name(self) -> str:
@@ -430,11 +500,11 @@ class KafkaInput(
 
     def bounds(self) -> Bounds:
         """Return the current offsets of all partitions, and warn about long open transactions."""
-        snapshot = look_at_one_time(self._connection, self._client, self._snapshot)
+        snapshot = self._ends.look(self._client, self._snapshot)
         self._warnings.transactions(self._client.open_transactions(snapshot))
         stop = self._settings.stop_at
         if isinstance(stop, datetime):
-            self._snapshot = stopping_at(self._connection, snapshot, milliseconds(stop))
+            self._snapshot = self._ends.stop_at(snapshot, milliseconds(stop))
         else:
             self._snapshot = snapshot.until(stop) if stop is not None else snapshot
         return Bounds(self._snapshot)
@@ -493,6 +563,8 @@ class KafkaInput(
         self._warnings.partitions_added(position, end)
         self._note_logged_names(after)
         if self._windows is not None:
+            from connectors.kafka.keyed.windows import frames_at, rewind_unready_ranges
+
             ready, frames = self._windows.plan(after, pieces, snapshot, self._measurer.take(pieces))
             if not ready and after is not None and frames == frames_at(after):
                 return Plan((), after, records=0)
@@ -529,7 +601,7 @@ class KafkaInput(
     ) -> tuple[list[OffsetRange], Position, int | None]:
         """Return the next ranges, the position after them, and their estimated bytes if known."""
         measure = self._measurer.measure
-        plan_within = partial(plan_within_bytes, self._connection, position, snapshot, measure)
+        plan_within = partial(plan_within_bytes, self._ends, position, snapshot, measure)
         usual = usual_limits(self._settings)
         widest = widest_limits(self._settings)
         if self._context is None or widest == usual:
@@ -893,8 +965,7 @@ class KafkaInput(
                     " A forgotten topic that still exists is read again when access returns."
                 )
         seek = seek_position(to, position, snapshot)
-        end: Any = seek.end
-        return replace(seek, end=with_columns_of(end | frames_at(after), after))
+        return replace(seek, end=_with_states_of(seek.end, after))
 
     def close(self) -> None:
         """Close the connections. The input can be opened again."""

@@ -186,6 +186,8 @@ def _renaming(given: str) -> str:
 
 
 DEBEZIUM = "debezium"
+# The value of the argument `key` for binary integers.
+INT = "int"
 # What becomes of a field that a record lacks. REPORT makes it null too, but names it.
 KEEP = "keep"
 NULL = "null"
@@ -276,33 +278,51 @@ class Decoding(ValueDecoding):
         return found
 
 
-def checked_decoding(
-    key: Any,
-    value: Any,
-    schema: Any,
-    on_bad_record: Any,
-    max_rejects: Any,
-    json: JsonOptions,
-    registry: Any = None,
-    key_schema: Any = None,
-    evolve: Any = None,
-) -> Decoding:
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class Formats:
+    """KafkaInput's arguments for decoding, as they were given. `registry` may hold a password."""
+
+    key: Any
+    value: Any
+    schema: Any
+    key_schema: Any
+    registry: Any
+    json: JsonOptions
+    on_bad_record: Any
+    max_rejects: Any
+    evolve: Any
+    flatten: Any
+    metadata: Any
+    rename: Any
+    columns: Any
+
+
+def checked_decoding(given: Formats) -> Decoding:
     """Validate the decoding arguments, or raise BadArgument."""
-    key = check_choice("key", key, (BYTES, UTF8, JSON, AVRO))
-    value = check_choice("value", value, (BYTES, UTF8, JSON, AVRO, DEBEZIUM))
-    plain = checked_value_decoding(value, schema, on_bad_record, max_rejects, json, infers=True)
-    if key_schema is not None and key not in (JSON, AVRO):
+    key = check_choice("key", given.key, (BYTES, UTF8, JSON, AVRO))
+    value = check_choice("value", given.value, (BYTES, UTF8, JSON, AVRO, DEBEZIUM))
+    plain = checked_value_decoding(
+        value, given.schema, given.on_bad_record, given.max_rejects, given.json, infers=True
+    )
+    if given.key_schema is not None and key not in (JSON, AVRO):
         allowed = "Pass key_schema= only with key='json' or key='avro'"
-        raise BadArgument(argument="key_schema", value=key_schema, allowed=allowed)
+        raise BadArgument(argument="key_schema", value=given.key_schema, allowed=allowed)
+    registry = given.registry
     if registry is not None and JSON in (key, value) and AVRO not in (key, value):
         check_registry(registry)
         registry = None  # JSON can be read without its schema.
-    kind = plain.schema if value == JSON else any_kind("schema", schema)
+    evolve = given.evolve
     found = Decoding(
-        value, kind, plain.sets_aside, plain.max_rejects, json, key,
-        any_kind("key_schema", key_schema), checked_registry(registry, AVRO in (key, value)),
-        evolve is not None and bool(check_choice("evolve", evolve, ("add_columns",))),
-    )  # fmt: skip
+        value=value,
+        schema=plain.schema if value == JSON else any_kind("schema", given.schema),
+        sets_aside=plain.sets_aside,
+        max_rejects=plain.max_rejects,
+        json=given.json,
+        key=key,
+        key_schema=any_kind("key_schema", given.key_schema),
+        registry=checked_registry(registry, AVRO in (key, value)),
+        adds_columns=evolve is not None and bool(check_choice("evolve", evolve, ("add_columns",))),
+    )
     if found.adds_columns and value != JSON and None not in (found.kind("key"), found.value_kind):
         allowed = "Only JSON, and Avro without schema=, can gain columns. Remove evolve="
         raise BadArgument(argument="evolve", value=evolve, allowed=allowed)
@@ -311,8 +331,19 @@ def checked_decoding(
             "Nothing is decoded, so nothing can be set aside. Also pass value='utf8',"
             " value='json' or key='utf8'"
         )
-        raise BadArgument(argument="on_bad_record", value=on_bad_record, allowed=allowed)
-    return found
+        raise BadArgument(argument="on_bad_record", value=given.on_bad_record, allowed=allowed)
+    return found.flattened(given.flatten, given.metadata, given.rename, given.columns)
+
+
+def refuse_keyed_arguments(*, deletes: Any, missing_fields: Any, key: Any) -> None:
+    """Raise BadArgument for an argument that needs `primary_key`."""
+    allowed = "Also pass primary_key=, with the columns that identify a row"
+    if deletes is not None:
+        raise BadArgument(argument="deletes", value=deletes, allowed=allowed)
+    if missing_fields is not None:
+        raise BadArgument(argument="missing_fields", value=missing_fields, allowed=allowed)
+    if key == INT:
+        raise BadArgument(argument="key", value=key, allowed=allowed)
 
 
 def any_kind(argument: str, value: Any) -> Any:
@@ -434,6 +465,7 @@ class Settings:
 
 
 def checked_settings(
+    *,
     bootstrap_servers: Any,
     topics: Any,
     pattern: Any,
@@ -448,7 +480,6 @@ def checked_settings(
     decoding: Decoding,
     max_bytes_per_window: Any = None,
     max_rows_per_window: Any = None,
-    *,
     is_keyed: bool = False,
     by_topic: Any = False,
 ) -> Settings:

@@ -21,11 +21,11 @@ from connectors.decoding.survey import fields_in
 from connectors.kafka.cluster.client import Connection
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.cluster.settings import Decoding
+from connectors.kafka.cluster.settings import INT, Decoding
 from connectors.kafka.errors import KeyUnknown
 from connectors.kafka.keyed.keys import RecordKeys, UnclearKeyForm
 from connectors.kafka.keyed.samples import SAMPLE_RECORDS, fetch_first_batch
-from connectors.kafka.keyed.settings import INT, Keyed
+from connectors.kafka.keyed.settings import Keyed
 from connectors.kafka.reading.columns import State
 from connectors.kafka.registry.connection import connect, explaining
 from windowed_base.messages.caller import words

@@ -24,7 +24,8 @@ from connectors.decoding.json_values import JsonOptions, Unfit, scalar_of
 from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
 from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons
 from connectors.decoding.survey import fields_in
-from connectors.kafka.keyed.settings import INT, Keyed
+from connectors.kafka.cluster.settings import INT
+from connectors.kafka.keyed.settings import Keyed
 from connectors.kafka.reading.avro_columns import columns_of
 from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id_of, schema_marks
 from connectors.kafka.reading.decode import last_headers

@@ -11,10 +11,12 @@ from typing import Any
 from connectors.decoding.json_values import DELETED
 from connectors.decoding.messages import AVRO, BYTES, JSON, UTF8
 from connectors.kafka.cluster.settings import (
+    INT,
     KEEP,
     NULL,
     REPORT,
     Decoding,
+    Formats,
     any_kind,
     checked_registry,
 )
@@ -26,8 +28,6 @@ from windowed_base.rows.modes import column_names
 # The values of the argument `deletes`.
 APPLY = "apply"
 IGNORE = "ignore"
-# The value of the argument `key` for binary integers.
-INT = "int"
 # As `primary_key`, this stands for all fields of the records' keys.
 RECORD_KEY = "@record_key"
 
@@ -73,28 +73,8 @@ class Keyed:
         return zlib.crc32(dumps(arguments, sort_keys=True).encode())
 
 
-def checked_keyed(
-    primary_key: Any,
-    deletes: Any,
-    key: Any,
-    key_schema: Any,
-    value: Any,
-    registry: Any,
-    missing_fields: Any,
-) -> Keyed | None:
-    """Check these arguments of KafkaInput, and return None if there is no primary key.
-
-    Raises BadArgument.
-    """
-    if primary_key is None:
-        allowed = "Also pass primary_key=, with the columns that identify a row"
-        if deletes is not None:
-            raise BadArgument(argument="deletes", value=deletes, allowed=allowed)
-        if missing_fields is not None:
-            raise BadArgument(argument="missing_fields", value=missing_fields, allowed=allowed)
-        if key == INT:
-            raise BadArgument(argument="key", value=key, allowed=allowed)
-        return None
+def checked_keyed(given: Formats, *, primary_key: Any, deletes: Any, missing_fields: Any) -> Keyed:
+    """Check these arguments of KafkaInput, or raise BadArgument."""
     names = column_names("primary_key", primary_key)
     if not names:
         raise BadArgument(argument="primary_key", value=primary_key, allowed="Name a column")
@@ -103,36 +83,37 @@ def checked_keyed(
         raise BadArgument(argument="primary_key", value=primary_key, allowed=allowed)
     if missing_fields is not None:
         missing_fields = check_choice("missing_fields", missing_fields, (KEEP, NULL))
-    if value not in (JSON, AVRO):
+    if given.value not in (JSON, AVRO):
         allowed = "Only records with fields have a primary key. Pass value='json' or value='avro'"
         raise BadArgument(argument="primary_key", value=primary_key, allowed=allowed)
-    form = check_choice("key", key, (BYTES, UTF8, INT, JSON, AVRO))
-    uses_registry = AVRO in (form, value) or registry is not None
+    form = check_choice("key", given.key, (BYTES, UTF8, INT, JSON, AVRO))
+    uses_registry = AVRO in (form, given.value) or given.registry is not None
     return Keyed(
         primary_key=names,
         deletes=None if deletes is None else check_choice("deletes", deletes, (APPLY, IGNORE)),
         form=None if form == BYTES else form,
-        key_schema=any_kind("key_schema", key_schema),
-        registry=checked_registry(registry, uses_registry),
+        key_schema=any_kind("key_schema", given.key_schema),
+        registry=checked_registry(given.registry, uses_registry),
         missing_fields=missing_fields or REPORT,
     )
 
 
-def value_formats(
-    keyed: Keyed, value: Any, metadata: Any, key_schema: Any, registry: Any
-) -> tuple[Any, Any, Any]:
-    """Return `key`, `key_schema` and `schema_registry` for decoding the values.
+def value_formats(keyed: Keyed, given: Formats) -> Formats:
+    """Return the arguments for decoding the values, whose fields become the columns.
 
     The whole key is decoded with them only if `metadata` makes it a column.
     """
+    metadata = given.metadata
     metadata_names = metadata if isinstance(metadata, list | tuple | Mapping) else [metadata]
     decodes_key = "key" in metadata_names and keyed.form not in (None, INT)
     key_format = keyed.form if decodes_key else BYTES
-    if not decodes_key:
-        key_schema = None
-    if AVRO not in (value, key_format):
-        registry = None
-    return key_format, key_schema, registry
+    return replace(
+        given,
+        key=key_format,
+        key_schema=given.key_schema if decodes_key else None,
+        registry=given.registry if AVRO in (given.value, key_format) else None,
+        flatten=given.flatten or True,
+    )
 
 
 def adapt_to_changes(keyed: Keyed, decoding: Decoding) -> tuple[Keyed, Decoding]:

@@ -9,7 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from connectors.kafka.cluster.client import A_READ, Client, Connection
 from connectors.kafka.cluster.columns import Columns
 from connectors.kafka.cluster.fetch import Range, Stalled, Undecodable, fetch_ranges
-from connectors.kafka.cluster.offsets import Snapshot
+from connectors.kafka.cluster.offsets import Position, Snapshot
+from connectors.kafka.cluster.window_ends import WindowEnds
 from connectors.kafka.keyed.cut import Place, Stamp, TimeCut
 from windowed_base.messages.errors import tell
 
@@ -25,47 +26,53 @@ class _Unreadable(Exception):
     """Records are damaged or gone."""
 
 
-def look_at_one_time(
-    connection: Connection, client: Client, previous: Snapshot | None = None
-) -> Snapshot:
-    """Return `client.look()`, which for a keyed input ends at one time in all partitions."""
-    first, settings = client.look(), connection.settings
-    counts = [len(topic.partitions) for topic in first.topics.values()]
-    together = max(counts, default=0) if settings.by_topic else sum(counts)
-    # Ends that have not moved since the previous result were all there at one time.
-    if not settings.cuts_by_time or together < 2 or first == previous:
-        return first
-    second = client.look_at(first.topics)
-    return cut_by_time(connection, second, TimeCut.at_one_time, first)
+class CommonTimeEnds(WindowEnds):
+    """Ends a keyed input's windows at one time in all partitions."""
 
+    def look(self, client: Client, previous: Snapshot | None = None) -> Snapshot:
+        """Leave out the records that arrive while the ends are being looked up."""
+        first = client.look()
+        counts = [len(topic.partitions) for topic in first.topics.values()]
+        together = max(counts, default=0) if self._connection.settings.by_topic else sum(counts)
+        # Ends that have not moved since the previous result were all there at one time.
+        if together < 2 or first == previous:
+            return first
+        second = client.look_at(first.topics)
+        return self._cut(second, TimeCut.at_one_time, first)
 
-def stopping_at(connection: Connection, snapshot: Snapshot, time_ms: int) -> Snapshot:
-    """Return a copy of the snapshot in which reading stops before this time."""
-    capped = snapshot.until(Client(connection).offsets_at(time_ms, snapshot))
-    return cut_by_time(connection, capped, TimeCut.until, time_ms)
+    def stop_at(self, snapshot: Snapshot, time_ms: int) -> Snapshot:
+        """Correct the brokers' lookup, which one timestamp in the future misleads."""
+        capped = super().stop_at(snapshot, time_ms)
+        return self._cut(capped, TimeCut.until, time_ms)
 
+    def before_transactions(self, snapshot: Snapshot, position: Position) -> Snapshot:
+        """Let an open transaction hold back the newer records of other partitions too."""
+        return self._cut(snapshot, TimeCut.before_transactions, position)
 
-def cut_by_time(
-    connection: Connection, snapshot: Snapshot, step: Callable[..., Snapshot], *arguments: object
-) -> Snapshot:
-    """Apply a method of TimeCut to the snapshot, if the input is keyed.
+    def within(self, snapshot: Snapshot, position: Position, limit: int) -> Snapshot:
+        """Keep the oldest records."""
+        return self._cut(snapshot, TimeCut.within, position, limit)
 
-    Unreadable records leave it unchanged. The read reports them, and by then the window is
-    logged, so they can be skipped.
-    """
-    settings = connection.settings
-    if not settings.cuts_by_time:
-        return snapshot
-    cut = TimeCut(_Brokers(connection), settings.by_topic, int(time.time() * 1000))
-    try:
-        return step(cut, snapshot, *arguments)
-    except _Unreadable as error:
-        line = (
-            f"input {connection.name}: some records cannot be read ({error}), so this window does"
-            " not end at a common time. A key that is in two partitions may keep its older record."
-        )
-        tell(line, logger, logging.WARNING)
-        return snapshot
+    def _cut(
+        self, snapshot: Snapshot, step: Callable[..., Snapshot], *arguments: object
+    ) -> Snapshot:
+        """Apply a method of TimeCut to the snapshot.
+
+        Unreadable records leave it unchanged. The read reports them, and by then the window is
+        logged, so they can be skipped.
+        """
+        connection = self._connection
+        cut = TimeCut(_Brokers(connection), connection.settings.by_topic, int(time.time() * 1000))
+        try:
+            return step(cut, snapshot, *arguments)
+        except _Unreadable as error:
+            line = (
+                f"input {connection.name}: some records cannot be read ({error}), so this window"
+                " does not end at a common time. A key that is in two partitions may keep its"
+                " older record."
+            )
+            tell(line, logger, logging.WARNING)
+            return snapshot
 
 
 class _Brokers:

@@ -22,8 +22,7 @@ from connectors.kafka.cluster.fetch import (
     to_chunks,
 )
 from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
-from connectors.kafka.keyed.cut import TimeCut
-from connectors.kafka.keyed.timestamps import cut_by_time
+from connectors.kafka.cluster.window_ends import WindowEnds
 from windowed_base.model.width import WindowLimits
 
 logger = logging.getLogger(__name__)
@@ -50,7 +49,7 @@ class Sample:
 
 
 def plan_within_bytes(
-    connection: Connection,
+    ends: WindowEnds,
     position: Position,
     snapshot: Snapshot,
     measure: Callable[[Sequence[OffsetRange]], int | None],
@@ -59,9 +58,9 @@ def plan_within_bytes(
     """Return the next ranges, the position after them, and their estimated bytes if known."""
     limit = limits.count
     bytes_max = limits.size_bytes
-    readable = cut_by_time(connection, snapshot, TimeCut.before_transactions, position)
+    readable = ends.before_transactions(snapshot, position)
     while True:
-        oldest = cut_by_time(connection, readable, TimeCut.within, position, limit)
+        oldest = ends.within(readable, position, limit)
         pieces, end = plan_ranges(position, oldest, limit)
         count = sum(piece.length for piece in pieces)
         if count <= min(_UNSAMPLED_RECORDS_MAX, bytes_max // _RECORD_BYTES_MAX):

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from connectors.decoding.json_values import JsonOptions
-from connectors.kafka.cluster.settings import check_topics, checked_registry
+from connectors.kafka.cluster.settings import Formats, check_topics, checked_registry
 from connectors.kafka.keyed.debezium.table import first_state
 from connectors.kafka.registry.client import Address
 from windowed_base.messages.errors import BadArgument
@@ -29,12 +29,21 @@ class Tables:
         return list(self.topics.values())
 
 
-def checked_tables(
-    topics: Any, schema: Any, key_schema: Any, options: JsonOptions, registry: Any, **others: Any
-) -> Tables:
-    """Raise BadArgument for an invalid argument, and for any of `others` that is set."""
+def checked_tables(given: Formats, *, topics: Any, pattern: Any) -> Tables:
+    """Raise BadArgument for an invalid argument, and for one that Debezium's events do not need."""
     defaults = {"key": ["bytes"], "on_bad_record": ["fail"]}
-    others |= {name: getattr(options, name) for name in ("unwrap", "epoch_unit", "time_zone")}
+    others = {
+        "pattern": pattern,
+        "key": given.key,
+        "on_bad_record": given.on_bad_record,
+        "evolve": given.evolve,
+        "flatten": given.flatten,
+        "metadata": given.metadata,
+        "columns": given.columns,
+        "unwrap": given.json.unwrap,
+        "epoch_unit": given.json.epoch_unit,
+        "time_zone": given.json.time_zone,
+    }
     for argument, value in others.items():
         if value and value not in defaults.get(argument, ()):
             allowed = (
@@ -43,8 +52,9 @@ def checked_tables(
             )
             raise BadArgument(argument=argument, value=value, allowed=allowed)
     named = _named(topics)
-    address = checked_registry(registry, registry is not None)
-    return Tables(named, _declared(named, schema or {}, key_schema or {}), options, address)
+    address = checked_registry(given.registry, given.registry is not None)
+    declared = _declared(named, given.schema or {}, given.key_schema or {})
+    return Tables(topics=named, declared=declared, options=given.json, registry=address)
 
 
 def _named(topics: Any) -> dict[str, str]:

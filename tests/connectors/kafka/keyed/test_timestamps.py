@@ -9,7 +9,7 @@ from kafka import KafkaProducer
 
 from connectors.kafka.cluster.client import Client, Connection
 from connectors.kafka.cluster.offsets import Position
-from connectors.kafka.keyed.timestamps import look_at_one_time, stopping_at
+from connectors.kafka.keyed.timestamps import CommonTimeEnds
 from connectors.kafka.reading.readers import Measurer
 from connectors.kafka.reading.sampling import plan_within_bytes
 from connectors.kafka.reading.widths import usual_limits
@@ -23,16 +23,15 @@ YEAR_MS = 365 * 86_400_000
 class Planner:
     def __init__(self, connection):
         self.connection, self.client = connection, Client(connection)
+        self.ends = CommonTimeEnds(connection)
         self._position = Position("", {})
 
     def window(self):
         """Return the next window's partitions and offsets."""
-        snapshot = look_at_one_time(self.connection, self.client)
+        snapshot = self.ends.look(self.client)
         measure = Measurer(self.connection).measure
         limits = usual_limits(self.connection.settings)
-        pieces, end, _ = plan_within_bytes(
-            self.connection, self._position, snapshot, measure, limits
-        )
+        pieces, end, _ = plan_within_bytes(self.ends, self._position, snapshot, measure, limits)
         self._position = end
         return {(one.partition, at) for one in pieces for at in range(one.start, one.end)}
 
@@ -78,7 +77,7 @@ def test_a_timestamp_in_the_future_does_not_stop_its_partition_early(broker):
     topic = broker.create(3, message_timestamp_after_max_ms=str(2 * YEAR_MS))
     send(broker.producer, topic, (0, YEAR_MS), (0, 10), (0, 19), (0, 20), (0, 21), (1, 20), (2, 19))
     with planning(broker, topic) as planner:
-        snapshot = stopping_at(planner.connection, planner.client.look(), BEGAN_MS + 20)
+        snapshot = planner.ends.stop_at(planner.client.look(), BEGAN_MS + 20)
     assert [one.cap for _, _, one in snapshot.partitions()] == [3, 0, None]
 
 
