@@ -73,7 +73,7 @@ _ENLARGE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Options:
     """The validated arguments."""
 
@@ -177,17 +177,17 @@ class KafkaSink(Sink, TakesWideWindows):
             check_number("transaction_timeout_s", transaction_timeout_s, 1.0, 86_400.0)
         avro = {"key": (key, avro_key_schema), "value": (value, avro_schema)}
         self._options = Options(
-            settings,
-            None if topic is None else _check_name("topic", topic, 249),
-            check_choice("key", key, (BYTES, JSON, AVRO)),
-            check_choice("value", value, (BYTES, JSON, AVRO)),
-            _check_metadata(metadata, topic, key),
-            compression,
-            _check_producer(producer, settings),
-            transaction_timeout_s,
-            _check_name("ledger_prefix", ledger_prefix, NAME_CHARS_MAX),
-            _check_avro(avro, topic, schema_registry, stall_timeout_s),
-            auto_create_topics,
+            settings=settings,
+            topic=None if topic is None else _check_name("topic", topic, 249),
+            key=check_choice("key", key, (BYTES, JSON, AVRO)),
+            value=check_choice("value", value, (BYTES, JSON, AVRO)),
+            metadata=_check_metadata(metadata, topic, key),
+            compression=compression,
+            producer=_check_producer(producer, settings),
+            transaction_timeout_s=transaction_timeout_s,
+            ledger_prefix=_check_name("ledger_prefix", ledger_prefix, NAME_CHARS_MAX),
+            avro=_check_avro(avro, topic, schema_registry, stall_timeout_s),
+            auto_create_topics=auto_create_topics,
         )
         self._link = _Link()
         self._run: _Run | None = None

@@ -193,8 +193,9 @@ class RabbitInput(
         # The queue on the host that answered last.
         self._queue = self._hosts[0]
         self._keep_ids = check_count("keep_ids", keep_ids, _KEEP_IDS_MAX)
-        limits = max_records_per_window, max_rows_per_window
-        self._max_records = check_window_records(*limits, _WINDOW_RECORDS, PREFETCH_MAX)
+        self._max_records = check_window_records(
+            max_records_per_window, max_rows_per_window, _WINDOW_RECORDS, PREFETCH_MAX
+        )
         self._max_bytes = check_count("max_bytes_per_window", max_bytes_per_window, _BYTES_MAX)
         self._timeout_s = check_number("stall_timeout_s", stall_timeout_s, 1.0, 3600.0)
         check_choice("value", value, (BYTES, UTF8, JSON))

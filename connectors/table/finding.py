@@ -68,7 +68,17 @@ def find_tables(
     from connectors.table.databases.by_url import source_of
 
     patterns, exclude = checked_patterns("tables", patterns), checked_patterns("exclude", exclude)
-    settings = Settings("tables", None, "", None, 0, False, 1, 1, _LOCK_WAIT_S)
+    settings = Settings(
+        table="tables",
+        query=None,
+        cursor="",
+        key=None,
+        lag_s=0,
+        deletes=False,
+        max_rows=1,
+        max_bytes=1,
+        lock_wait_s=_LOCK_WAIT_S,
+    )
     with closing(source_of(database, password, settings)) as source:
         source.link.input = "tables"
         default, listed = source.link.run("list the tables", source.catalog.list_tables)

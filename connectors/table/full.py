@@ -58,6 +58,7 @@ class FullLoads:
     def __init__(
         self,
         source: Source,
+        *,
         tables: Mapping[str, str],
         refresh_s: float | None,
         aside: Aside,

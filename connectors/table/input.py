@@ -261,24 +261,39 @@ class TableInput(
         listed = checked_columns(columns)
         listed = listed and tuple(choice.source_name(choice.table_of(""), name) for name in listed)
         self._settings = Settings(
-            next(iter(named.values()), table), query, cursor, checked_key(key),
-            0 if self.is_full else lag_s, on_committed == "delete",
-            max_rows, max_bytes, lock_wait_s,
-            listed, checked_zone(time_zone), choice,
-        )  # fmt: skip
+            table=next(iter(named.values()), table),
+            query=query,
+            cursor=cursor,
+            key=checked_key(key),
+            lag_s=0 if self.is_full else lag_s,
+            deletes=on_committed == "delete",
+            max_rows=max_rows,
+            max_bytes=max_bytes,
+            lock_wait_s=lock_wait_s,
+            columns=listed,
+            zone=checked_zone(time_zone),
+            choice=choice,
+        )
         self._first_value = None if start is None else str(start)
         self.plans_afresh = self._first_value != "end"
         self._source = source_of(database, password, self._settings)
-        self._aside = aside = Aside(on_bad_record)
+        self._aside = Aside(on_bad_record)
         self.sets_aside = self.frames_have_rejects = self._aside.sets_aside
         if not isinstance(self._source, Sqlite):
             refuse_arguments("Only SQLite stores times as numbers", epoch_unit=epoch_unit)
         elif epoch_unit is not None:
             check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
-        self._meanings = meanings = Meanings((*MEANINGS, *sqlite_meanings(epoch_unit)))
+        self._meanings = Meanings((*MEANINGS, *sqlite_meanings(epoch_unit)))
         self._full: FullLoads | None = None
         if self.is_full:
-            self._full = FullLoads(self._source, named, refresh_s, aside, meanings, max_connections)
+            self._full = FullLoads(
+                self._source,
+                tables=named,
+                refresh_s=refresh_s,
+                aside=self._aside,
+                meanings=self._meanings,
+                max_connections=max_connections,
+            )
         self._context: InputContext | None = None
         self._read_ahead = ReadAhead(self._source)
         self._notices: set[object] = set()

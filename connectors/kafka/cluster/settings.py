@@ -495,24 +495,28 @@ def checked_settings(
     group, reads_by = _group(group_id), check_choice("reader", reader, readers)
     for argument, value in (("start", start), ("stop_at", stop_at)):
         _check_names(argument, value, names, compiled)
-    records = max_records_per_window, max_rows_per_window, usual, WINDOW_RECORDS_MAX
     limits = max_records_per_window, max_rows_per_window, max_bytes_per_window
     servers, protocols = check_servers(bootstrap_servers)
     return Settings(
         servers=servers,
-        topics=names, pattern=compiled,
+        topics=names,
+        pattern=compiled,
         start=_start(start, group),
         fallback=check_choice("fallback", fallback, FALLBACKS),
         stop_at=_stop(stop_at),
-        max_records_per_window=check_window_records(*records),
+        max_records_per_window=check_window_records(
+            max_records_per_window, max_rows_per_window, usual, WINDOW_RECORDS_MAX
+        ),
         max_bytes_per_window=_bytes_limit(max_bytes_per_window),
         group_id=group,
         reader=reads_by,
         stall_timeout_s=check_number("stall_timeout_s", stall_timeout_s, *_STALL_TIMEOUTS_S),
         client=_client(client, reads_by, protocols),
-        decoding=decoding, cuts_by_time=is_keyed, by_topic=by_topic,
+        decoding=decoding,
+        cuts_by_time=is_keyed,
+        by_topic=by_topic,
         has_users_limit=any(limit is not None for limit in limits),
-    )  # fmt: skip
+    )
 
 
 def connection_settings(bootstrap_servers: Any, client: Any, stall_timeout_s: Any) -> Settings:
