@@ -419,8 +419,12 @@ class KafkaInput(
         decoding = self._settings.decoding
         self._connection = Connection(self._settings, self._name)
         context = self._context
-        target, is_copy = (context.target, context.is_copy) if context else (TargetColumns, False)
-        self._columns = TopicColumns(self._connection, decoding, target=target, is_copy=is_copy)
+        self._columns = TopicColumns(
+            self._connection,
+            decoding,
+            target=context.target if context else TargetColumns,
+            infers_columns=context is not None and context.policy.infers_columns,
+        )
         self._decoded = Decoded(decoding, self._name, self._columns)
         self._client = Client(self._connection)
         self._measurer = Measurer(self._connection)
@@ -701,7 +705,9 @@ class KafkaInput(
         """Warn of each topic that a copy takes over from a group without the earlier rows."""
         context = self._context
         group = self._settings.group_id
-        if self._settings.start != "group" or not (group and context and context.is_copy):
+        if self._settings.start != "group" or not group:
+            return
+        if context is None or not context.policy.manages_resources:
             return
         starts = self._offsets(position)
         frames = (

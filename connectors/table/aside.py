@@ -133,7 +133,7 @@ class Aside:
         if lacking:
             fit = partial(self._fitted, table, key, lacking, texts)
             rows = Spill(map(fit, slices(rows, row_bytes=ROW_BYTES))).table()
-        if not self._opened.is_copy and self._opened.in_run:
+        if not self._opened.policy.passes_rows_on and self._opened.in_run:
             self._warn_transform(table, rows)
         return rows
 
@@ -247,7 +247,11 @@ class Aside:
 
     def _refusal(self, table: str | None, name: str, row: pyarrow.Table, action: str) -> Exception:
         [value], context = _shown(row[name]), self._opened
-        taker = "add a sink or table named" if context.is_copy else "let the transform take"
+        taker = (
+            "add a sink or table named"
+            if context.policy.routes_by_name
+            else "let the transform take"
+        )
         remedy = (
             "To store NULL for such values, pass on_bad_record='set_aside' to the input, and"
             f" {taker} {context.name}_rejects, which gets them."

@@ -74,8 +74,8 @@ class PlanCompleter:
         schemas = self._reader.schemas
         if schemas is None:
             # A transform may split the lines itself.
-            is_copy = self._context is not None and self._context.is_copy
-            if is_copy and self._settings.format.name == "lines":
+            passes_rows_on = self._context is not None and self._context.policy.passes_rows_on
+            if passes_rows_on and self._settings.format.name == "lines":
                 name_text_tables(self._name, pieces, self._planner.lister.new_locator())
             return plan
         end = with_zone(plan.end, logged_zone(after))

@@ -106,7 +106,7 @@ class WindowReader:
 
     def _find_untyped(self, plan: Plan, request: Request) -> set[Place]:
         """Return the places that a copy's target gets with the null type."""
-        if self.schemas is None or self._context is None or not self._context.is_copy:
+        if self.schemas is None or self._context is None or not self._context.policy.infers_columns:
             return set()
         if not (logged := self.schemas.untyped_for_target(plan.end)):
             return set()

@@ -83,7 +83,7 @@ class TopicFrame:
         self._topic = topic
         self._fetch_target = partial(context.target_of, topic) if topic else context.target
         self.ignored_count = 0
-        self._is_copy = context.is_copy
+        self._infers_columns = context.policy.infers_columns
         self.columns = self._create_columns(primary_key)
 
     def _create_columns(self, primary_key: Sequence[str]) -> TopicColumns:
@@ -92,7 +92,7 @@ class TopicFrame:
             self._connection.settings.decoding,
             topic=self._topic,
             target=self._fetch_target,
-            is_copy=self._is_copy,
+            infers_columns=self._infers_columns,
             optional=primary_key,
             reads_deleted=bool(primary_key),
         )

@@ -123,7 +123,7 @@ class TopicColumns:
     Args:
         topic: The topic, if it has a frame of its own.
         target: As in `InputContext`.
-        is_copy: As in `InputContext`.
+        infers_columns: As in `RunPolicy`.
         optional: Declared columns that the records' values need not have.
         reads_deleted: Whether the value always has the field DELETED. Where it is added for this,
             its metadata has "is_added".
@@ -136,7 +136,7 @@ class TopicColumns:
         *,
         topic: str | None = None,
         target: Callable[[], TargetColumns] = TargetColumns,
-        is_copy: bool = False,
+        infers_columns: bool = False,
         optional: Collection[str] = (),
         reads_deleted: bool = False,
     ) -> None:
@@ -145,7 +145,9 @@ class TopicColumns:
         self._optional = optional
         # What the registry has said of the values, if the arguments call them Avro.
         self._value_format: str | None = None
-        self._ask_target, self._is_copy, self._reads_deleted = target, is_copy, reads_deleted
+        self._ask_target = target
+        self._infers_columns = infers_columns
+        self._reads_deleted = reads_deleted
         self._set_up(decoding)
 
     def _set_up(self, decoding: Decoding) -> None:
@@ -245,14 +247,19 @@ class TopicColumns:
             state = dict(self._replayed[1])
         self._note_format(state)
         state |= self._json_mark(before)
-        if before is None and self._is_copy and self._decoding.roles(JSON, AVRO):
+        if before is None and self._infers_columns and self._decoding.roles(JSON, AVRO):
             state[_NEW_COPY] = True
         if self.avro is not None:
             if not self.avro.has_subjects(state) and not self._has_values(snapshot):
                 self._reports.waiting("the registry has no schema for it, and it has no value")
                 return None
             self._follow(state)
-            widens = before is None and self._is_copy and self.avro.derives and self._target.follows
+            widens = (
+                before is None
+                and self._infers_columns
+                and self.avro.derives
+                and self._target.follows
+            )
             state |= self.avro.pinned(state, widens=widens)
         if _UNTYPED in state and not self._target.is_typed:
             del state[_UNTYPED]
@@ -298,7 +305,7 @@ class TopicColumns:
         if role not in self._learned or ddl is None:
             return given
         logged = to_type(kind_from_ddl(ddl))
-        if role == "value" and self._is_copy:
+        if role == "value" and self._infers_columns:
             logged = with_untyped(logged, list(map(tuple, state.get(_UNTYPED, ()))))
         return to_kind(add_fields(to_type(given), logged))
 
@@ -513,7 +520,7 @@ class TopicColumns:
         return replace(self._decoding.json, is_released=is_released(state), date_paths=date_paths)
 
     def _must_match(self, state: State) -> bool:
-        return _NEW_COPY in state and self._is_copy and not self._decoding.shape.columns
+        return _NEW_COPY in state and self._infers_columns and not self._decoding.shape.columns
 
     def _decoder(
         self, state: State, kinds: dict[str, Any], *, in_tasks: bool = False

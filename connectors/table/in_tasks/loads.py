@@ -197,7 +197,7 @@ class TaskLoads:
             meanings={
                 field.name: meaning
                 for field in schema
-                if self._context.is_copy and (meaning := find_meaning(field))
+                if self._context.policy.infers_columns and (meaning := find_meaning(field))
             },
         )
         return store_rows(spark, job, table.size_bytes)

@@ -443,7 +443,7 @@ class ChangeInput(
     def _warn_of_unchanged_values(self, frame: str, rows: TableRows) -> None:
         """Warn once for each table that a transform gets NULL for large unchanged values."""
         context = self._open_context
-        runs_transform = context.in_run and not context.is_copy
+        runs_transform = context.in_run and not context.policy.passes_rows_on
         notice = UnchangedValues, frame
         if rows.unchanged and runs_transform and notice not in self._server.notices:
             self._server.notices.add(notice)
@@ -530,7 +530,7 @@ class ChangeInput(
         found = news_of(plan, skipped)
         parts = {part.id: part.detail for part in plan.parts if part.id not in skipped}
         for frame, news in found.items():
-            if news.migration and news.migration.added and self._open_context.is_copy:
+            if news.migration and news.migration.added and self._open_context.policy.infers_columns:
                 _, conversions = self._read_part(plan, frame, parts.get(frame), news.migration)
                 migration = with_converted_defaults(news.migration, conversions)
                 found[frame] = replace(news, migration=migration)

@@ -89,7 +89,9 @@ def from_topic(days, target, size=9, *, in_tasks=False):
     for records in days:
         batches = [batch_of(map(str.encode, part)) for part in cut(records, size)]
         connection = Connection(options, "t")
-        columns = TopicColumns(connection, options.decoding, target=lambda: target, is_copy=True)
+        columns = TopicColumns(
+            connection, options.decoding, target=lambda: target, infers_columns=True
+        )
         tasks = partial(one_task_each, batches) if in_tasks else None
         state = columns.plan(state, pieces, None, partial(arriving, batches), tasks)
         decoded = list(map(columns.decoder(state), batches))

@@ -257,7 +257,8 @@ class ChangeWindows:
         frames: dict[str, Frame] = {}
         for name, topic in self._tables.topics.items():
             table = self._table(end, topic, tuple(one for one in pieces if one.topic == topic))
-            self._report(name, table, has_transform=context.in_run and not context.is_copy)
+            has_transform = context.in_run and not context.policy.passes_rows_on
+            self._report(name, table, has_transform=has_transform)
             frames[name] = rows = table.rows()
             if context.spark is not None:
                 made = as_dataframe(context.spark, rows, spark_schema(rows.schema))

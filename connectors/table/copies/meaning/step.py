@@ -79,7 +79,7 @@ class Meanings:
             return end
         self._is_first_run |= after is None
         mark = _mark_of(after)
-        if after is None and self._opened.is_copy:
+        if after is None and self._opened.policy.infers_columns:
             frames = schemas()
             padded = [frame for frame in frames if any(map(is_padded, frames[frame]))]
             # One answer serves all tables, also later ones, so that they can be joined.
@@ -105,7 +105,7 @@ class Meanings:
         """Name the converted frame's new columns on which queries give other answers."""
         unseen = [field for field in schema if (frame, field.name) not in self._seen]
         self._seen.update((frame, field.name) for field in unseen)
-        if self._is_first_run and self._opened.in_run and not self._opened.is_copy:
+        if self._is_first_run and self._opened.in_run and not self._opened.policy.passes_rows_on:
             _tell_of_texts(table or "the query", unseen)
         if not (self._opened.in_run and any(map(find_difference, unseen))):
             return
