@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import replace
 from functools import partial, reduce
 from typing import TYPE_CHECKING
 
@@ -43,7 +42,6 @@ from windowed_base.rows.unfit import is_mixed, own_field, unmixed
 from windowed_base.spark.versions import spark_schema
 
 if TYPE_CHECKING:
-    from windowed_addons.mirrors.abilities import Original
     from windowed_base.contracts import Frame, InputContext
 
 REJECTED = pyarrow.schema(
@@ -137,14 +135,8 @@ class Aside:
             self._warn_transform(table, rows)
         return rows
 
-    def expected(self, frame: str, original: Original) -> Original:
-        """Return a source's table as `compare` should find it, without what is set aside."""
-        if not self.sets_aside or (read := original.rows) is None:
-            return original
-        fit = partial(self._expected, frame, original.key)
-        return replace(original, rows=lambda: map(fit, read()))
-
-    def _expected(self, frame: str, key: Sequence[str], rows: pyarrow.Table) -> pyarrow.Table:
+    def expected(self, frame: str, key: Sequence[str], rows: pyarrow.Table) -> pyarrow.Table:
+        """Return a source's rows as `compare` should find them, without what is set aside."""
         self.begin()
         fitted = self.fitted(frame, frame, rows, key)
         for at, field in enumerate(fitted.schema):

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.copies.meaning.step import Converter, Meanings, converted
+from connectors.table.conversions import ConversionStep, FrameConverter, converted
 from connectors.tasks import Handover, as_dataframe
 from windowed_base.arguments import check_count
 from windowed_base.contracts import NeedsWhole
@@ -62,7 +62,7 @@ class FullLoads:
         tables: Mapping[str, str],
         refresh_s: float | None,
         aside: Aside,
-        meanings: Meanings,
+        step: ConversionStep,
         max_connections: int | None,
     ) -> None:
         from connectors.table.snapshot import Snapshot
@@ -76,7 +76,7 @@ class FullLoads:
         parts: Mapping[str, str | None] = tables or {_ONLY: source.settings.table}
         self._source, self._snapshot = source, Snapshot(source, parts)
         self._aside = aside
-        self._meanings = meanings
+        self._step = step
         # Each part's table and frame, as `Aside` takes them.
         self._names = {part: (table, part if tables else None) for part, table in parts.items()}
         self._handovers = {part: Handover() for part in parts}
@@ -100,7 +100,13 @@ class FullLoads:
         if not context.replays_exactly and is_cluster(context.spark):
             from connectors.table.in_tasks.loads import TaskLoads
 
-            self._tasks = TaskLoads(self._source, self._snapshot, context, self._max_connections)
+            self._tasks = TaskLoads(
+                self._source,
+                self._snapshot,
+                context,
+                step=self._step,
+                max_connections=self._max_connections,
+            )
 
     def executor_needs(self) -> list[ExecutorNeeds]:
         """Return what tasks need to read a large load."""
@@ -116,7 +122,7 @@ class FullLoads:
         if bounds.detail <= self._loaded_count:
             return Plan((), after, bytes=0, records=0)
         context = self._opened
-        end = self._meanings.with_mark({"full": True}, after, self._schemas_by_frame)
+        end = self._step.with_mark({"full": True}, after, self._schemas_by_frame)
         self._is_fresh = True
         if not context.replays_exactly:
             # A misspelled table must fail before its window is logged.
@@ -133,9 +139,9 @@ class FullLoads:
     def _schemas_by_frame(self) -> dict[str | None, pyarrow.Schema]:
         return {self._names[part][1]: schema for part, schema in self._snapshot.schemas().items()}
 
-    def _converter(self, plan: Plan, part: str) -> Converter:
+    def _converter(self, plan: Plan, part: str) -> FrameConverter:
         _, frame = self._names[part]
-        return self._meanings.converter(frame, plan.end)
+        return self._step.converter(frame, plan.end)
 
     def unrecorded(self, plan: Plan) -> str | None:
         """Say why another read of this plan may give other rows."""
@@ -168,7 +174,7 @@ class FullLoads:
         in_driver = rows if isinstance(rows, pyarrow.Table) else rows.special
         conversions = self._converter(plan, part).choose(in_driver)
         fitted = self._fitted(part, converted(in_driver, conversions))
-        self._meanings.tell_of_differences(*self._names[part], fitted.schema)
+        self._step.tell_of_differences(*self._names[part], fitted.schema)
         if not isinstance(rows, pyarrow.Table):
             return rows.as_frame(fitted, conversions)
         if (spark := self._opened.spark) is None:
@@ -203,11 +209,11 @@ class FullLoads:
         if converter.needs_values(schema):
             return None
         offered = converter.convert(schema.empty_table()).schema
-        self._meanings.tell_of_differences(*self._names[part], offered)
+        self._step.tell_of_differences(*self._names[part], offered)
         return offered, self._stream(schema, converter, offered)
 
     def _stream(
-        self, schema: pyarrow.Schema, converter: Converter, offered: pyarrow.Schema
+        self, schema: pyarrow.Schema, converter: FrameConverter, offered: pyarrow.Schema
     ) -> Generator[pyarrow.RecordBatch, None, None]:
         self.row_count = 0
         with closing(self._snapshot.batches(schema)) as batches:

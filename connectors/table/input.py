@@ -18,9 +18,7 @@ from connectors.decoding.json_values import EPOCH_UNITS
 from connectors.notices import given_notices
 from connectors.table.aside import Aside
 from connectors.table.cleanup import Cleanup
-from connectors.table.copies.meaning.by_type import MEANINGS
-from connectors.table.copies.meaning.sqlite import sqlite_meanings
-from connectors.table.copies.meaning.step import Meanings, converted
+from connectors.table.conversions import ConversionStep, converted
 from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
 from connectors.table.full import FullLoads, refuse_arguments
 from connectors.table.holdback import HoldBack, Top
@@ -70,6 +68,7 @@ from windowed_base.model.findings import Findings
 from windowed_base.model.location import ResolvedLocation
 from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
+from windowed_base.packages import has_module
 from windowed_base.retries.waiting import current_waits
 from windowed_base.rows.column_choice import ColumnChoice
 from windowed_base.rows.declared import (
@@ -283,7 +282,7 @@ class TableInput(
             refuse_arguments("Only SQLite stores times as numbers", epoch_unit=epoch_unit)
         elif epoch_unit is not None:
             check_choice("epoch_unit", epoch_unit, tuple(EPOCH_UNITS))
-        self._meanings = Meanings((*MEANINGS, *sqlite_meanings(epoch_unit)))
+        self._step = _create_conversion_step(epoch_unit)
         self._full: FullLoads | None = None
         if self.is_full:
             self._full = FullLoads(
@@ -291,7 +290,7 @@ class TableInput(
                 tables=named,
                 refresh_s=refresh_s,
                 aside=self._aside,
-                meanings=self._meanings,
+                step=self._step,
                 max_connections=max_connections,
             )
         self._context: InputContext | None = None
@@ -372,7 +371,7 @@ class TableInput(
         self._notices = given_notices(__name__, context.name)
         self._reset_state()
         self._aside.open(context)
-        self._meanings.open(context)
+        self._step.open(context)
         if self._full:
             self._full.open(context)
         if self._settings.deletes and context.in_run:
@@ -446,7 +445,7 @@ class TableInput(
         return replace(plan, end=self._with_mark(plan.end, after))
 
     def _with_mark(self, end: Json, after: Json) -> Json:
-        return self._meanings.with_mark(end, after, lambda: {None: Position.from_json(end).schema})
+        return self._step.with_mark(end, after, lambda: {None: Position.from_json(end).schema})
 
     def _plan_by_cursor(self, after: Json, bounds: Bounds) -> Plan:
         with self._in_use():
@@ -659,9 +658,9 @@ class TableInput(
         else:
             rows = context.recorder.rows(plan.parts[0].detail["rows"])
         given = _listed(rows, end)
-        rows = converted(given, self._meanings.converter(None, plan.end).choose(given, end.order))
+        rows = converted(given, self._step.converter(None, plan.end).choose(given, end.order))
         rows = self._aside.fitted(self._settings.table, None, rows, end.order)
-        self._meanings.tell_of_differences(self._settings.table, None, rows.schema)
+        self._step.tell_of_differences(self._settings.table, None, rows.schema)
         if context.spark is None:
             return rows
         return self._handover.keep(_frame(context.spark, rows), rows)
@@ -779,6 +778,17 @@ class TableInput(
             self._full.close()
         self._handover.clear()
         self._context = None
+
+
+def _create_conversion_step(epoch_unit: str | None) -> ConversionStep:
+    """Use the add-on for copies if it is there. `epoch_unit` cannot do without it."""
+    if epoch_unit is None and not has_module("connectors.table.copies"):
+        return ConversionStep()
+    from connectors.table.copies.meaning.by_type import MEANINGS
+    from connectors.table.copies.meaning.sqlite import sqlite_meanings
+    from connectors.table.copies.meaning.step import Meanings
+
+    return Meanings((*MEANINGS, *sqlite_meanings(epoch_unit)))
 
 
 def _find_widest(spark: SparkSession | None) -> WindowLimits:

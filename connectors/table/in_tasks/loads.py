@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.copies.meaning.by_type import find_meaning
 from connectors.table.databases.postgresql import PostgreSql
 from connectors.table.errors import LoadedByDriver, TableUnavailable, TableUnreadable
 from connectors.table.in_tasks import reading, server
@@ -35,6 +34,7 @@ from windowed_base.spark.trying_executors import find_problem
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
+    from connectors.table.conversions import ConversionStep
     from connectors.table.databases.base import Source
     from windowed_base.clients.sql.login import Login
     from windowed_base.contracts import InputContext
@@ -55,12 +55,19 @@ class TaskLoads:
     """The loads of one run on a cluster, which are not recorded."""
 
     def __init__(
-        self, source: Source, snapshot: Snapshot, context: InputContext, max_connections: int
+        self,
+        source: Source,
+        snapshot: Snapshot,
+        context: InputContext,
+        *,
+        step: ConversionStep,
+        max_connections: int,
     ) -> None:
         self._source = source
         self._link = source.link
         self._snapshot = snapshot
         self._context = context
+        self._step = step
         # The driver holds the snapshot on one connection.
         self._readers_max = max_connections - 1
         self._has_warned = False
@@ -194,11 +201,7 @@ class TaskLoads:
             selects=selects,
             schema=schema,
             lacks=self._context.lacks,
-            meanings={
-                field.name: meaning
-                for field in schema
-                if self._context.policy.infers_columns and (meaning := find_meaning(field))
-            },
+            sample_finders=self._step.sample_finders(schema),
         )
         return store_rows(spark, job, table.size_bytes)
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.table.copies.meaning.base import Conversion
+from connectors.table.conversions import Conversion
 from connectors.table.in_tasks import reading
 from connectors.tasks import as_dataframe, number_readers
 from windowed_base.clients.urls import redacted

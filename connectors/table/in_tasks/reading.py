@@ -16,7 +16,7 @@ from uuid import uuid4
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.table.copies.meaning.base import Conversion, Meaning
+from connectors.table.conversions import Conversion, FindSamples
 from connectors.table.databases.postgresql_copy import copy_in_pieces, parse_csv
 from windowed_base.clients.sql.login import Login
 from windowed_base.model.special_kinds import Special
@@ -48,7 +48,7 @@ class Job:
         snapshot: The name of the driver's snapshot.
         selects: Each reader's statement.
         lacks: The special values that the sinks lack.
-        meanings: The columns of which the driver needs samples to choose their types.
+        sample_finders: The columns of which the driver needs samples to choose their types.
     """
 
     login: Login
@@ -59,7 +59,7 @@ class Job:
     selects: Sequence[str]
     schema: pyarrow.Schema
     lacks: Special
-    meanings: Mapping[str, Meaning]
+    sample_finders: Mapping[str, FindSamples]
 
 
 def read_ranges(job: Job, numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[pyarrow.RecordBatch]:
@@ -134,8 +134,8 @@ def _split_special(
         if may_have(field, job.lacks):
             marks.append(marked(field, values, job.lacks))
         marks.extend(_mark_samples(field, values, job.lacks, sampled))
-        if field.name in job.meanings:
-            marks.append(_mark_extremes(job.meanings[field.name], values))
+        if field.name in job.sample_finders:
+            marks.append(_mark_extremes(job.sample_finders[field.name], values))
     plain = pyarrow.table(columns, names=rows.column_names)
     if not any(mark.true_count for mark in marks):
         return plain, rows[:0]
@@ -155,12 +155,12 @@ def _mark_samples(
                 yield found
 
 
-def _mark_extremes(meaning: Meaning, values: pyarrow.Array) -> pyarrow.Array:
+def _mark_extremes(find_samples: FindSamples, values: pyarrow.Array) -> pyarrow.Array:
     """Mark the few rows that decide the column's type in a copy."""
     rows = positions(len(values))
     is_list = pyarrow.types.is_list(values.type)
     row_of_item = compute.list_parent_indices(values) if is_list else rows
-    places = meaning.find_samples(values.flatten() if is_list else values)
+    places = find_samples(values.flatten() if is_list else values)
     found = pyarrow.array([place for place in places if place >= 0], pyarrow.int64())
     return compute.is_in(rows, row_of_item.take(found))
 

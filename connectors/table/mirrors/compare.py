@@ -15,6 +15,7 @@ from uuid import uuid4
 import pyarrow
 import sqlalchemy as sql
 
+from connectors.table.aside import Aside
 from connectors.table.mirrors.copier import Copier
 from connectors.table.mirrors.position.state import Position, TableState
 from connectors.table.mirrors.slot.pgoutput import parse_messages
@@ -28,6 +29,15 @@ from windowed_base.rows.spill import Spill
 
 _FRAME = "keys"
 _AGAIN = "Run the command again when the job has caught up."
+
+
+def without_set_aside(original: Original, aside: Aside, frame: str) -> Original:
+    """Return a source's table without the values that its input sets aside."""
+    read = original.rows
+    if not aside.sets_aside or read is None:
+        return original
+    fit = partial(aside.expected, frame, original.key)
+    return replace(original, rows=lambda: map(fit, read()))
 
 
 @contextmanager

@@ -15,12 +15,8 @@ import pyarrow
 
 from connectors.notices import given_notices
 from connectors.table.aside import Aside
-from connectors.table.copies.meaning.step import (
-    Conversions,
-    Meanings,
-    converted,
-    with_converted_defaults,
-)
+from connectors.table.conversions import Conversions, converted
+from connectors.table.copies.meaning.step import Meanings, with_converted_defaults
 from connectors.table.errors import (
     ChangesLost,
     ChangesRefused,
@@ -612,7 +608,7 @@ class ChangeInput(
     @contextmanager
     def original(self, frame: str, position: Json) -> Iterator[Original]:
         """Offer a table to `compare`. This takes a free replication slot meanwhile."""
-        from connectors.table.mirrors.compare import open_original
+        from connectors.table.mirrors.compare import open_original, without_set_aside
 
         held = self._read_position(position)
         tables = self._tables.sync_with_catalog(held, publishes=False).tables
@@ -623,7 +619,7 @@ class ChangeInput(
         is_altered = partial(self._tables.have_changed, held, [frame])
         with open_original(self._server, copier, tables[frame], held, is_altered) as original:
             meant = self._meanings.converter(frame, position).expected(original)
-            yield self._aside.expected(frame, meant)
+            yield without_set_aside(meant, self._aside, frame)
 
     def seek(self, to: str, after: Json) -> Seek:
         """Resolve `reset --to`: "beginning" copies all tables again, and "copy:TABLE" one."""

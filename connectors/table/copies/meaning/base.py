@@ -83,24 +83,6 @@ class Meaning(ABC):
         return []
 
 
-@dataclass(frozen=True, slots=True)
-class Conversion:
-    """The `field` that a column gets, and the function that converts its values or items."""
-
-    field: pyarrow.Field
-    convert: Callable[[pyarrow.Array, pyarrow.DataType], pyarrow.Array]
-
-    def apply(self, values: pyarrow.Array) -> pyarrow.Array:
-        """Return the converted values."""
-        kind = self.field.type
-        if not arrow.is_list(kind):
-            return self.convert(values, kind)
-        # This drops the items outside of a slice, which may not fit.
-        lists = pyarrow.concat_arrays([values])
-        items = self.convert(lists.values, kind.value_type)
-        return pyarrow.ListArray.from_arrays(lists.offsets, items, kind, mask=lists.is_null())
-
-
 def items_of(rows: pyarrow.Table, name: str) -> Iterator[pyarrow.Array]:
     """Yield a column's values or the items of its arrays in pieces, without unfit values."""
     for piece in slices(rows.select([name])):

@@ -15,20 +15,25 @@ from functools import cache, partial
 from typing import TYPE_CHECKING
 
 import pyarrow
-import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from connectors.table.copies.meaning.base import Column, Conversion, Meaning, items_of, stored_items
+from connectors.table.conversions import (
+    MARK,
+    Conversion,
+    Conversions,
+    ConversionStep,
+    FindSamples,
+    FrameConverter,
+)
+from connectors.table.copies.meaning.base import Column, Meaning, items_of, stored_items
 from connectors.table.copies.meaning.by_type import MEANINGS, Rules, find_difference, find_meaning
 from connectors.table.copies.meaning.padding import is_padded, trimming, wants_trimming
 from windowed_base.contracts import NeedsWhole
 from windowed_base.contracts.news import Migration
 from windowed_base.messages.errors import tell
-from windowed_base.rows.change_columns import with_current_key
 from windowed_base.rows.conversion import is_text
 from windowed_base.rows.declared import declared_type, with_declarations
-from windowed_base.rows.pieces import map_slices
-from windowed_base.rows.unfit import is_mixed, mixed, own_field, unmixed
+from windowed_base.rows.unfit import own_field
 
 if TYPE_CHECKING:
     from windowed_addons.mirrors.abilities import Original
@@ -38,15 +43,13 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger("connectors.table.meaning.step")
 
-# Positions store the mark under this name, as one of the two words.
-_MARK = "meaning"
+# Positions store the mark as one of these two words.
 _TRIMMED = "trimmed"
 _PADDED = "padded"
 _NO_MIGRATION = Migration()
-Conversions = Mapping[str, Conversion]
 
 
-class Meanings:
+class Meanings(ConversionStep):
     """The step of one input. `frame` is None for an input's only frame."""
 
     def __init__(self, rules: Rules = MEANINGS) -> None:
@@ -86,12 +89,20 @@ class Meanings:
             asked = padded or list(frames)[:1]
             trims = all(wants_trimming(self._ask_target(frame), frames[frame]) for frame in asked)
             mark = _TRIMMED if trims else _PADDED
-        return end if mark is None else {**end, _MARK: mark}
+        return end if mark is None else {**end, MARK: mark}
 
     def converter(self, frame: str | None, position: Json) -> Converter:
         """Return what converts a frame of the window that ends at this position."""
         target = cache(partial(self._ask_target, frame))
         return Converter(self._rules, _mark_of(position), target, partial(self._tell, frame))
+
+    def sample_finders(self, schema: pyarrow.Schema) -> dict[str, FindSamples]:
+        """Return how tasks find the values that decide a column's type in a copy."""
+        if not self._opened.policy.infers_columns:
+            return {}
+        return {
+            field.name: meaning.find_samples for field in schema if (meaning := find_meaning(field))
+        }
 
     def _tell(self, frame: str | None, column: str, remark: str) -> None:
         text = f"Column {column} of {frame or f'input {self._opened.name}'} {remark}"
@@ -122,7 +133,7 @@ class Meanings:
 
 
 @dataclass(frozen=True, slots=True)
-class Converter:
+class Converter(FrameConverter):
     """Converts one frame of one window.
 
     Attributes:
@@ -134,10 +145,6 @@ class Converter:
     mark: str | None
     target: Callable[[], TargetColumns]
     tell: Callable[[str, str], None] = lambda column, remark: None
-
-    def convert(self, rows: pyarrow.Table) -> pyarrow.Table:
-        """Return the rows in the types that `choose` gives them."""
-        return converted(rows, self.choose(rows))
 
     def choose(
         self,
@@ -256,24 +263,6 @@ class Converter:
         return is_family or is_rewritten or (target.follows and stored != field.type)
 
 
-def converted(rows: pyarrow.Table, conversions: Conversions) -> pyarrow.Table:
-    """Return the rows after these conversions. A mixed column keeps its unfit values."""
-
-    def convert(piece: pyarrow.Table) -> pyarrow.Table:
-        """Convert rows that fit into memory."""
-        for name, conversion in conversions.items():
-            given, unfit = unmixed(piece[name].combine_chunks())
-            values = conversion.apply(given)
-            if is_mixed(piece[name].type):
-                fitting, unconverted = unmixed(values)
-                values = mixed(fitting, compute.coalesce(unfit, unconverted))
-            field = conversion.field.with_type(values.type)
-            piece = piece.set_column(piece.column_names.index(name), field, values)
-        return with_current_key(piece)
-
-    return map_slices(convert, rows) if conversions else rows
-
-
 def with_converted_defaults(migration: Migration, conversions: Conversions) -> Migration:
     """Give the values of a migration's new columns the types of its converted frame."""
     added = dict(migration.added)
@@ -299,7 +288,7 @@ def _tell_of_texts(source: str, fields: Sequence[pyarrow.Field]) -> None:
 
 
 def _mark_of(position: Json) -> str | None:
-    return str(position[_MARK]) if isinstance(position, dict) and _MARK in position else None
+    return str(position[MARK]) if isinstance(position, dict) and MARK in position else None
 
 
 def _item_type(kind: pyarrow.DataType) -> pyarrow.DataType:

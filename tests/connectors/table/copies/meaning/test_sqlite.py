@@ -13,8 +13,9 @@ import pytest
 from hypothesis import given, settings, strategies
 
 from connectors import TableInput
+from connectors.table.conversions import converted
 from connectors.table.copies.meaning.sqlite import sqlite_meanings
-from connectors.table.copies.meaning.step import Converter, converted
+from connectors.table.copies.meaning.step import Converter
 from connectors.table.errors import ValueUnsupported
 from file_sink import FileSink
 from jdbc_sink import JdbcSink, append, overwrite, upsert
