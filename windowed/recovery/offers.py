@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
-from enum import IntEnum
 from functools import cached_property
 from typing import TYPE_CHECKING
 
@@ -20,6 +19,7 @@ from windowed.recovery.naming import command_line, continue_command, names_text,
 from windowed.recovery.places import find_log_nearby
 from windowed_base.contracts.asking import first_free_window
 from windowed_base.contracts.sink import modes_of
+from windowed_base.messages.remedies import Rank, Remedy
 from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
@@ -30,34 +30,6 @@ if TYPE_CHECKING:
 Names = tuple[str, ...]
 
 NO_SAFE_COMMAND = "Each of the following commands may lose or repeat rows"
-
-
-class Rank(IntEnum):
-    """Where an offer stands in its list. Those before UNCERTAIN neither lose nor repeat a row."""
-
-    SAFE = 1
-    # A start-over after which all rows come back.
-    SAFE_RELOAD = 2
-    # Every record counts once, but the stored rows stay as the earlier configuration made them.
-    SAFE_FROM_NOW = 3
-    # It is safe under a condition that only the user can check.
-    UNCERTAIN = 4
-    LOSSY = 5
-    DOUBTFUL_RELOAD = 6
-
-    @property
-    def is_safe(self) -> bool:
-        """Whether the offer neither loses nor repeats a row."""
-        return self < Rank.UNCERTAIN
-
-
-@dataclass(frozen=True, slots=True)
-class Offer:
-    """A choice of the user. One without a command, such as restoring a backup, loses nothing."""
-
-    explanation: str
-    command: str = ""
-    rank: Rank = Rank.SAFE
 
 
 @dataclass(frozen=True)
@@ -94,20 +66,20 @@ class Problem:
         return command_line(self.parts, "adopt", *arguments)
 
 
-def rank_offers(problem: Problem, offers: Iterable[Offer]) -> list[Offer]:
+def rank_offers(problem: Problem, offers: Iterable[Remedy]) -> list[Remedy]:
     """Return the manual steps, and then the commands and a start-over, the safest first."""
     if problem.is_starting_over:
         explanation = "Finish the start-over, which deletes the rows of every sink"
-        return [Offer(explanation, command_line(problem.parts, "start-over"))]
+        return [Remedy(explanation, command_line(problem.parts, "start-over"))]
     offers = [*offers, *_offer_start_over(problem)]
     steps = [offer for offer in offers if not offer.command]
     commands = sorted((offer for offer in offers if offer.command), key=lambda offer: offer.rank)
     if commands and not commands[0].rank.is_safe:
-        steps.append(Offer(NO_SAFE_COMMAND))
+        steps.append(Remedy(NO_SAFE_COMMAND))
     return steps + commands
 
 
-def _offer_start_over(problem: Problem) -> Iterator[Offer]:
+def _offer_start_over(problem: Problem) -> Iterator[Remedy]:
     if (start_over := problem.evidence.judge_start_over()) is None:
         return
     explanation = "Read all inputs again from their beginning"
@@ -116,11 +88,11 @@ def _offer_start_over(problem: Problem) -> Iterator[Offer]:
     command = command_line(problem.parts, "start-over")
     if start_over.doubt:
         explanation += f". Some rows may not come back, because {start_over.doubt}"
-        yield Offer(explanation, command, Rank.DOUBTFUL_RELOAD)
+        yield Remedy(explanation, command, Rank.DOUBTFUL_RELOAD)
     else:
         if start_over.deleted:
             explanation += ". All rows come back, except any that were added by hand"
-        yield Offer(explanation, command, Rank.SAFE_RELOAD)
+        yield Remedy(explanation, command, Rank.SAFE_RELOAD)
 
 
 # ----------------------------------------------------------------------------
@@ -131,7 +103,7 @@ def offer_new_log(
     problem: Problem,
     *options: str,
     explanation: str = "If the log cannot be restored, start a new one",
-) -> Iterator[Offer]:
+) -> Iterator[Remedy]:
     """Yield the `adopt --log` commands that start a new log where the furthest sink stands.
 
     If rows were written and the ledgers do not tell where some inputs continue, there are two
@@ -153,7 +125,7 @@ def offer_new_log(
         explanation += f" ({sinks} will never get the rows that only others hold)"
     if not may_have_written or not undecided_inputs:
         rank = Rank.LOSSY if loss_options or options else Rank.SAFE
-        yield Offer(explanation, problem.adopt_command("--log", *loss_options, *options), rank)
+        yield Remedy(explanation, problem.adopt_command("--log", *loss_options, *options), rank)
         return
     inputs = names_text("input", undecided_inputs)
     consequences = {
@@ -166,7 +138,7 @@ def offer_new_log(
         for name in undecided_inputs:
             start_options += ["--from", f"{name}={start}"]
         command = problem.adopt_command("--log", *start_options, *loss_options, *options)
-        yield Offer(f"{explanation} and {consequences[start]}", command, Rank.LOSSY)
+        yield Remedy(f"{explanation} and {consequences[start]}", command, Rank.LOSSY)
 
 
 def _takes_rows_again(parts: Parts, *sinks: str) -> bool:
@@ -179,7 +151,7 @@ def _takes_rows_again(parts: Parts, *sinks: str) -> bool:
 # Inputs
 
 
-def offer_input_starts(problem: Problem, name: str) -> Iterator[Offer]:
+def offer_input_starts(problem: Problem, name: str) -> Iterator[Remedy]:
     """Yield the commands that say where a new or changed input continues."""
     is_same_data = _has_same_data(problem, name)
     if name in problem.facts.recorded_inputs():
@@ -188,19 +160,19 @@ def offer_input_starts(problem: Problem, name: str) -> Iterator[Offer]:
         return  # A replay needs its position.
     command = problem.adopt_command(name, "--from", "beginning")
     if is_same_data and _takes_rows_again(problem.parts):
-        yield Offer(f"Read all data of input {name} again", command, Rank.UNCERTAIN)
+        yield Remedy(f"Read all data of input {name} again", command, Rank.UNCERTAIN)
     elif is_same_data is None:
         explanation = f"If input {name} has none of the data that was loaded, read all of it"
-        yield Offer(explanation, command, Rank.UNCERTAIN)
+        yield Remedy(explanation, command, Rank.UNCERTAIN)
     elif not is_same_data:
-        yield Offer(f"Read all data of input {name}", command)
+        yield Remedy(f"Read all data of input {name}", command)
     command = problem.adopt_command(name, "--from", "end")
-    yield Offer(f"Read only future data of input {name}", command, Rank.LOSSY)
+    yield Remedy(f"Read only future data of input {name}", command, Rank.LOSSY)
 
 
 def _offer_same_position(
     problem: Problem, name: str, *, is_same_data: bool | None
-) -> Iterator[Offer]:
+) -> Iterator[Remedy]:
     past_data = problem.evidence.find_past_data(name)
     command = problem.adopt_command(name, "--from", "same")
     old_kind = problem.facts.recorded_inputs()[name].kind
@@ -208,16 +180,16 @@ def _offer_same_position(
         explanation = (
             f"Keep the position of input {name}, and the rows that were read as {old_kind}"
         )
-        yield Offer(explanation, command, Rank.UNCERTAIN)
+        yield Remedy(explanation, command, Rank.UNCERTAIN)
     elif is_same_data:
         explanation = (
             f"Keep the position of input {name}, whose data has only moved. If this job is a copy"
             " of another, stop that one first"
         )
-        yield Offer(explanation, command)
+        yield Remedy(explanation, command)
     elif past_data is None or past_data.recognised:
         explanation = f"If the data of input {name} was only moved, keep its position"
-        yield Offer(explanation, command, Rank.UNCERTAIN)
+        yield Remedy(explanation, command, Rank.UNCERTAIN)
 
 
 def _has_same_data(problem: Problem, name: str) -> bool | None:
@@ -243,7 +215,7 @@ def _has_same_data(problem: Problem, name: str) -> bool | None:
 # Sinks
 
 
-def offer_first_windows(problem: Problem) -> Iterator[Offer]:
+def offer_first_windows(problem: Problem) -> Iterator[Remedy]:
     """Yield the commands that say with which window each affected sink continues."""
     for sink in problem.sinks:
         offers = [*_offer_after_published_windows(problem, sink)]
@@ -261,7 +233,7 @@ def offer_first_windows(problem: Problem) -> Iterator[Offer]:
                 yield offer
 
 
-def _offer_after_published_windows(problem: Problem, sink: SinkFacts) -> Iterator[Offer]:
+def _offer_after_published_windows(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
     """Yield the only choice of a sink whose published windows are in the way of a replay."""
     parts, facts, name = problem.parts, problem.facts, sink.name
     first_free = first_free_window(parts.sinks[name])
@@ -270,7 +242,7 @@ def _offer_after_published_windows(problem: Problem, sink: SinkFacts) -> Iterato
     last_published = first_free - 1
     target = sink_location(parts, name).target
     if last_published > facts.log.newest:
-        yield Offer(
+        yield Remedy(
             f"Give sink {name} another location, or move the existing data away: {target} has"
             f" windows up to {last_published}, but the log ends at window {facts.log.newest}"
         )
@@ -278,10 +250,10 @@ def _offer_after_published_windows(problem: Problem, sink: SinkFacts) -> Iterato
     explanation = f"Continue sink {name} after window {last_published}, the newest one in {target}"
     # Without a ledger, nothing shows that those windows are this log's, or that they are whole.
     rank = Rank.SAFE_FROM_NOW if _keeps_rows(problem, sink) else Rank.UNCERTAIN
-    yield Offer(explanation, continue_command(parts, facts, name, first_free), rank)
+    yield Remedy(explanation, continue_command(parts, facts, name, first_free), rank)
 
 
-def _offer_replay(problem: Problem, sink: SinkFacts) -> Iterator[Offer]:
+def _offer_replay(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
     facts, name = problem.facts, sink.name
     oldest = facts.oldest_begin
     has_rows = problem.evidence.may_have_rows(sink)
@@ -301,16 +273,16 @@ def _offer_replay(problem: Problem, sink: SinkFacts) -> Iterator[Offer]:
     elif loss := _find_input_loss(problem):
         explanation += f" (it stops at missing data, because {loss})"
         rank = Rank.LOSSY
-    yield Offer(explanation, problem.adopt_command(name, "--from", "oldest"), rank)
+    yield Remedy(explanation, problem.adopt_command(name, "--from", "oldest"), rank)
 
 
-def _offer_later_windows(problem: Problem, sink: SinkFacts) -> Iterator[Offer]:
+def _offer_later_windows(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
     """Yield the commands that go on with an unfinished window, or after the newest one."""
     parts, facts, name = problem.parts, problem.facts, sink.name
     newest = facts.log.newest
     if (rejects_window := unfinished_window_for_rejects(parts, facts, name)) is not None:
         explanation = f"Begin sink {name} with the unfinished window {rejects_window}"
-        yield Offer(explanation, continue_command(parts, facts, name, rejects_window))
+        yield Remedy(explanation, continue_command(parts, facts, name, rejects_window))
         return
     next_window = sink.held.window_id + 1 if sink.held else newest + 1
     has_stopped_midway = facts.oldest_begin < next_window <= newest
@@ -318,13 +290,13 @@ def _offer_later_windows(problem: Problem, sink: SinkFacts) -> Iterator[Offer]:
     if has_stopped_midway:
         explanation = f"Continue where sink {name} stopped, with the unfinished window"
         command = continue_command(parts, facts, name, next_window)
-        yield Offer(f"{explanation} {next_window}{condition}", command, rank)
+        yield Remedy(f"{explanation} {next_window}{condition}", command, rank)
     if unfinished_window_for_changes(parts, facts, name) is not None:
         return
     if next_window <= newest:
         condition, rank = "", Rank.LOSSY
     explanation = f"Write only the windows after window {newest} to sink {name}{condition}"
-    yield Offer(explanation, problem.adopt_command(name, "--from", "now"), rank)
+    yield Remedy(explanation, problem.adopt_command(name, "--from", "now"), rank)
 
 
 def _judge_stored_rows(problem: Problem, sink: SinkFacts) -> tuple[str, Rank]:

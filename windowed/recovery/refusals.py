@@ -8,17 +8,14 @@ rows that it leads to.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
-from types import MappingProxyType
+from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Self
 
 from windowed.recovery.facts import STARTS_OVER, Facts, InputFacts, SinkFacts, fence_purpose
 from windowed.recovery.naming import command_line, names_text
 from windowed.recovery.offers import (
     Names,
-    Offer,
     Problem,
-    Rank,
     offer_first_windows,
     offer_input_starts,
     offer_new_log,
@@ -28,6 +25,7 @@ from windowed.recovery.places import locate_sink
 from windowed_base.contracts import STATE, Checkpoint
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError
+from windowed_base.messages.remedies import Rank, Remedy
 from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
@@ -41,8 +39,6 @@ class Refused(KitError):
     """Pipeline {pipeline!r} cannot start: {reason}. No data was changed."""
 
     code = "WD0"
-    # The rank of each command in `choices`, by which `copy` orders its own.
-    _ranks: Mapping[str, Rank] = MappingProxyType({})
 
     @staticmethod
     def condition(facts: Facts) -> Names:
@@ -55,7 +51,7 @@ class Refused(KitError):
         return {}
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Yield the user's choices, apart from starting over."""
         return iter(())
 
@@ -68,8 +64,8 @@ class Refused(KitError):
             ("log_ends", "others", "arrivals", "changes", "checkpoints", "earlier_place"), ""
         )
         offers = rank_offers(problem, cls.remedies(problem))
-        error = cls(
-            choices=[(offer.explanation, offer.command) for offer in offers],
+        return cls(
+            choices=offers,
             unfinished=problem.is_starting_over,
             has_rows=any(sink.target.may_have_rows for sink in problem.facts.sinks),
             pipeline=problem.parts.pipeline,
@@ -87,8 +83,6 @@ class Refused(KitError):
             memories=" and ".join(location.memory for location in problem.locations),
             **(empty_details | cls.details(problem)),
         )
-        error._ranks = {offer.command: offer.rank for offer in offers if offer.command}
-        return error
 
 
 # ----------------------------------------------------------------------------
@@ -111,9 +105,9 @@ class LogCorrupted(Refused):
         )
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Restore the log or replace it."""
-        yield Offer("Restore the log folder from a backup")
+        yield Remedy("Restore the log folder from a backup")
         yield from offer_new_log(problem)
 
 
@@ -139,9 +133,9 @@ class PositionLost(Refused):
         return _names_of_sinks_where(facts, holds_torn_window)
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Restore the log or replace it."""
-        yield Offer("Restore the log folder from a backup")
+        yield Remedy("Restore the log folder from a backup")
         yield from offer_new_log(problem)
 
 
@@ -179,16 +173,18 @@ class LogMismatch(Refused):
         }
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Find the right log, undo a rename, or replace the log."""
         log = words().log
         if problem.log_nearby:
-            yield Offer(f"Set {log} to {problem.log_nearby}, which has the log of these sinks")
+            yield Remedy(f"Set {log} to {problem.log_nearby}, which has the log of these sinks")
         else:
-            yield Offer(f"If the path is wrong, set {log} to the log of {problem.parts.pipeline!r}")
-            yield Offer("Restore the newest backup of the log")
+            yield Remedy(
+                f"If the path is wrong, set {log} to the log of {problem.parts.pipeline!r}"
+            )
+            yield Remedy("Restore the newest backup of the log")
         if server := _find_server_for_log(problem):
-            yield Offer(
+            yield Remedy(
                 f"If this machine keeps no files between runs, set {log} to {server} before you"
                 " start a new log"
             )
@@ -197,7 +193,7 @@ class LogMismatch(Refused):
                 if problem.facts.was_renamed_to(sink, other):
                     explanation = f"Rename sink {other} back to {sink.name}"
                     command = problem.adopt_command(sink.name, "--renamed-from", other)
-                    yield Offer(explanation, command)
+                    yield Remedy(explanation, command)
         if not problem.log_nearby:
             yield from offer_new_log(problem)
 
@@ -233,10 +229,10 @@ class TargetLost(Refused):
         return {"changes": f" ({missing})" if missing else ""}
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Restore the target or fill a new one."""
         for location in problem.locations:
-            yield Offer(f"Restore {location.target} from a backup")
+            yield Remedy(f"Restore {location.target} from a backup")
         yield from offer_first_windows(problem)
 
 
@@ -275,10 +271,10 @@ class TargetChanged(Refused):
         return {"changes": "; ".join(changes), **lost_upsert}
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Undo the change or accept it."""
         for name in problem.names:
-            yield Offer(f"Change the target and mode of sink {name} back")
+            yield Remedy(f"Change the target and mode of sink {name} back")
         yield from offer_first_windows(problem)
 
 
@@ -299,10 +295,12 @@ class LedgerLost(Refused):
         )
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Restore the ledger, or state what the target contains."""
         for ledger in dict.fromkeys(location.memory for location in problem.locations):
-            yield Offer(f"Restore {ledger} from a backup, move it back, or correct the sink's path")
+            yield Remedy(
+                f"Restore {ledger} from a backup, move it back, or correct the sink's path"
+            )
         yield from offer_first_windows(problem)
 
 
@@ -337,7 +335,7 @@ class SinkRenamed(Refused):
         return {"arrivals": "; ".join(arrivals), "others": ", ".join(predecessors)}
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Confirm the rename, or treat the sink as new."""
         for sink in problem.sinks:
             predecessors = problem.facts.predecessors(sink)
@@ -347,7 +345,7 @@ class SinkRenamed(Refused):
                     f"If sink {other} was renamed to {sink.name}, continue at its position"
                 )
                 command = problem.adopt_command(sink.name, "--renamed-from", other)
-                yield Offer(explanation, command, rank)
+                yield Remedy(explanation, command, rank)
         yield from offer_first_windows(problem)
 
 
@@ -363,7 +361,7 @@ class NewSink(Refused):
         return _names_of_sinks_where(facts, lambda sink: facts.has_windows and sink.held is None)
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Choose the first window."""
         return offer_first_windows(problem)
 
@@ -381,10 +379,10 @@ class PlansPurged(Refused):
         return facts.sinks_behind(facts.log.oldest - 1)
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Restore a newer backup or accept the gap."""
         for location in problem.locations:
-            yield Offer(
+            yield Remedy(
                 f"Restore a newer backup of {location.target} together with {location.memory}"
             )
         yield from offer_first_windows(problem)
@@ -435,7 +433,7 @@ class InputChanged(Refused):
         }
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Undo the change or accept it. An input with rows to replay must keep its position."""
         recorded = problem.facts.recorded_inputs()
         configured = problem.facts.configured_inputs()
@@ -444,7 +442,7 @@ class InputChanged(Refused):
         if inputs_to_replay:
             inputs = names_text("input", inputs_to_replay)
             explanation += f" and run the pipeline: rows of {inputs} must be replayed"
-        yield Offer(explanation)
+        yield Remedy(explanation)
         # A removed input may be a new one under its former name, and have unread data.
         rank = Rank.UNCERTAIN if configured.keys() - recorded.keys() else Rank.SAFE
         for name in problem.names:
@@ -452,7 +450,7 @@ class InputChanged(Refused):
                 yield from offer_input_starts(problem, name)
             elif name not in inputs_to_replay:
                 command = problem.adopt_command(name, "--gone")
-                yield Offer(f"Continue without input {name}", command, rank)
+                yield Remedy(f"Continue without input {name}", command, rank)
 
 
 class MemoryLost(Refused):
@@ -477,7 +475,7 @@ class MemoryLost(Refused):
         return tuple(source.name for source in facts.inputs if has_lost_memory(source))
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Rebuild the memory from the plans if possible; otherwise restore it or reset."""
         facts = problem.facts
         affected_inputs = [source for source in facts.inputs if source.name in problem.names]
@@ -486,15 +484,15 @@ class MemoryLost(Refused):
             if source.torn and intact_window >= facts.log.oldest - 1:
                 records = " and ".join(f"inputs/{source.name}/{name}" for name in source.torn)
                 effect = "The next run rebuilds it from the plans; nothing is lost or read twice"
-                yield Offer(f"Delete {records} from the log folder. {effect}")
-        yield Offer("Restore the log's inputs/ folder from a backup")
+                yield Remedy(f"Delete {records} from the log folder. {effect}")
+        yield Remedy("Restore the log's inputs/ folder from a backup")
         for name in problem.names:
-            yield Offer(
+            yield Remedy(
                 f"Read all data of input {name} again",
                 command_line(problem.parts, "reset", name, "--to", "beginning"),
                 Rank.LOSSY,
             )
-            yield Offer(
+            yield Remedy(
                 f"Skip all data that is now in input {name}",
                 command_line(problem.parts, "reset", name, "--to", "end"),
                 Rank.LOSSY,
@@ -541,17 +539,17 @@ class StateLost(Refused):
         return {"checkpoints": f"no checkpoint in {state.where} can be used ({'; '.join(reasons)})"}
 
     @staticmethod
-    def remedies(problem: Problem) -> Iterator[Offer]:
+    def remedies(problem: Problem) -> Iterator[Remedy]:
         """Bring the state back, or continue with an empty one."""
         facts = problem.facts
         state = facts.state
         assert state is not None, "the condition requires a state"
         reasons = [checkpoint.problem for checkpoint in state.checkpoints]
         if any("has other columns" in reason or "has another key" in reason for reason in reasons):
-            yield Offer(
+            yield Remedy(
                 "Change schema= and key= of state= back. Only nullable columns can be added"
             )
-        yield Offer(
+        yield Remedy(
             f"Restore {state.where} from a backup, move it back, or correct the path in state="
         )
         explanation = (
@@ -560,7 +558,7 @@ class StateLost(Refused):
         )
         # The decision is stored beside that window's plan. Without the plan it takes a new log.
         if facts.held_min >= facts.log.oldest:
-            yield Offer(explanation, problem.adopt_command("--empty-state"), Rank.LOSSY)
+            yield Remedy(explanation, problem.adopt_command("--empty-state"), Rank.LOSSY)
         else:
             yield from offer_new_log(
                 problem, "--empty-state", explanation=f"{explanation}. Start a new log"

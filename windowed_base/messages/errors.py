@@ -48,18 +48,18 @@ import sys
 import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from enum import Enum
-from typing import Any, ClassVar, Self, TypeAlias
+from typing import Any, ClassVar, Self
 
 from windowed_base.messages.caller import caller, words
 from windowed_base.messages.redaction import as_argument, in_message, redacted
+from windowed_base.messages.remedies import Choice as Choice
+from windowed_base.messages.remedies import Remedy
 from windowed_base.messages.suggestions import PIPELINE as PIPELINE
 from windowed_base.messages.suggestions import fill_in_pipeline
 from windowed_base.messages.words import Fix
 from windowed_base.packages import PACKAGES, logger_name
-
-# (when to choose it, the command or "" for a manual step)
-Choice: TypeAlias = tuple[str, str]
 
 _DRY = "Each command only shows what it would do until --apply is added."
 
@@ -88,8 +88,7 @@ class KitError(Exception):
         values: The values in the message, by name.
         summary: The message's first sentence, which says what happened.
         sequel: Its other sentences.
-        choices: What the user can do, as (description, command) pairs.
-        fixes: The arguments that the message advises, best first, for `copy` to print as commands.
+        all_remedies: All of its advice: those sentences, then the choices and the fixes.
 
     Example:
         >>> error = RecordNotFound(name="window 7", where="/state")
@@ -100,28 +99,46 @@ class KitError(Exception):
     code: ClassVar[str] = "WL0"
     passing: ClassVar[bool] = False
     outage: Outage | None = None
-    fixes: tuple[Fix, ...] = ()
+    all_remedies: tuple[Remedy, ...] = ()
 
-    def __init__(self, *, choices: Sequence[Choice] = (), **values: object) -> None:
+    def __init__(self, *, choices: Sequence[Choice | Remedy] = (), **values: object) -> None:
         self.values = values = {name: in_message(value) for name, value in values.items()}
-        choices = [(str(in_message(why)), str(in_message(command))) for why, command in choices]
-        if not words().has_commands:
-            choices = [(why, "" if PIPELINE in command else command) for why, command in choices]
-        choices = [(words().reword(why), command) for why, command in choices]
-        self.choices = tuple(choices)
         self._called: tuple[str, str] | None = None
         # The template is cut, and not the message, because a value may have a full stop.
         first, stop, rest = " ".join(self._template().split()).partition(". ")
         self.summary, self.sequel = (
             " ".join(words().fill(part, values).split()) for part in (first + stop, rest)
         )
+        listed = [_adapt_to_caller(Remedy.from_choice(choice)) for choice in choices]
+        self.all_remedies = (*Remedy.from_sentences(self.sequel), *listed)
         lines = [" ".join(filter(None, [self.summary, self.sequel, f"[{self.code}]"]))]
-        lines += [
-            f"  * {why}" + (f":\n      {command}" if command else "") for why, command in choices
-        ]
-        if any(command for _, command in choices):
+        for remedy in listed:
+            command = f":\n      {remedy.command}" if remedy.command else ""
+            lines.append(f"  * {remedy.explanation}{command}")
+        if any(remedy.command for remedy in listed):
             lines.append(_DRY)
         super().__init__("\n".join(lines))
+
+    @property
+    def choices(self) -> tuple[Choice, ...]:
+        """What the user can do, as (description, command) pairs."""
+        listed = [remedy for remedy in self.all_remedies if remedy.is_listed]
+        return tuple((remedy.explanation, remedy.command) for remedy in listed)
+
+    @choices.setter
+    def choices(self, choices: Sequence[Choice]) -> None:
+        others = [remedy for remedy in self.all_remedies if not remedy.is_listed]
+        self.all_remedies = (*others, *map(Remedy.from_choice, choices))
+
+    @property
+    def fixes(self) -> tuple[Fix, ...]:
+        """The arguments that the message advises, best first, for `copy` to print as commands."""
+        return tuple(remedy.fix for remedy in self.all_remedies if remedy.fix is not None)
+
+    @fixes.setter
+    def fixes(self, fixes: Sequence[Fix]) -> None:
+        others = [remedy for remedy in self.all_remedies if remedy.fix is None]
+        self.all_remedies = (*others, *map(Remedy.from_fix, fixes))
 
     def _template(self) -> str:
         # Docstrings are gone under `python -OO`: the values alone must then say enough.
@@ -154,9 +171,18 @@ class KitError(Exception):
 
     def __reduce__(self) -> tuple[object, ...]:
         # The text is kept, because whoever unpickles the error has other terms.
-        names = "args", "fixes", "outage", "summary", "sequel"
+        names = "args", "all_remedies", "outage", "summary", "sequel"
         kept = {name: getattr(self, name) for name in names}
         return _rebuild, (type(self), self.values, self.choices, self._called), kept
+
+
+def _adapt_to_caller(remedy: Remedy) -> Remedy:
+    """Hide a remedy's passwords, and drop a command that the caller has no pipeline for."""
+    explanation = words().reword(str(in_message(remedy.explanation)))
+    command = str(in_message(remedy.command))
+    if PIPELINE in command and not words().has_commands:
+        command = ""
+    return replace(remedy, explanation=explanation, command=command)
 
 
 def _rebuild(
@@ -176,7 +202,7 @@ class BadArgument(KitError, ValueError):
 
     code = "WL1"
 
-    def __init__(self, *, choices: Sequence[Choice] = (), **values: object) -> None:
+    def __init__(self, *, choices: Sequence[Choice | Remedy] = (), **values: object) -> None:
         # Only `allowed` and `remedy` are our own words. The name may hold the key of a dict.
         for name in values.keys() - {"allowed", "remedy"}:
             values[name] = as_argument(values[name])

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
-from windowed.recovery.offers import Rank
 from windowed_addons.copies.declarations import CommandLine, ReadsManyTables, UsageError
 from windowed_addons.copies.declarations.command_line import Offer
 from windowed_base.messages.errors import KitError
+from windowed_base.messages.remedies import Rank
 from windowed_copy.corrections import remove_consent
 from windowed_copy.job_file import JobFile
 from windowed_copy.request import parse_request
@@ -175,14 +175,13 @@ class _Repair:
 
 def _select_repairs(error: KitError) -> list[_Repair]:
     """Return those of the error's own commands that make sense for a user of `copy`."""
-    ranks = error._ranks if isinstance(error, Refused) else {}
     repairs = []
-    for purpose, command in error.choices:
-        if command:
+    for remedy in error.all_remedies:
+        if remedy.command:
             # The words are `python -m windowed VERB PIPELINE ARGUMENTS`.
-            words = shlex.split(command)
-            rank = ranks.get(command, Rank.LOSSY)
-            repairs.append(_Repair(purpose, verb=words[3], arguments=words[5:], rank=rank))
+            words = shlex.split(remedy.command)
+            repair = _Repair(remedy.explanation, words[3], arguments=words[5:], rank=remedy.rank)
+            repairs.append(repair)
     if not isinstance(error, Refused):
         return [repair for repair in repairs if repair.verb in _REPAIR_VERBS]
     can_start_over = any(repair.verb == "start-over" for repair in repairs)

@@ -17,7 +17,6 @@ from windowed.errors import (
     TargetChanged,
     WouldDelete,
 )
-from windowed.recovery.offers import Rank
 from windowed_addons.copies.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
 from windowed_addons.copies.declarations.command_line import Offer
 from windowed_addons.copies.declarations.names import make_identifier
@@ -25,6 +24,7 @@ from windowed_addons.copies.declarations.options import split_commas
 from windowed_addons.ownership.sharing import KEEPING
 from windowed_base.contracts.protection import IGNORE, RELOAD
 from windowed_base.messages.errors import KitError, UnknownArgument, WrongPipeline
+from windowed_base.messages.remedies import Rank
 from windowed_base.messages.words import Fix
 from windowed_base.model.table_names import strip_schema
 from windowed_copy.corrections import add_take_over, apply_fix, remove_start_over, rename_option
@@ -95,7 +95,8 @@ def has_rows_to_lose(error: Refused) -> bool:
 
 def rank_second_source(error: InputChanged) -> Rank | None:
     """Rank reading all of a changed source, or return None if it has the rows that were loaded."""
-    by_start = {command.rpartition(" ")[2]: rank for command, rank in error._ranks.items()}
+    commands = [remedy for remedy in error.all_remedies if remedy.command]
+    by_start = {remedy.command.rpartition(" ")[2]: remedy.rank for remedy in commands}
     return None if by_start.get("same") is Rank.SAFE else by_start.get("beginning", Rank.UNCERTAIN)
 
 

@@ -2,17 +2,12 @@
 
 from __future__ import annotations
 
-import re
-
 from windowed.errors import LogMismatch
 from windowed.recovery.offers import NO_SAFE_COMMAND
 from windowed_addons.copies.declarations import UsageError
 from windowed_base.messages.errors import BadArgument, KitError, UnknownArgument
 from windowed_base.messages.redaction import redacted
-
-# These find advice for a Python program: an argument such as `lag_s=`, or the name of a class.
-_ARGUMENT = re.compile(r"(?<![\w$./'\"-])(?<!-[st] )([a-z_]+)=")
-_CLASS = re.compile(r"\b[A-Z][a-z]+(Input|Sink|Storage|Policy)\b")
+from windowed_base.messages.remedies import Remedy
 
 
 def describe_reason(error: Exception, *, is_brief: bool, caveat: str = "") -> str:
@@ -55,22 +50,27 @@ def _list_advice(error: KitError, *, names_options: bool) -> list[str]:
 
     With `names_options`, a last sentence lists the arguments that those sentences have named.
     """
-    sentences = re.split(r"(?<=[.?]) (?=[A-Z])", error.sequel)
-    for purpose, command in error.choices:
-        if (not command and purpose != NO_SAFE_COMMAND) or " adopt " in command:
-            single_line = " ".join(purpose.split())
-            sentences.append(f"{capitalize_first(single_line)}.")
-    advice = []
-    options = []
-    for sentence in sentences:
-        arguments = _ARGUMENT.findall(sentence)
-        options += arguments
-        if not arguments and not _CLASS.search(sentence):
-            advice.append(sentence)
+    remedies = [remedy for remedy in error.all_remedies if _is_told_in_words(remedy)]
+    advice = [_write_sentence(remedy) for remedy in remedies if not remedy.needs_program]
+    options = [argument for remedy in remedies for argument in remedy.arguments]
     if options and names_options:
         option_list = ", ".join(dict.fromkeys(options))
         advice.append(f"With -s or -t, you can also set: {option_list}.")
     return advice
+
+
+def _is_told_in_words(remedy: Remedy) -> bool:
+    """Leave out what the advisor prints as a command. `adopt` is the only one that it lacks."""
+    if remedy.command:
+        return " adopt " in remedy.command
+    return remedy.fix is None and remedy.explanation != NO_SAFE_COMMAND
+
+
+def _write_sentence(remedy: Remedy) -> str:
+    if not remedy.is_listed:
+        return remedy.explanation
+    single_line = " ".join(remedy.explanation.split())
+    return f"{capitalize_first(single_line)}."
 
 
 def capitalize_first(text: str) -> str:

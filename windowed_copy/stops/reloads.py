@@ -10,9 +10,9 @@ from windowed.copies.surveys import Survey, can_start_over
 from windowed.engine import lifecycle
 from windowed.model.components import close_quietly
 from windowed.recovery.evidence import StartOver
-from windowed.recovery.offers import Rank
 from windowed_addons.copies.declarations import CommandLine, UsageError
 from windowed_base.messages.errors import KitError
+from windowed_base.messages.remedies import Rank
 from windowed_base.model.findings import Findings
 from windowed_copy.job import build_job
 
