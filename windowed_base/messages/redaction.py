@@ -30,7 +30,8 @@ _NAMED = re.compile(
 # These two patterns leave that readable.
 _URL_IN_MESSAGE = re.compile(r"(:/+[^\s/@:]*:)(?!PASSWORD@|[0-9]{1,5}/)\S*@")
 _NAMED_IN_MESSAGE = re.compile(
-    rf"""(?i)(?<!/)({_PASSWORD}(?:=|['"]: ))(?!['"]?(?:\*\*\*|…)|[.,;:?)`]*(?:\s|$))"""
+    r"(?i)(?<!/)(?<!/p)"  # The typo "assword" is also the end of a folder "/password".
+    rf"""({_PASSWORD}(?:=|['"]: ))(?!['"]?(?:\*\*\*|…)|[.,;:?)`]*(?:\s|$))"""
     r"""('(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|\{(?:[^}]|\}\})*\}|\S+)"""
 )
 # An argument that was refused may be malformed, so nothing shows where its password ends.
