@@ -63,6 +63,8 @@ class Job:
 
     # While a test's `run_job` is under way, this returns the job that `write_once` really runs.
     stand_in: ClassVar[Callable[[Job], Job] | None] = None
+    # The job of `once` sets the target that its messages name instead of the sink.
+    once_target = ""
 
     def __init__(
         self,
@@ -142,7 +144,9 @@ class Job:
         """
         listener = Listeners(self.listeners).for_pipeline(self.name)
         with self.lock_sinks(), self.retry.applied(), calling(warned=listener.warnings.append):
-            self.words = job_words(batch_or_run, has_transform=self.transform is not None)
+            self.words = job_words(
+                batch_or_run, has_transform=self.transform is not None, once_target=self.once_target
+            )
             self.words.reword = self.reword
             try:
                 with calling(words=self.words), explaining_worker_errors():

@@ -19,6 +19,7 @@ from windowed.jobs.refusals import (
     refusal_error,
 )
 from windowed_base.contracts.asking import first_free_window
+from windowed_base.messages.caller import sink_phrase
 from windowed_base.messages.errors import BadArgument, Fenced, tell
 from windowed_base.model.wiring import Held
 
@@ -149,7 +150,8 @@ def hold_as_empty(job: Job, batch: Batch, name: str) -> int:
     """
     standing = read_standing(job, batch, name)
     if standing.refusal() or not standing.is_just_before_batch:
-        raise Fenced(pipeline=job.name, evidence=f"sink {standing}")
+        evidence = f"{sink_phrase(name)} {standing.describe_position()}"
+        raise Fenced(pipeline=job.name, evidence=evidence)
     job.stager.forget(name)
     return move_ledger(job, standing, batch.id, as_empty=True)
 

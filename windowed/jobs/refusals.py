@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from windowed.jobs.checkpoint import NEW_QUERY, Batch
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import KitError
 
 if TYPE_CHECKING:
@@ -106,16 +107,20 @@ class Standing:
         return None
 
     def __str__(self) -> str:
+        return f"{self.sink} {self.describe_position()}"
+
+    def describe_position(self) -> str:
+        """Say where the ledger stands, in the words that follow the sink's name."""
         held = self.held
         if held is None:
-            return f"{self.sink} ({self.identity.target}) has no ledger entry"
-        sink = f"{self.sink} ({held.identity.target}, {held.identity.mode})"
+            return f"({self.identity.target}) has no ledger entry"
+        target = f"({held.identity.target}, {held.identity.mode})"
         if self.batch_id is None:
-            return f"{sink} is at window {held.window_id} of a Pipeline or a batch job"
+            return f"{target} is at window {held.window_id} of a Pipeline or a batch job"
         if self.batch_id < 0:
-            return f"{sink} is before batch 0 of query {held.log_id}"
+            return f"{target} is before batch 0 of query {held.log_id}"
         digest = held.digest[:SHOWN_DIGITS]
-        return f"{sink} is at batch {self.batch_id} of query {held.log_id}, digest {digest}"
+        return f"{target} is at batch {self.batch_id} of query {held.log_id}, digest {digest}"
 
 
 def confirmation_code(refused: Sequence[Standing]) -> str:
@@ -140,7 +145,8 @@ def refusal_error(name: str, refused: Sequence[Standing]) -> BatchRefused:
     error_class = leading.refusal()
     assert error_class is not None
     positions = [f"The checkpoint {batch.checkpoint} is {_describe_position(batch)}."]
-    positions += [f"Sink {standing}." for standing in refused]
+    for standing in refused:
+        positions.append(f"{sink_title(standing.sink)} {standing.describe_position()}.")
     if batch.is_lasting:
         function = "once" if leading.is_once else "exactly_once"
         adopt = f'adopt="{confirmation_code(refused)}" to {function}'

@@ -2,12 +2,35 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.words import Words
 
 _DELETE_RECORDING = (
     "delete the {}'s files in decisions/ below record_in, so that it is computed again"
 )
+# Messages advise these arguments of a sink, which `once` takes only in `sink_arguments=`.
+_IN_SINK_ARGUMENTS = (
+    "dead_letters",
+    "evolve",
+    "exact",
+    "ledger_table",
+    "load",
+    "lock_wait_s",
+    "max_connections",
+    "other_rows",
+    "spool",
+    "staging",
+    "time_zone",
+)
+# How a template is read for `once`, before any value is filled in.
+_PLACEHOLDERS_OF_ONCE = {
+    "Sink {sink}, table {table}": "{_title_with_table}",
+    "Sink {sink}": "{_title}",
+    "sink {sink}": "{_phrase}",
+    "{argument:argument}={value!r}": "{words.for_sink:{argument}={value!r}}",
+}
 
 
 class JobWords(Words):
@@ -15,16 +38,23 @@ class JobWords(Words):
 
     Attributes:
         window_ids: The window id of the batch or run in each sink, as far as it is known.
+        once_target: The target of `once`, such as "table orders". Its user has neither named a sink
+            nor built one, so messages name this instead. It is empty for other jobs.
     """
 
     has_commands = False
     driver = "driver"
 
-    def __init__(self, batch_or_run: int | str, *, has_transform: bool) -> None:
+    def __init__(
+        self, batch_or_run: int | str, *, has_transform: bool, once_target: str = ""
+    ) -> None:
         self.window_ids: dict[str, int] = {}
+        self.once_target = once_target
         self._batch_or_run = batch_or_run
         if not has_transform:
             self.in_transform = "before the write"
+        if once_target:
+            self.to_sink = "to once"
 
     def __str__(self) -> str:
         return f"{self.window} {self._batch_or_run}"
@@ -51,6 +81,40 @@ class JobWords(Words):
             if batch_id >= 0:
                 return f"batch {batch_id}"
         return super().numbered(window_id)
+
+    def sink_phrase(self, sink: str) -> str:
+        """Name the sink, or the write of `once`."""
+        if self.once_target:
+            return f"the write to {self.once_target}"
+        return super().sink_phrase(sink)
+
+    def sink_title(self, sink: str, place: str = "") -> str:
+        """Begin with the sink, or with the write of `once`, whose target is named only once."""
+        if not self.once_target:
+            return super().sink_title(sink, place)
+        title = f"The write to {self.once_target}"
+        return title if place in ("", self.once_target) else f"{title}, {place}"
+
+    def spell_for_sink(self, argument: str) -> str:
+        """Spell a sink's argument as an entry of `sink_arguments=`, if `once` takes it there."""
+        name, _, value = argument.partition("=")
+        if self.once_target and name in _IN_SINK_ARGUMENTS:
+            return f"sink_arguments={{{name!r}: {value or '…'}}}"
+        return argument
+
+    def fill(self, template: str, values: Mapping[str, object]) -> str:
+        """Fill a template. For `once`, "Sink {sink}" is one placeholder."""
+        if not self.once_target:
+            return super().fill(template, values)
+        for usual, placeholder in _PLACEHOLDERS_OF_ONCE.items():
+            template = template.replace(usual, placeholder)
+        sink = str(values.get("sink"))
+        names = {
+            "_title_with_table": self.sink_title(sink, f"table {values.get('table')}"),
+            "_title": self.sink_title(sink),
+            "_phrase": self.sink_phrase(sink),
+        }
+        return super().fill(template, {**values, **names})
 
     def add_note_to(self, error: BaseException, job: str) -> None:
         """Add a note with the batch or run to an error that does not name it."""
@@ -95,7 +159,7 @@ class RunWords(JobWords):
     without_recording = _DELETE_RECORDING.format(window)
 
 
-def job_words(batch_or_run: int | str, *, has_transform: bool) -> JobWords:
+def job_words(batch_or_run: int | str, *, has_transform: bool, once_target: str = "") -> JobWords:
     """Return the terms for a stream's batch, whose id is a number, or a run, which is text."""
     words_class = RunWords if isinstance(batch_or_run, str) else StreamWords
-    return words_class(batch_or_run, has_transform=has_transform)
+    return words_class(batch_or_run, has_transform=has_transform, once_target=once_target)

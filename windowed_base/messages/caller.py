@@ -57,6 +57,21 @@ def words() -> Words:
     return caller().words
 
 
+def sink_phrase(sink: str) -> str:
+    """Return "sink out", or what this thread's caller knows that sink as."""
+    return words().sink_phrase(sink)
+
+
+def sink_title(sink: str, *, table: object = None) -> str:
+    """Return "Sink out" or "Sink out, table orders" in the terms of this thread's caller."""
+    return words().sink_title(sink, "" if table is None else f"table {table}")
+
+
+def for_sink(argument: str) -> str:
+    """Return advice such as `load="driver"` as this thread's caller would pass it."""
+    return words().spell_for_sink(argument)
+
+
 @contextmanager
 def calling(**changes: Any) -> Iterator[None]:
     """Change attributes of this thread's caller inside the block."""

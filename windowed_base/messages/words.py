@@ -31,7 +31,8 @@ class Words:
     """The terms of a Pipeline, which subclasses replace.
 
     An error's template names them as `{words.replay}`, and other code as `words().replay`. The
-    template's `{window_id:window}` gives "window 5", "batch 4" or "run monday".
+    template's `{window_id:window}` gives "window 5", "batch 4" or "run monday". A template advises
+    an argument of a sink as `{words.for_sink:load="driver"}`.
     """
 
     has_commands = True
@@ -44,6 +45,7 @@ class Words:
     pipeline = "pipeline"
     driver = "run"
     in_transform = "in the transform"
+    to_sink = "to the sink"
 
     key = "key="
     order_by = "order_by="
@@ -77,19 +79,47 @@ class Words:
         """Name an argument as the user has passed it."""
         return name
 
+    def sink_phrase(self, sink: str) -> str:
+        """Name the sink that is being written, within a sentence."""
+        return f"sink {sink}"
+
+    def sink_title(self, sink: str, place: str = "") -> str:
+        """Begin a sentence with the sink, and with a place such as "table orders" if given."""
+        return f"Sink {sink}, {place}" if place else f"Sink {sink}"
+
+    def spell_for_sink(self, argument: str) -> str:
+        """Spell advice such as `load="driver"` or `spool=`, given as a sink takes it."""
+        return argument
+
+    @property
+    def for_sink(self) -> _Speller:
+        """Offers `spell_for_sink` to templates."""
+        return _Speller(self.spell_for_sink)
+
     def passing(self, fix: Fix) -> str:
         """Spell the arguments of a fix for a warning, as in `options={'header': False}`."""
         spelled = []
         for path, value in (*fix.source.items(), *fix.target.items()):
             name, _, entry = path.partition(".")
             given = {entry: value} if entry else value
-            spelled.append(f"{name}={given!r}")
+            argument = f"{name}={given!r}"
+            spelled.append(self.spell_for_sink(argument) if path in fix.target else argument)
         return " and ".join(spelled)
 
     def fill(self, template: str, values: Mapping[str, object]) -> str:
         """Fill a template with these terms and with values, which are inserted as they are."""
         text = _Filler(self, values.get("sink")).vformat(template, (), {"words": self, **values})
         return self.reword(text)
+
+
+class _Speller:
+    """Passes the text after the colon of a placeholder to a function."""
+
+    def __init__(self, spell: Callable[[str], str]) -> None:
+        self._spell = spell
+
+    def __format__(self, text: str) -> str:
+        return self._spell(text)
 
 
 class _Filler(Formatter):

@@ -87,7 +87,7 @@ class _OnceWords(RunWords):
     confirm_mode = "run the job again"
 
     def __init__(self, run: str | None, label: str) -> None:
-        super().__init__(run or "", has_transform=False)
+        super().__init__(run or "", has_transform=False, once_target=label)
         self._text = f"the write to {label}" if run is None else f"run {run}"
 
     def __str__(self) -> str:

@@ -27,18 +27,18 @@ class OnceJob(Job):
     ) -> None:
         super().__init__(name, sinks, None, settings.listeners, settings.retry)
         self._settings = settings
-        self._label = label
+        self.once_target = label
 
     def __reduce__(self) -> tuple[object, ...]:
-        return OnceJob, (self.name, self.sinks, self._settings, self._label)
+        return OnceJob, (self.name, self.sinks, self._settings, self.once_target)
 
     def reword(self, text: str) -> str:
         """Name the target instead of the sink, and spell advice as `once` takes it."""
         (name,) = self.sinks
         text = _ADVICE.sub(_spell_advice, text)
-        text = text.replace(f"Sink {name}, {self._label}:", f"Sink {name}:")
-        text = text.replace(f"Sink {name}", f"The write to {self._label}")
-        return text.replace(f"sink {name}", f"the write to {self._label}")
+        text = text.replace(f"Sink {name}, {self.once_target}:", f"Sink {name}:")
+        text = text.replace(f"Sink {name}", f"The write to {self.once_target}")
+        return text.replace(f"sink {name}", f"the write to {self.once_target}")
 
 
 def _spell_advice(match: re.Match[str]) -> str:
