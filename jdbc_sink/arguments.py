@@ -21,6 +21,7 @@ from windowed_base.clients.urls import (
     refuse_bare_address,
     url_error,
 )
+from windowed_base.messages.caller import for_sink
 from windowed_base.messages.errors import BadArgument
 from windowed_base.model.templates import is_template
 from windowed_base.rows.modes import MODE_NAMES, WriteMode, checked_mode
@@ -61,7 +62,8 @@ def checked_table_modes(
     found = _table_modes(table, mode, tables, options)
     for name, _ in found.values():
         if fold(str(name)) == fold(str(ledger)):
-            allowed = f"The ledger is stored in {ledger}. Choose another table or ledger_table="
+            other_ledger = for_sink("ledger_table=")
+            allowed = f"The ledger is stored in {ledger}. Choose another table or {other_ledger}"
             raise BadArgument(argument="table", value=str(name), allowed=allowed)
     return found
 

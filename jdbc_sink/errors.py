@@ -65,7 +65,8 @@ class TargetUnsuitable(KitError):
 class BadValue(KitError):
     """Sink {sink}, table {table}: column {column} holds {value} in {window_id:window}: {reason}.
     The {words.window} was not written. Correct or filter the value {words.in_transform} and
-    {words.replay}. To set such rows aside instead, pass dead_letters="rejected" to the sink."""
+    {words.replay}. To set such rows aside instead, pass {words.for_sink:dead_letters="rejected"}
+    {words.to_sink}."""
 
     code = "JS4"
 
@@ -89,7 +90,8 @@ class DatabaseFailed(KitError):
 
 class LedgerUnsuitable(KitError):
     """Table {table} cannot be the ledger of sink {sink}: {finding}. Nothing was changed. If the
-    table was not meant to be a ledger, rename it or pass another name as ledger_table=.
+    table was not meant to be a ledger, rename it or pass another name as
+    {words.for_sink:ledger_table=}.
     """
 
     code = "JS7"
@@ -118,7 +120,7 @@ class TooManyRejects(KitError):
 
 class DeadLettersUnsuitable(KitError):
     """Table {table} cannot store the dead letters of sink {sink}: {finding}. Nothing was changed.
-    Pass another name as dead_letters=, or rename the existing table.
+    Pass another name as {words.for_sink:dead_letters=}, or rename the existing table.
     """
 
     code = "JS11"
@@ -126,8 +128,9 @@ class DeadLettersUnsuitable(KitError):
 
 class SpoolFailed(KitError):
     """Sink {sink}: the rows of {window_id:window} did not arrive in the spool {place}: {reason}.
-    Nothing was written. Pass a folder with enough free space as spool=, which the driver and all
-    executors see under the same path, or pass load="driver". Then {words.replay}."""
+    Nothing was written. Pass a folder with enough free space as {words.for_sink:spool=}, which the
+    driver and all executors see under the same path, or pass {words.for_sink:load="driver"}.
+    Then {words.replay}."""
 
     code = "JS12"
     passing = True
@@ -184,7 +187,8 @@ class OverwriteRefused(KitError):
 class LedgerInDoubt(KitError):
     """The ledger {found} has a row for sink {sink} of this job, and it cannot be told whether that
     row is about {tables} or about other tables. Nothing was changed.
-    If it is about {tables}, pass ledger_table="{found}". Otherwise pass ledger_table="{new}".
+    If it is about {tables}, pass {words.for_sink:ledger_table="{found}"}. Otherwise pass
+    {words.for_sink:ledger_table="{new}"}.
     """
 
     code = "JS19"

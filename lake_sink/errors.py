@@ -10,7 +10,7 @@ KitError
 
 from __future__ import annotations
 
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import for_sink, sink_phrase, words
 from windowed_base.messages.errors import KitError, KitWarning
 from windowed_base.messages.words import Fix
 
@@ -77,7 +77,7 @@ class HistoryExpired(KitWarning):
     def of(cls, table: str, sink: str, window_id: int) -> HistoryExpired:
         """Build the warning for a sink whose ledger is at this window."""
         return cls(
-            f"{table}: the history since {words().numbered(window_id, sink)} of sink {sink}"
+            f"{table}: the history since {words().numbered(window_id, sink)} of {sink_phrase(sink)}"
             " has partly expired, so the sink cannot see whether the table was rolled back. If it"
             " was, the rows that were taken back stay missing until you load them again. Keep the"
             " history for longer than the job pauses: set Delta's delta.logRetentionDuration, or"
@@ -120,8 +120,9 @@ class WrittenByDriver(KitWarning):
     @classmethod
     def of(cls, table: str, reason: str) -> WrittenByDriver:
         """Build the warning for what a task has found."""
+        in_driver = for_sink('load="driver"')
         return cls(
             f"{table}: the executors cannot write it ({reason}), so the driver does, which is"
             " slower. Give every executor access to the table and the packages that"
-            ' docs/connectors/lake.md lists, or pass load="driver" to turn this warning off.'
+            f" docs/connectors/lake.md lists, or pass {in_driver} to turn this warning off."
         )

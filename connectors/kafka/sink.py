@@ -37,7 +37,7 @@ from connectors.kafka.writing.widths import widest_input_bytes
 from connectors.notices import given_notices
 from windowed_base.arguments import check_choice, check_number, known_arguments
 from windowed_base.contracts import Sink, SinkContext, TakesWideWindows
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_phrase, words
 from windowed_base.messages.errors import (
     BadArgument,
     KitError,
@@ -418,7 +418,7 @@ class _Run:
             except NotHeld as error:
                 pause_s = policy.pause_s(failures)
                 line = (
-                    f"sink {self._context.sink}: a transaction in {self.ledger.name} failed"
+                    f"{sink_phrase(self._context.sink)}: a transaction in {self.ledger.name} failed"
                     f" ({error.values['reason']}); retrying in {pause_s:g} s"
                 )
                 tell(line, logger, logging.WARNING)

@@ -30,7 +30,7 @@ from file_sink.writing.spark_types import (
     readable_type,
 )
 from file_sink.writing.writers import TIMESTAMP_TYPE, misread_in_orc
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import KitError, RecordNotFound, tell, warn
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import cast_array, completed, lacks_type, leaves, normalized
@@ -202,8 +202,9 @@ _OLD_IN_ORC = (
 )
 _NOT_FOR_SPARK = (
     "column {name} is stored as {kind}, so Spark cannot read the folder. The type is kept because"
-    " published files have it, a value needs it, or evolve='any' is set. If Spark must read the"
-    " files, convert the column to {readable} before the write, and use a new folder"
+    " published files have it, a value needs it, or {words.for_sink:evolve='any'} is set. If"
+    " Spark must read the files, convert the column to {readable} before the write, and use a"
+    " new folder"
 )
 _AS_TEXT = (
     "column {name} is {kind}, which Spark cannot read, so it is stored as {readable} with the same"
@@ -332,7 +333,8 @@ class Conforming:
             if has_nanoseconds(column):
                 self._warn(_NANOSECONDS_IN_ORC.format(name=name))
         elif (readable := readable_type(stored, "parquet")) != stored:
-            self._warn(_NOT_FOR_SPARK.format(name=name, kind=stored, readable=readable))
+            text = _NOT_FOR_SPARK.format(name=name, kind=stored, readable=readable, words=words())
+            self._warn(text)
         elif any(map(types.is_duration, leaves(normalized(stored)))):
             self._warn(_DURATION.format(name=name, kind=stored))
 
@@ -356,8 +358,8 @@ class Conforming:
         candidates = (f"source_{WINDOW_COLUMN}{suffix}" for suffix in suffixes)
         new_name = next(name for name in candidates if name not in taken)
         text = (
-            f"Sink {self._sink}: column {WINDOW_COLUMN} is stored as {new_name}, because the sink's"
-            f" own {WINDOW_COLUMN}=… folders have that name."
+            f"{sink_title(self._sink)}: column {WINDOW_COLUMN} is stored as {new_name}, because"
+            f" the sink's own {WINDOW_COLUMN}=… folders have that name."
         )
         if text not in self._warned and (published is None or new_name not in published.names):
             tell(text)
@@ -481,7 +483,7 @@ class Conforming:
     def _warn(self, text: str) -> None:
         if text not in self._warned:
             self._warned.add(text)
-            warn(ReadersMayDiffer(f"Sink {self._sink}, folder {self._path}: {text}."))
+            warn(ReadersMayDiffer(f"{sink_title(self._sink)}, folder {self._path}: {text}."))
 
     def _refused(self, findings: list[str]) -> FrameUnsuitable:
         are_new = all(words().passing(_ADD) in finding for finding in findings)

@@ -23,7 +23,7 @@ from file_sink.layout import (
     published_file,
 )
 from file_sink.settings import LINES, row_counter
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import KitError, pipeline_command, warn
 
 if TYPE_CHECKING:
@@ -120,7 +120,7 @@ def check_logs(tree: Tree, places: Places, settings: Settings, sink: str) -> Non
         )
         if settings.overwrites or settings.spark_writer or isinstance(tree, BucketTree):
             raise FolderUnsuitable(sink=sink, path=places.path, reason=reason, remedy=remedy)
-        warn(ReadersMayDiffer(f"Sink {sink}, folder {places.path}: {reason}. {remedy}"))
+        warn(ReadersMayDiffer(f"{sink_title(sink)}, folder {places.path}: {reason}. {remedy}"))
 
 
 def warn_of_hidden_files(tree: Tree, places: Places, settings: Settings, sink: str) -> None:
@@ -136,10 +136,10 @@ def warn_of_hidden_files(tree: Tree, places: Places, settings: Settings, sink: s
             remedy = "leave out partitionBy()"
         warn(
             ReadersMayDiffer(
-                f"Sink {sink}: {places.path} already contains the file {names[0]}{more}. Spark"
-                f" silently leaves out the rows of files that lie next to the sink's {column}=…"
-                f" folders. To add to such files, {remedy}."
-                " Otherwise move them away, or choose another path."
+                f"{sink_title(sink)}: {places.path} already contains the file {names[0]}{more}."
+                " Spark silently leaves out the rows of files that lie next to the sink's"
+                f" {column}=… folders. To add to such files, {remedy}. Otherwise move them away,"
+                " or choose another path."
             )
         )
 

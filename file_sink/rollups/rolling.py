@@ -20,7 +20,7 @@ from file_sink.manifests import Rolled
 from file_sink.rollups.sweeping import Sweeping
 from file_sink.rollups.switching import Switching
 from file_sink.rollups.twin import Built, RollUp, RollUpPlan
-from windowed_base.messages.caller import with_caller
+from windowed_base.messages.caller import sink_phrase, with_caller
 from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound, warn
 from windowed_base.retries.waiting import pause
 from windowlog.records import staged_name
@@ -136,7 +136,7 @@ class Rolling:
         self._warned = True
         reason = str(failure).partition("\n")[0] or "no reason given"
         text = (
-            f"Small files of sink {self._sink} were not rolled up. No rows are missing, and"
+            f"Small files of {sink_phrase(self._sink)} were not rolled up. No rows are missing, and"
             f" the next roll-up tries again. {type(failure).__name__}: {reason}"
         )
         warn(NotRolledUp(text))

@@ -25,6 +25,7 @@ from windowed_addons.ownership.rulings import describe_start_over, judge_start_o
 from windowed_base.clients.sql.databases.catalog import Origin
 from windowed_base.clients.sql.databases.names import TableName, execute, fold
 from windowed_base.clients.urls import redacted
+from windowed_base.messages.caller import sink_phrase
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request
 from windowed_base.rows.conversion import completed, is_text, lacks_type
@@ -113,7 +114,7 @@ def _empty_together(
     held = run.ledger.read(connection, locked=True)
     if run.adopted and held and held.run_id != run.adopted.run_id:
         raise run.fenced(
-            f"it has moved the ledger of sink {run.context.sink} during the start-over"
+            f"it has moved the ledger of {sink_phrase(run.context.sink)} during the start-over"
         )
     before = run.owners.survey_in(connection, tables)
     refuse_losses(map(judge_start_over, before.values()))

@@ -34,6 +34,7 @@ from windowed_base.clients.sql.databases.names import TableName, execute
 from windowed_base.clients.sql.servers import task_login
 from windowed_base.clients.urls import redacted
 from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.caller import for_sink, words
 from windowed_base.messages.errors import KitError, NotHeld
 
 if TYPE_CHECKING:
@@ -48,7 +49,10 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_OTHERWISE = 'Or pass load="driver", or a folder that the driver and the executors share as spool=.'
+_OTHERWISE = (
+    'Or pass {words.for_sink:load="driver"}, or a folder that the driver and the executors share as'
+    " {words.for_sink:spool=}."
+)
 _PACKAGES = {"psycopg": '"psycopg[binary]" pgpq', "psycopg2": "psycopg2-binary pgpq"}
 _PACKAGES |= {"pymysql": '"PyMySQL[rsa]"', "MySQLdb": "mysqlclient"}
 _SAME_PYTHON = (
@@ -260,7 +264,8 @@ class StagingTables:
             return self._failed(window, reason, _SAME_PYTHON)
         reason = f"a task could not fill the staging table: {reason}"
         if not self._has_fallback:
-            choices = [('If this repeats, as after a timeout, pass load="driver"', "")]
+            in_driver = for_sink('load="driver"')
+            choices = [(f"If this repeats, as after a timeout, pass {in_driver}", "")]
             return NotHeld(sink=self._sink, window_id=window.id, reason=reason, choices=choices)
         self._raise_if_outage()
         return self._failed(window, reason, "If this repeats, look for the cause on the server.")
@@ -270,7 +275,7 @@ class StagingTables:
         remedy = (
             "Check that every executor can reach the server under this URL and has the files that"
             " it names, and that the server allows one connection for each running task. On a"
-            " cluster, max_connections= limits these tasks."
+            f" cluster, {for_sink('max_connections=')} limits these tasks."
         )
         return self._failed(window, f"tasks cannot connect: {reason}", remedy)
 
@@ -285,7 +290,7 @@ class StagingTables:
             window_id=window.id,
             database=self._connections.name,
             reason=reason,
-            remedy=f"{remedy} {_OTHERWISE}",
+            remedy=f"{remedy} {_OTHERWISE.format(words=words())}",
         )
 
     def drop(self) -> None:

@@ -24,7 +24,7 @@ from windowed_addons.mirrors.changes import BadChanges
 from windowed_addons.mirrors.history import ORIGIN
 from windowed_addons.ownership.sharing import Risk
 from windowed_base.clients.sql.databases.names import fold
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import HistoryInDoubt, warn
 from windowed_base.rows.canonical import digests
 from windowed_base.rows.change_columns import (
@@ -69,9 +69,9 @@ def check_side_effects(connection: Connection, target: TargetTable, frame: pyarr
     target.refuse(findings, f"Drop that foreign key in the mirror. {SEE_EXISTING}.")
     for name in database.checks.find_triggers(connection, target.name):
         text = (
-            f"Sink {target.sink}: trigger {name} of table {target.name} fires for the mirrored"
-            " changes. If it sets values or writes other mirrored tables, they will differ from the"
-            f" source. Drop or disable it in the mirror. {SEE_EXISTING}."
+            f"{sink_title(target.sink)}: trigger {name} of table {target.name} fires for the"
+            " mirrored changes. If it sets values or writes other mirrored tables, they will"
+            f" differ from the source. Drop or disable it in the mirror. {SEE_EXISTING}."
         )
         warn(MirrorHasTrigger(text))
 
@@ -129,7 +129,7 @@ class Changes:
         if not rows.column_names:
             return rows
         with self.refusing():
-            where = f"Sink {self._sink}, table {self._table}" if writer.target.is_copy else None
+            where = sink_title(self._sink, table=self._table) if writer.target.is_copy else None
             equal = partial(self._equal_rows, writer, transact, rows.schema)
             rows = keyless.numbered(rows, self._mode.key, equal, where)
             return self._completed(rows, writer, transact)
@@ -378,7 +378,7 @@ class History(Changes):
         values = rows.select([n for n in writer.kinds if n not in (*key, *TIMES, DELETED, DIGEST)])
         rows = rows.drop_columns(DIGEST).append_column(DIGEST, digests(values))
         events, table = self._events._replace(rows=rows), StoredRows(connection, target)
-        where = f"Sink {self._sink}, table {self._table}"
+        where = sink_title(self._sink, table=self._table)
         with self.refusing():
             stored = _versions(table, events, where)
             edits = history.edits(events, stored, where, _tick(target, rows[VALID_FROM].type))

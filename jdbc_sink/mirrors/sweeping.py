@@ -22,6 +22,7 @@ from jdbc_sink.writing.rejects import sift_values
 from jdbc_sink.writing.rows import ONLY
 from windowed_addons.mirrors.sweeps import Sweeps, without_keys
 from windowed_base.clients.sql.databases.names import execute, fold
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import warn
 from windowed_base.rows.change_columns import VALID_TO
 from windowed_base.rows.pieces import map_slices
@@ -136,8 +137,9 @@ def _warn_of_hidden_rows(connection: Connection, target: TargetTable) -> None:
     security = target.database.checks.row_security(connection, target.name)
     if security.may_hide_rows:
         text = (
-            f"Sink {target.sink}: row-level security may hide rows of table {target.name} that the"
-            " copy should remove. Give the user policies for SELECT and DELETE with USING (true)."
+            f"{sink_title(target.sink)}: row-level security may hide rows of table {target.name}"
+            " that the copy should remove. Give the user policies for SELECT and DELETE with"
+            " USING (true)."
         )
         warn(DeleteInDoubt(text))
 

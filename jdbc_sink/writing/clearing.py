@@ -25,6 +25,7 @@ from jdbc_sink.writing.dividing import Divider
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import Work
 from windowed_base.clients.sql.databases.names import execute, fold, quote
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import warn
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request
@@ -136,9 +137,9 @@ class Clearing:
 
     def _warn(self, finding: str) -> None:
         text = (
-            f"Sink {self.target.sink}: {finding}. If row-level security hides such rows from this"
-            " user, they are still stored. To be sure, give the user policies for SELECT and DELETE"
-            " with USING (true)."
+            f"{sink_title(self.target.sink)}: {finding}. If row-level security hides such rows"
+            " from this user, they are still stored. To be sure, give the user policies for"
+            " SELECT and DELETE with USING (true)."
         )
         warn(DeleteInDoubt(text))
 

@@ -54,11 +54,12 @@ if TYPE_CHECKING:
 
 _EXACT = Fix("", target={"exact": True})
 _INEXACT = Fix("", target={"exact": False})
-_ROUND = "round it {words.in_transform}, or pass exact=False to have it rounded"
+_WIDEN = "pass {words.for_sink:evolve='widen'} {words.to_sink} to widen the column"
+_ROUND = "round it {words.in_transform}, or pass {words.for_sink:exact=False} to have it rounded"
 _MERGED = (
     "The clocks of {zone} change then, so two different times would get the same value. Use a"
-    ' column with a time zone, or time_zone="UTC" for a new table. To merge such times, cast them'
-    " to the column's type {words.in_transform}."
+    ' column with a time zone, or {words.for_sink:time_zone="UTC"} for a new table. To merge such'
+    " times, cast them to the column's type {words.in_transform}."
 )
 
 
@@ -92,7 +93,7 @@ class Conversion:
         """Return what the user can do about that value, beside the usual remedies."""
         if isinstance(value, Merged) and self.rules:
             return _MERGED.format(words=words(), zone=self.rules.zone)
-        ways = ["pass evolve='widen' to the sink to widen the column"] * self.can_widen
+        ways = [_WIDEN.format(words=words())] * self.can_widen
         ways += [_ROUND.format(words=words())] * isinstance(value, Rounded)
         return f"To store it, {', or '.join(ways)}." if ways else ""
 

@@ -17,6 +17,7 @@ from jdbc_sink.casts.values import json_values, sqlite_values, to_json
 from jdbc_sink.errors import DeadLetterCut, DeadLettersUnsuitable, TooManyRejects
 from jdbc_sink.writing.rows import as_table
 from windowed_base.clients.sql.databases.names import execute
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import warn
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import is_text
@@ -312,6 +313,8 @@ def _shortened(reject: Reject, limit: int | None, sink: str) -> Reject:
     cut = {name: f"{text[:most]}…" for name, text in texts.items() if len(text) > most}
     note = f"The row has {size} bytes, more than the server takes, so {', '.join(cut)} was cut here"
     warn(
-        DeadLetterCut(f"Sink {sink}: a dead letter of table {reject.table} is incomplete. {note}.")
+        DeadLetterCut(
+            f"{sink_title(sink)}: a dead letter of table {reject.table} is incomplete. {note}."
+        )
     )
     return Reject(reject.table, f"{reject.reason}. {note}", to_json(values | cut))

@@ -20,7 +20,7 @@ from jdbc_sink.casts.times import INSTANT, is_instant, offsets_s
 from jdbc_sink.databases.mysql.database import MySql
 from jdbc_sink.errors import TimestampsShifted, ZoneDiffers
 from windowed_base.clients.sql.databases.names import fold
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import for_sink, sink_title, words
 from windowed_base.messages.errors import KitError, warn
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import is_text
@@ -38,7 +38,7 @@ _jvm_zones: WeakKeyDictionary[Any, str] = WeakKeyDictionary()
 def zone_option(zone: str | None) -> str:
     """Spell the argument `time_zone` for the caller."""
     flag = words().passing(Fix("", target={"time_zone": zone}))
-    return flag if words().has_flags else f'time_zone="{zone}"'
+    return flag if words().has_flags else for_sink(f'time_zone="{zone}"')
 
 
 def warn_if_zone_differs(
@@ -56,12 +56,14 @@ def warn_if_zone_differs(
     theirs = find_jvm_zone(spark) if filled else None
     if theirs is None or _are_alike(ours, theirs):
         return
+    their_zone = for_sink(f'time_zone="{theirs}"')
+    our_zone = for_sink(f'time_zone="{ours}"')
     text = (
-        f"Sink {target.sink} writes {', '.join(filled)} of table {target.name} in the session's"
-        f" time zone, {ours}. If df.write.jdbc wrote the rows that the table already has, they are"
-        f' in the JVM\'s zone, {theirs}. To continue them, pass time_zone="{theirs}". If the sink'
-        " has written by then, convert the times of its rows, and confirm the change with adopt."
-        f' If the older rows are in {ours}, pass time_zone="{ours}".'
+        f"{sink_title(target.sink)} writes {', '.join(filled)} of table {target.name} in the"
+        f" session's time zone, {ours}. If df.write.jdbc wrote the rows that the table already"
+        f" has, they are in the JVM's zone, {theirs}. To continue them, pass {their_zone}. If the"
+        " sink has written by then, convert the times of its rows, and confirm the change with"
+        f" adopt. If the older rows are in {ours}, pass {our_zone}."
     )
     warn(ZoneDiffers(text))
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from enum import Enum
 from typing import TYPE_CHECKING
 
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import tell
 
 if TYPE_CHECKING:
@@ -92,8 +92,8 @@ class StatementSizes:
         if not self._has_told:
             self._has_told = True
             text = (
-                f"Sink {sink}: a statement on table {table} exceeded the server's time limit, so"
-                f" the sink now uses smaller statements. Each {words().window} is still one"
-                " transaction."
+                f"{sink_title(sink)}: a statement on table {table} exceeded the server's time"
+                f" limit, so the sink now uses smaller statements. Each {words().window} is still"
+                " one transaction."
             )
             tell(text, logger)

@@ -30,7 +30,7 @@ from windowed_base.clients.sql.databases.catalog import Column, Origin
 from windowed_base.clients.sql.databases.names import TableName, execute, fold, quote
 from windowed_base.clients.sql.databases.sqlite.types import AS_TEXT
 from windowed_base.clients.urls import redacted
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import for_sink, sink_title, words
 from windowed_base.messages.errors import tell, warn
 from windowed_base.messages.words import Fix
 from windowed_base.model.wiring import TargetColumns
@@ -466,10 +466,11 @@ class TargetTable:
                 connection, self.name, column, kinds[name]
             ):
                 text = (
-                    f"Sink {self.sink}: column {column.name} of table {self.name} has the value"
-                    f" {value!r}, and the sink writes times as another text. It will add rows for"
-                    " such times, and not replace the stored ones. Convert the stored values (see"
-                    " docs/connectors/sql.md), or format the frame's column as the same text."
+                    f"{sink_title(self.sink)}: column {column.name} of table {self.name} has the"
+                    f" value {value!r}, and the sink writes times as another text. It will add"
+                    " rows for such times, and not replace the stored ones. Convert the stored"
+                    " values (see docs/connectors/sql.md), or format the frame's column as the"
+                    " same text."
                 )
                 logged = f"Sink {self.sink}: {self.name}.{column.name} has times in another form."
                 warn(KeyFormDiffers(text), logged=logged)
@@ -575,7 +576,8 @@ class TargetTable:
                 remedy += " With flatten=True, the input gives the value's fields as columns."
             fixes = self.mode.corrections([*kinds, *filter(None, [self.mode.flag])])
             if new and is_table and not adds:
-                remedy += " With evolve='add_columns', the sink adds missing columns itself."
+                evolve = for_sink("evolve='add_columns'")
+                remedy += f" With {evolve}, the sink adds missing columns itself."
                 fixes += [Fix("add the columns to the table", target={"evolve": ADD_COLUMNS})]
             self.refuse([*findings, *remarks], remedy, fixes)
         for column in new:

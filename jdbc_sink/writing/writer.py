@@ -39,7 +39,7 @@ from jdbc_sink.writing.server_rows import RowRules, ServerRows
 from jdbc_sink.writing.statement_sizes import Work
 from jdbc_sink.writing.table import WIDEN, TargetTable
 from windowed_base.clients.sql.databases.names import execute, fold
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import Choice, pipeline_command, warn
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import Changed, Unrelated
@@ -60,7 +60,7 @@ _HASH_BYTES = 24
 _FOR_TYPES = "Cast the column {words.in_transform}, or change its type in the table."
 _FOR_VALUES = (
     "Correct or filter the value {words.in_transform}, change the column's type in the table, or"
-    ' set such rows aside with dead_letters="rejected".'
+    ' set such rows aside with {words.for_sink:dead_letters="rejected"}.'
 )
 _LATER_WINS = (
     ". A lower limit does not divide a window that is logged. To let the later file or record win,"
@@ -157,16 +157,16 @@ class Writer:
         )
         remedy = f"pass {widen}" if widens else "give the table's column the frame's type"
         cause = (
-            f"Sink {target.sink} overwrites table {target.name}, which keeps its types:"
+            f"{sink_title(target.sink)} overwrites table {target.name}, which keeps its types:"
             f" {conversion.finding}"
         )
         warning: type[JsonRounded | OverwriteRounds | TimestampRounded] = OverwriteRounds
         if conversion.rules and conversion.rules.form.rounds_json:
             warning, remedy = JsonRounded, "make the column LONGTEXT"
-            cause = f"Sink {target.sink}, table {target.name}: {conversion.finding}"
+            cause = f"{sink_title(target.sink, table=target.name)}: {conversion.finding}"
         elif conversion.careful and target.stored[fold(column)].second_digits is not None:
             warning, remedy = TimestampRounded, "give the column six digits"
-            cause = f"Sink {target.sink}, table {target.name}: {conversion.careful.finding}"
+            cause = f"{sink_title(target.sink, table=target.name)}: {conversion.careful.finding}"
         advice = (
             f"To keep such values, {remedy}. Pass {refuse} to refuse them, or {accept} to accept"
             " this."

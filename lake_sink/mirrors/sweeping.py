@@ -17,6 +17,7 @@ from lake_sink.rows.columns import find_field
 from lake_sink.table import Change, Table
 from windowed_addons.mirrors import changes
 from windowed_addons.mirrors.sweeps import without_keys
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import OtherRowsKept, warn
 from windowed_base.rows.change_columns import DELETED, OPERATION, POSITION, UNCHANGED, VALID_TO
 from windowed_base.rows.pieces import distinct, map_slices
@@ -56,7 +57,7 @@ def _change(
         keys = map_slices(pyarrow.Table.drop_null, unseen)
         if count := len(unseen) - len(keys):
             text = (
-                f"Sink {sweep.sink}: {sweep.note.table} keeps {count:,} row(s) with NULL in"
+                f"{sink_title(sweep.sink)}: {sweep.note.table} keeps {count:,} row(s) with NULL in"
                 f" {' or '.join(sweep.mode.key)}, which are not from its source. Delete them."
             )
             warn(OtherRowsKept(text))

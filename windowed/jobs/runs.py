@@ -42,6 +42,7 @@ from windowed.jobs.fingerprints import (
 )
 from windowed.jobs.packing import pack_rows, unpack_pairs
 from windowed_base.contracts import SinkContext
+from windowed_base.messages.caller import sink_phrase
 from windowed_base.messages.errors import Fenced, KitError, tell
 from windowed_base.model.values import Plan
 from windowed_base.model.window import Window
@@ -407,7 +408,7 @@ class SeparateRun(ListedRun):
             or counter.identity != self._job_entry.identity
             or _notes_of(counter) != _notes_of(self._job_entry)
         ):
-            evidence = f"it has changed sink {self._context.sink}"
+            evidence = f"it has changed {sink_phrase(self._context.sink)}"
             raise Fenced(pipeline=self._context.pipeline, evidence=evidence)
         window_id = counter.window_id + 1
         self.sink.adopt(counter, self._new_entry(window_id, _notes_of(counter)))

@@ -30,6 +30,7 @@ from windowed.spark.frames import (
     type_name,
 )
 from windowed_base.arguments import known_arguments
+from windowed_base.messages.caller import sink_phrase
 from windowed_base.messages.errors import BadArgument, KitWarning, tell, warn
 from windowed_base.retries.waiting import pause
 from windowed_base.spark.sessions import is_connect
@@ -691,8 +692,9 @@ class StreamWriter:
 
     def _second_writer_error(self, sink: str) -> BadArgument:
         allowed = (
-            f"This query already writes to sink {sink} under that name, so rows could be skipped."
-            " Call exactly_once outside your foreachBatch function, and only once for each name"
+            f"This query already writes to {sink_phrase(sink)} under that name, so rows could be"
+            " skipped. Call exactly_once outside your foreachBatch function, and only once for"
+            " each name"
         )
         return BadArgument(argument="name", value=self._job.name, allowed=allowed)
 

@@ -6,6 +6,7 @@ import math
 import time
 from collections.abc import Callable, Iterable, Mapping
 
+from windowed_base.messages.caller import sink_phrase
 from windowed_base.messages.errors import tell
 from windowed_base.model.wiring import RowCounts
 
@@ -78,4 +79,4 @@ class Account:
         when = f"in {first}"
         if first != last:
             rows, when = f"{counts.dead_letters:,} rows", f"from {first} to {last}"
-        tell(f"{self._name}: sink {sink} set aside {rows} as dead letters {when}")
+        tell(f"{self._name}: {sink_phrase(sink)} set aside {rows} as dead letters {when}")

@@ -26,7 +26,7 @@ from windowed_base.contracts import (
     with_ability,
 )
 from windowed_base.contracts.released import read_record_counts
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_phrase, words
 from windowed_base.messages.errors import KitError
 from windowed_base.model.values import Plan
 from windowed_base.rows.conversion import cast_table
@@ -196,7 +196,7 @@ def outputs_by_sink(
                 allowed = f"provide a dict with a {kind} for each of {sorted(tables)}"
             elif sinks[name].routes:
                 allowed = f"provide {{{name!r}: frames}}, with a dict of each table's {kind}"
-            found = f"{problem} for sink {name}"
+            found = f"{problem} for {sink_phrase(name)}"
             raise WrongOutputs(found=found, allowed=allowed, **context)
     return outputs
 

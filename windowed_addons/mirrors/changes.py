@@ -9,7 +9,7 @@ from typing import Any, NamedTuple, NoReturn
 import pyarrow
 import pyarrow.compute as compute
 
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import KeyInDoubt, warn
 from windowed_base.rows.change_columns import (
     COMMITTED_AT,
@@ -135,7 +135,7 @@ def warn_of_key(rows: pyarrow.Table, key: Sequence[str], sink: str, table: str) 
             for own in key
         ):
             text = (
-                f"Sink {sink}: the key of table {table} ({', '.join(key)}) does not"
+                f"{sink_title(sink)}: the key of table {table} ({', '.join(key)}) does not"
                 f" include the source's {name}. If an update changes it, the old row stays. If it"
                 f" never changes, drop the column {KEY} {words().in_transform}."
             )

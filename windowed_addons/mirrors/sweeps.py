@@ -30,7 +30,7 @@ from windowed_addons.ownership.sharing import (
 from windowed_base.arguments import check_choice
 from windowed_base.contracts import SinkContext
 from windowed_base.contracts.news import FrameNews, SinkNews, TableCopy
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import OtherRowsKept, RecordingLost, pipeline_command, tell, warn
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request, Verdict
@@ -82,11 +82,14 @@ class Sweep:
         elif verdict is Verdict.TELL:
             sharing.report_removal(risk)
         elif sharing.writers and sharing.answer == REMOVE:
-            sharing.on_removal(f"Sink {self.sink}: {sharing.table} now has only its source's rows.")
+            sharing.on_removal(
+                f"{sink_title(self.sink)}: {sharing.table} now has only its source's rows."
+            )
         elif risk.count:
             # Rows that a person has added cannot be told from those that have left the source.
             tell(
-                f"Sink {self.sink}: {self.note.table} loses {risk.count:,} row(s) {risk.which}.",
+                f"{sink_title(self.sink)}: {self.note.table} loses {risk.count:,} row(s)"
+                f" {risk.which}.",
                 logger,
             )
         return verdict.allows and risk.count > 0
@@ -103,7 +106,9 @@ class Sweep:
         return Loss(owner, request, has_data=risk.count > 0, is_optional=not self.copy.may_ask)
 
     def _warn_of_kept(self, risk: Risk, sharing: Sharing, keys: str) -> None:
-        found = f"Sink {self.sink}: {self.note.table} keeps {risk.count:,} row(s) {risk.which}"
+        found = (
+            f"{sink_title(self.sink)}: {self.note.table} keeps {risk.count:,} row(s) {risk.which}"
+        )
         remove = f"run `{self.reset}`"
         if sharing.writers:
             remove = f"pass {words().passing(risk.removing)} and {remove}"
@@ -260,8 +265,8 @@ class Sweeps:
     def _give_up(self, copy: TableCopy, note: Note, reason: str) -> None:
         if not self._keeps_all(note):
             text = (
-                f"Sink {self._sink}: the copy into {note.table} removes no rows, because {reason}."
-                " The table may have rows that its source lacks. To remove them, run"
+                f"{sink_title(self._sink)}: the copy into {note.table} removes no rows, because"
+                f" {reason}. The table may have rows that its source lacks. To remove them, run"
                 f" `{self._reset(copy)}`."
             )
             warn(OtherRowsKept(text))

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from windowed_base.contracts.protection import Protection
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import OtherRows, OtherRowsKept, tell, warn
 from windowed_base.messages.words import Fix
 from windowed_base.model import guard
@@ -134,7 +134,10 @@ class Sharing:
 
     def tell_of_truncation(self) -> None:
         """Report a routine truncation, since it also takes any rows that a person has added."""
-        tell(f"Sink {self.sink}: {self.table} loses all rows, as its source was truncated.", logger)
+        tell(
+            f"{sink_title(self.sink)}: {self.table} loses all rows, as its source was truncated.",
+            logger,
+        )
 
     def report_removal(self, risk: Risk) -> None:
         """Act on the verdict TELL, in the transaction or commit attempt that takes the step."""
@@ -162,7 +165,7 @@ class Sharing:
 
     def _describe(self, risk: Risk) -> str:
         finding = f"{self.table} has {risk.count:,} row(s) {risk.which}"
-        return f"Sink {self.sink}: {finding} ({self._origin})."
+        return f"{sink_title(self.sink)}: {finding} ({self._origin})."
 
     @property
     def _origin(self) -> str:

@@ -52,7 +52,7 @@ from dataclasses import replace
 from enum import Enum
 from typing import Any, ClassVar, Self
 
-from windowed_base.messages.caller import caller, words
+from windowed_base.messages.caller import caller, sink_title, words
 from windowed_base.messages.redaction import as_argument, in_message, redacted
 from windowed_base.messages.remedies import Choice as Choice
 from windowed_base.messages.remedies import Remedy
@@ -476,9 +476,9 @@ class RedoOfOlderRun(KitWarning):
     def of(cls, sink: str, table: str, later: int) -> RedoOfOlderRun:
         """Build the warning for a redo with so many later runs."""
         return cls(
-            f"Sink {sink}: this redo replaces what {later} later run(s) wrote to {table} for the"
-            " same keys. Redo those runs too, in their order. With order_by=, a newer row is never"
-            " replaced."
+            f"{sink_title(sink)}: this redo replaces what {later} later run(s) wrote to {table}"
+            " for the same keys. Redo those runs too, in their order. With order_by=, a newer row"
+            " is never replaced."
         )
 
 

@@ -23,6 +23,7 @@ from connectors.kafka.registry.connection import (
 )
 from connectors.kafka.sink_errors import KeySchemaChanged
 from connectors.kafka.writing.encode import BadRecordError
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import BadArgument, warn
 
 _Adapt: TypeAlias = Callable[[Any], Any]
@@ -83,7 +84,7 @@ class AvroOutput:
     ) -> Callable[[pyarrow.Array], pyarrow.BinaryArray]:
         """Find or register the schema. The result keeps NULL, and may raise BadRecordError."""
         text, schema, adapt = self._plan(kind)
-        with explaining(self._address, f"Sink {sink_name}"):
+        with explaining(self._address, sink_title(sink_name)):
             registry = connect(self._address, self._timeout_s)
             if not registers:  # A check only connects, and sends no record with this id.
                 schema_id = registry.latest_id(self._subject) or 0
@@ -104,11 +105,11 @@ class AvroOutput:
         if latest_id not in (None, schema_id):
             warn(
                 KeySchemaChanged(
-                    f"Sink {sink_name} writes keys with schema id {schema_id}, but the latest"
-                    f" version of subject {self._subject} had id {latest_id}. The id is part of a"
-                    " key's bytes, so a key can go to another partition than before, and"
-                    " compaction and tombstones miss its earlier records. To keep the keys, pass"
-                    f" the schema with id {latest_id} as avro_key_schema=."
+                    f"{sink_title(sink_name)} writes keys with schema id {schema_id}, but the"
+                    f" latest version of subject {self._subject} had id {latest_id}. The id is"
+                    " part of a key's bytes, so a key can go to another partition than before,"
+                    " and compaction and tombstones miss its earlier records. To keep the keys,"
+                    f" pass the schema with id {latest_id} as avro_key_schema=."
                 )
             )
         return schema_id

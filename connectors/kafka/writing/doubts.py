@@ -13,7 +13,7 @@ from connectors.kafka.sink_errors import (
     ValueWrapped,
 )
 from connectors.kafka.writing.encode import Encoder
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import KitWarning
 
 _RETENTION_MS_DEFAULT = 7 * 86_400_000
@@ -23,9 +23,9 @@ def of_columns(sink: str, encoder: Encoder) -> KitWarning | None:
     """Return a warning if columns are left out of the value without the user having said so."""
     if names := encoder.wrapping():
         return ValueWrapped(
-            f"Sink {sink} encodes the struct 'value' as one field beside {_listed(names)}, so a"
-            " tombstone becomes an ordinary record. To send the struct itself, drop those columns"
-            f" {words().in_transform}. To keep this form, give the struct another name."
+            f"{sink_title(sink)} encodes the struct 'value' as one field beside {_listed(names)},"
+            " so a tombstone becomes an ordinary record. To send the struct itself, drop those"
+            f" columns {words().in_transform}. To keep this form, give the struct another name."
         )
     if names := encoder.guessed():
         without = [role for role in encoder.metadata if role not in map(str.lower, names)]
@@ -33,13 +33,14 @@ def of_columns(sink: str, encoder: Encoder) -> KitWarning | None:
             without.insert(0, "key")
         fields = [name for name in names if name.lower() not in without]
         return TakenAsMetadata(
-            f"Sink {sink} takes {_listed(names)} as metadata of the Kafka record, and not as part"
-            f" of its value. If that is intended, pass metadata={encoder.metadata}. To encode"
-            f" {_listed(fields)} in the value, pass metadata={without}."
+            f"{sink_title(sink)} takes {_listed(names)} as metadata of the Kafka record, and not"
+            f" as part of its value. If that is intended, pass metadata={encoder.metadata}. To"
+            f" encode {_listed(fields)} in the value, pass metadata={without}."
         )
     if names := encoder.dropped():
         return ColumnsNotSent(
-            f"Sink {sink} does not send {_listed(names)}, because a record's value is only the"
+            f"{sink_title(sink)} does not send {_listed(names)}, because a record's value"
+            " is only the"
             ' column \'value\'. Pass value="json" or value="avro" to encode all columns, or drop'
             f" the others {words().in_transform}."
         )
@@ -55,9 +56,9 @@ def of_timestamps(
     """
     if config.get("message.timestamp.type") == "LogAppendTime":
         replaced = TimestampsAtRisk(
-            f"Sink {sink}: topic {topic} has message.timestamp.type=LogAppendTime, so the brokers"
-            " replace the values of the column 'timestamp'. Remove it from metadata=, or set the"
-            " topic to CreateTime."
+            f"{sink_title(sink)}: topic {topic} has message.timestamp.type=LogAppendTime, so the"
+            " brokers replace the values of the column 'timestamp'. Remove it from metadata=, or"
+            " set the topic to CreateTime."
         )
         return replaced if is_named else None
     retention_ms = int(config.get("retention.ms") or _RETENTION_MS_DEFAULT)
@@ -68,9 +69,9 @@ def of_timestamps(
     oldest = datetime.fromtimestamp(oldest_ms // 1000, UTC)
     span = str(timedelta(seconds=retention_ms // 1000)).removesuffix(", 0:00:00")
     return TimestampsAtRisk(
-        f"Sink {sink}: the column 'timestamp' gives a record the time {oldest}, but topic {topic}"
-        f" keeps records for only {span} ({source}). Kafka may delete such records before any"
-        " consumer reads them. Raise the topic's retention.ms, or pass metadata= without"
+        f"{sink_title(sink)}: the column 'timestamp' gives a record the time {oldest}, but topic"
+        f" {topic} keeps records for only {span} ({source}). Kafka may delete such records before"
+        " any consumer reads them. Raise the topic's retention.ms, or pass metadata= without"
         " 'timestamp', so that records get the time of sending."
     )
 

@@ -13,7 +13,7 @@ from connectors.kafka.cluster.offsets import Offsets
 from connectors.kafka.writing.ledger import KEY, Entry, Ledger
 from connectors.kafka.writing.producers import Producer, ProducerError, Record, Tuning
 from windowed_base.contracts import SinkContext
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_phrase, words
 from windowed_base.messages.errors import CommitUnknown, Fenced, KitError
 from windowed_base.model.wiring import Held
 
@@ -113,7 +113,9 @@ class Transactions:
             at = "has no entry"
             if found is not None:
                 at = f"has moved to {words().numbered(found.window_id, self._context.sink)}"
-            evidence = f"the ledger of sink {self._context.sink} in topic {self._ledger.name} {at}"
+            evidence = (
+                f"the ledger of {sink_phrase(self._context.sink)} in topic {self._ledger.name} {at}"
+            )
             raise Fenced(pipeline=self._context.pipeline, evidence=evidence) from None
 
     def close(self) -> None:
