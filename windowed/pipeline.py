@@ -17,13 +17,11 @@ import pyarrow
 from windowed.checks import validation
 from windowed.checks.checking import PipelineCheck
 from windowed.copies import starting_over
-from windowed.copies.copying import Copy
 from windowed.engine import lifecycle
 from windowed.engine.background import start_in_place_of_earlier
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
 from windowed.engine.run import OwnRun, Run, Until, drained
-from windowed.joins.whole_sources import warn_of_whole_sources
 from windowed.model.components import Parts, close_quietly
 from windowed.model.stopping import Clock, SystemClock
 from windowed.monitoring.monitor import HealthMonitor
@@ -39,6 +37,8 @@ from windowed.spark.frames import (
 )
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made, NextState, State, split_result
+from windowed.wiring.copying import Copy
+from windowed.wiring.whole_sources import warn_of_whole_sources
 from windowed_addons.routing.sink import route_template
 from windowed_base.arguments import check_flag, known_arguments
 from windowed_base.clients.urls import naming_argument

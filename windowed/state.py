@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.jobs.serverless import shared_copies, with_copies
 from windowed.model.run_errors import WrongOutputs
 from windowed.spark.frames import frame_kind, is_frame, type_name
+from windowed.spark.serverless import shared_copies, with_copies
 from windowed_base.arguments import known_arguments
 from windowed_base.spark.casts import quoted
 from windowed_base.spark.versions import RAISED

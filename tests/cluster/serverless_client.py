@@ -20,7 +20,7 @@ import windowed
 from connectors import FileInput
 from file_sink import FileState
 from jdbc_sink import JdbcSink
-from windowed.jobs import serverless
+from windowed.spark import serverless
 
 SETTINGS = ("spark.sql.session.timeZone", "spark.sql.shuffle.partitions", "spark.sql.ansi.enabled")
 

@@ -15,12 +15,10 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from windowed.copies import starting_over
-from windowed.copies.column_names import check_column_names
 from windowed.copies.rejects import late_entries
 from windowed.copies.surveys import Survey
 from windowed.engine import lifecycle
 from windowed.engine.staging import previews_of
-from windowed.joins.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed.mirrors.dropped import DroppedChanges
 from windowed.model.components import Parts, close_quietly
 from windowed.progress import count_text
@@ -37,6 +35,8 @@ from windowed.spark.frames import (
 )
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.spark.workers import explaining_worker_errors
+from windowed.wiring.column_names import check_column_names
+from windowed.wiring.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed_base.contracts import (
     PreviewsRows,
     Sink,

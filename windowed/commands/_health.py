@@ -8,7 +8,7 @@ from pathlib import Path
 
 from windowed.commands._common import resolve_copy_name
 from windowed.copies.saved_copies import COPIES_FOLDER, JOB_FILE, list_saved_jobs, read_outline
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.monitoring.health_file import HEALTH_FILE, ReportPlace, read_pipeline_name
 from windowed.monitoring.json_lines import local_folder
 from windowed_base.messages.errors import KitError

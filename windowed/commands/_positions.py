@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from windowed.commands._common import Opened, open_input
 from windowed.commands._health import ASK_THE_JOB, NOT_LOCAL
 from windowed.copies.surveys import IMPATIENT
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed_base.clients.urls import redacted
 from windowed_base.messages.caller import calling
 from windowed_base.messages.errors import RecordNotFound, RecordTorn

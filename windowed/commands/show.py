@@ -32,8 +32,8 @@ from windowed.commands._show_report import (
 from windowed.commands._show_text import next_run_text, print_findings, print_tables, print_verdicts
 from windowed.copies.surveys import IMPATIENT
 from windowed.engine import lifecycle
+from windowed.model.health import JobState
 from windowed.model.run_errors import NotLocated
-from windowed.monitoring.health import JobState
 from windowed.monitoring.health_file import health_from_events
 from windowed.monitoring.json_lines import history_path, local_folder, read_events
 from windowed.monitoring.page import render

@@ -17,7 +17,7 @@ from windowed.commands._common import (
     plan_to_replay,
     refuse,
 )
-from windowed.joins.dimensions import dimensions_of
+from windowed.model.dimensions import dimensions_of
 from windowed.progress import count_text
 from windowed_base.contracts import SkipsPieces, with_ability
 from windowed_base.model.values import Skip

@@ -33,7 +33,7 @@ from windowed.commands._positions import (
 from windowed.copies.saved_copies import copy_name, list_saved_jobs
 from windowed.engine import lifecycle
 from windowed.model.components import error_name
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.monitoring.verdicts import Status, lag_text, list_figures
 from windowed.pipeline import Pipeline
 from windowed_base.messages.redaction import in_message

@@ -23,7 +23,6 @@ from enum import Enum
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
-from windowed.copies.copying import is_full_load
 from windowed.copies.rejects import is_late_sink, late_entries
 from windowed.copies.surveys import Survey, base_kind
 from windowed.recovery.facts import HOLDS_NOTHING, RELOADS, Facts, SinkFacts, fence_purpose
@@ -36,6 +35,7 @@ from windowed.recovery.refusals import (
     TargetLost,
 )
 from windowed.recovery.table import list_refusals
+from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing
 from windowed_addons.mirrors.abilities import feeds_mirror
 from windowed_base.contracts.asking import inferred_schema

@@ -10,7 +10,6 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import adds_only_rejects, takes_only_rejects
 from windowed.mirrors.recovery import (
     follows_its_input,
     lacks_only_former_tables,
@@ -18,6 +17,7 @@ from windowed.mirrors.recovery import (
 )
 from windowed.recovery.refusals import NewSink, PlansPurged, TargetChanged, TargetLost
 from windowed.recovery.table import list_refusals
+from windowed.wiring.copying import adds_only_rejects, takes_only_rejects
 from windowed_base.model.wiring import Held
 
 if TYPE_CHECKING:

@@ -7,18 +7,18 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from windowed.copies.copying import is_full_load
-from windowed.copies.first_window import FirstWindow, as_first_run, read_first_window
 from windowed.copies.surveys import find_other_target
 from windowed.engine import lifecycle
 from windowed.engine.staging import previews_of
 from windowed.model.components import NO_SESSION
 from windowed.model.run_errors import CannotStartOver, LogServesOther, NothingToReload
 from windowed.ownership import owners
+from windowed.ownership.first_window import FirstWindow, as_first_run, read_first_window
 from windowed.ownership.owners import Ledgers
 from windowed.progress import count_text
 from windowed.recovery.facts import fence_purpose, furthest_positions
 from windowed.recovery.naming import sink_location
+from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing
 from windowed_addons.mirrors.abilities import mirrored_frames
 from windowed_addons.ownership.rulings import (

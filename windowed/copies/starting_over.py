@@ -22,8 +22,6 @@ from typing import TYPE_CHECKING
 
 from windowed.copies import anew
 from windowed.copies.anew import Way
-from windowed.copies.copying import is_full_load
-from windowed.copies.first_window import as_first_run
 from windowed.copies.rejects import late_entries
 from windowed.copies.start_over_plan import plan_removals, plan_start_over
 from windowed.copies.surveys import Survey, find_other_target
@@ -32,6 +30,7 @@ from windowed.engine.moves import record_new_places
 from windowed.model.components import close_quietly
 from windowed.model.run_errors import CannotStartOver, LogServesOther
 from windowed.ownership import owners
+from windowed.ownership.first_window import as_first_run
 from windowed.ownership.owners import Ledgers
 from windowed.recovery.facts import (
     HOLDS_NOTHING,
@@ -43,6 +42,7 @@ from windowed.recovery.facts import (
     read_facts,
 )
 from windowed.recovery.table import Decision, decide
+from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.rulings import describe_changed_count, refuse_losses

@@ -12,12 +12,12 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import overwrites_all
 from windowed.model.components import NO_SESSION
 from windowed.recovery.evidence import Evidence, StartOver
 from windowed.recovery.facts import REMOVED_INPUTS, ReadOnlyMemory
 from windowed.recovery.naming import sink_location
 from windowed.recovery.places import locate_sink
+from windowed.wiring.copying import overwrites_all
 from windowed_addons.copies.abilities import StartsOver, propose_clearing
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.rulings import rows_text

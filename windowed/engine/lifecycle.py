@@ -6,15 +6,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import (
-    Sources,
-    needs_idle_frames,
-    overwrites_all,
-    takes_only_rejects,
-    target_columns,
-)
 from windowed.engine.width import Width
-from windowed.joins.dimensions import check_still_dimension
 from windowed.mirrors.announcing import (
     follows_migrations,
     keeps_history,
@@ -23,12 +15,20 @@ from windowed.mirrors.announcing import (
     only_upserts,
 )
 from windowed.model.components import Parts
+from windowed.model.dimensions import check_still_dimension
 from windowed.model.run_errors import RedoUnfinished, TargetNotEmpty
 from windowed.progress import count_text
 from windowed.recovery.evidence import Evidence
 from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.naming import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
+from windowed.wiring.copying import (
+    Sources,
+    needs_idle_frames,
+    overwrites_all,
+    takes_only_rejects,
+    target_columns,
+)
 from windowed_base.clients.folders import check_folders
 from windowed_base.contracts import (
     InputContext,

@@ -35,18 +35,15 @@ from typing import TYPE_CHECKING
 
 from windowed.copies import starting_over
 from windowed.copies.anew import may_be_unbound
-from windowed.copies.column_names import check_column_names
-from windowed.copies.copying import is_full_load
 from windowed.engine import lifecycle, moves
 from windowed.engine.decisions import TwoPhases
 from windowed.engine.fencing import fencing
 from windowed.engine.staging import Staging
 from windowed.engine.timing import Timing
 from windowed.engine.width import Width
-from windowed.joins.dimensions import Dimension, dimension_pieces, dimensions_of, offer_current_rows
-from windowed.joins.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed.model.accounts import Account, given, known
 from windowed.model.components import close, close_quietly, error_name
+from windowed.model.dimensions import Dimension, dimension_pieces, dimensions_of, offer_current_rows
 from windowed.model.run_errors import ReadDifferently
 from windowed.monitoring.json_lines import history_listener
 from windowed.monitoring.monitor import HealthMonitor
@@ -63,6 +60,9 @@ from windowed.spark.workers import explaining_worker_errors
 from windowed.stateful.expiry_hold import ExpiryHold, open_hold
 from windowed.stateful.keeper import Keeper
 from windowed.stateful.keeper import logger as state_logger
+from windowed.wiring.column_names import check_column_names
+from windowed.wiring.copying import is_full_load
+from windowed.wiring.whole_sources import check_overwrites, warn_of_whole_sources
 from windowed_base.contracts import (
     ChecksReplays,
     DropsDuplicates,

@@ -23,9 +23,9 @@ from windowed.engine.restarts import Restarts
 from windowed.engine.timing import Timing
 from windowed.model.accounts import Account
 from windowed.model.components import error_name
+from windowed.model.health import Health
 from windowed.model.run_errors import OutOfTurn, TimedOut
 from windowed.model.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
-from windowed.monitoring.health import Health
 from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Summary
 from windowed.spark.frames import outputs_by_sink

@@ -12,12 +12,12 @@ from weakref import WeakValueDictionary
 
 from windowed.checks import validation
 from windowed.jobs.recording import RecordingPlace
-from windowed.jobs.serverless import job_outputs
 from windowed.jobs.words import job_words
 from windowed.model.accounts import Account
 from windowed.model.components import error_name
 from windowed.progress import Listener, Listeners
 from windowed.spark.frames import Stager, outputs_by_sink, session_of
+from windowed.spark.serverless import job_outputs
 from windowed.spark.version import check_spark_version
 from windowed.spark.workers import explaining_worker_errors
 from windowed_base.contracts import Sink, SinkContext

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import tables_of_frame
 from windowed.spark.frames import frames_of
+from windowed.wiring.copying import tables_of_frame
 from windowed_addons.mirrors.abilities import FollowsSource, ReportsNews
 from windowed_addons.mirrors.seen_keys import find_skipped_copy, record_skipped_copy
 from windowed_base.contracts import has_ability, stages_as_given, with_ability

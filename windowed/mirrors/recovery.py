@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import bare
+from windowed.wiring.copying import bare
 from windowed_addons.mirrors.abilities import feeds_mirror, mirrored_frames
 from windowed_base.contracts.asking import columns_of_target
 from windowed_base.model.templates import filled, is_template

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from windowed.joins.dimensions import with_dimensions
+from windowed.model.dimensions import with_dimensions
 from windowed.model.run_errors import InUse
 from windowed_base.contracts import Input, Sink
 from windowed_base.contracts.protection import Protection

@@ -18,7 +18,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import BinaryIO
 
-from windowed.monitoring.health import DAMAGED_JSON, READ_THE_ERROR, Health, JobState
+from windowed.model.health import DAMAGED_JSON, READ_THE_ERROR, Health, JobState
 from windowed.monitoring.json_lines import HISTORY_FILE, IDLE_EVERY_S, Event, read_events
 from windowed_base.model.codec import format_time, parse_time
 

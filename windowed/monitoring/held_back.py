@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from windowed.model.components import Parts
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.progress import Listener, size_text
 from windowed_base.contracts import OwnsResources, with_ability
 from windowed_base.messages.caller import calling

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from windowed.model.components import Parts, error_name
-from windowed.monitoring.health import DAMAGED_JSON, Health, as_count, lags_from_json, lags_to_json
+from windowed.model.health import DAMAGED_JSON, Health, as_count, lags_from_json, lags_to_json
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowed_base.arguments import known_arguments

@@ -11,7 +11,7 @@ from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 
 from windowed.model.components import Parts
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.monitoring.health_file import ReportPlace
 from windowed.monitoring.held_back import HeldBackNotices
 from windowed.monitoring.json_lines import local_folder

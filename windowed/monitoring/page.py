@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 from importlib import resources
 from typing import TYPE_CHECKING, Any
 
-from windowed.monitoring.health import Health
+from windowed.model.health import Health
 from windowed.monitoring.json_lines import Event
 from windowed.monitoring.verdicts import (
     RECENT,

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
 
-from windowed.monitoring.health import JobState
+from windowed.model.health import JobState
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowed_base.arguments import known_arguments

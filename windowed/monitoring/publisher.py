@@ -10,7 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.monitoring.health_file import REWRITE_EVERY_S, HealthFile, ReportPlace, read_health
 from windowed.monitoring.tracker import HealthTracker
 from windowed_base.messages.waits import Waits

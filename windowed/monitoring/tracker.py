@@ -10,8 +10,8 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 
 from windowed.model.components import error_name
+from windowed.model.health import READ_THE_ERROR, Health, JobState
 from windowed.monitoring.backlog import Backlog
-from windowed.monitoring.health import READ_THE_ERROR, Health, JobState
 from windowed.progress import Listener, WindowMetrics, is_failure
 from windowed_base.clients.urls import redacted
 from windowed_base.messages.errors import KitError

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.monitoring.json_lines import Event
 from windowed.progress import WindowMetrics, count_text, size_text
 from windowed_base.model.values import Lag

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from windowed.copies.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
-from windowed.copies.first_window import read_first_window
 from windowed.mirrors.announcing import keeps_history
 from windowed.model.run_errors import QueryChanged, ReadsOwnTarget, RowsDeleted, RowsWereDeleted
+from windowed.ownership.first_window import read_first_window
 from windowed.recovery.facts import resolve_local_path
+from windowed.wiring.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
 from windowed_addons.mirrors.abilities import feeds_mirror
 from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables
 from windowed_addons.ownership.rulings import (
@@ -180,7 +180,7 @@ def rows_for(target: Target, outputs: Mapping[str, Output]) -> pyarrow.Table | N
 def _count_lacking(
     parts: Parts, target: Target, outputs: Mapping[str, Output], ledgers: Ledgers
 ) -> int | None:
-    from windowed.copies.lacking_rows import count_lacking_rows
+    from windowed.ownership.lacking_rows import count_lacking_rows
     from windowed_base.rows.declared import declared_key
 
     if (sides := _read_both_sides(parts, target, outputs)) is None:

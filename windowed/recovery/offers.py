@@ -12,11 +12,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import REPEATABLE_MODES, takes_only_rejects
 from windowed.recovery.evidence import Evidence
 from windowed.recovery.facts import STARTS_OVER, fence_purpose, furthest_positions, lacks_positions
 from windowed.recovery.naming import command_line, continue_command, names_text, sink_location
 from windowed.recovery.places import find_log_nearby
+from windowed.wiring.copying import REPEATABLE_MODES, takes_only_rejects
 from windowed_base.contracts.asking import first_free_window
 from windowed_base.contracts.sink import modes_of
 from windowed_base.messages.remedies import Rank, Remedy

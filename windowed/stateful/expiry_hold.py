@@ -17,7 +17,7 @@ from dataclasses import asdict, dataclass, replace
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING
 
-from windowed.joins.dimensions import dimensions_of
+from windowed.model.dimensions import dimensions_of
 from windowed_base.contracts import StateStore
 from windowed_base.messages.errors import KitWarning, RecordTorn, tell, warn
 from windowed_base.model.codec import format_time, parse_time

@@ -13,7 +13,7 @@ from windowlog.log import WindowLog
 def guess_key_column(pipeline: Pipeline) -> str | None:
     """Return the column of the source's first window that looks like its key, if one does."""
     from jdbc_sink import JdbcSink
-    from windowed.copies.lacking_rows import guess_key
+    from windowed.ownership.lacking_rows import guess_key
 
     [input_name] = pipeline.inputs
     trial = Pipeline(

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from windowed.commands.app import main
-from windowed.monitoring.health import Health
+from windowed.model.health import Health
 from windowed.monitoring.health_file import HealthFile
 
 ORDERS = "shop.db-orders"

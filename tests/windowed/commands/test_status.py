@@ -13,7 +13,7 @@ import pytest
 from connectors import FileInput
 from jdbc_sink import JdbcSink
 from tests.windowed.commands.copies import ORDERS, copy, need_password, reporting, windowed
-from windowed.monitoring.health import JobState
+from windowed.model.health import JobState
 from windowed_base.model.values import Lag
 
 # The headline, and the exit status of `status`.

@@ -12,7 +12,7 @@ from tests.windowed.monitoring.jobs import build, lines_of, run, write
 from tests.windowed.monitoring.troubles import short_intervals  # noqa: F401 (a fixture)
 from tests.windowed.snapshots import files
 from windowed import KitError, forever
-from windowed.monitoring.health import Health, JobState
+from windowed.model.health import Health, JobState
 from windowed.monitoring.health_file import HealthFile, read_health
 
 LOG = Path("log")

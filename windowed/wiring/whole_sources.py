@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import tables_of_frame
 from windowed.model.run_errors import DimensionNotChosen, WindowLacksSource
+from windowed.wiring.copying import tables_of_frame
 from windowed_base.contracts.sink import modes_of
 from windowed_base.messages.errors import warn
 

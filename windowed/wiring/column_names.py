@@ -5,7 +5,7 @@ from __future__ import annotations
 from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
-from windowed.copies.copying import target_columns
+from windowed.wiring.copying import target_columns
 from windowed_addons.copies.declarations.names import is_pattern
 from windowed_addons.mirrors.abilities import mirrored_frames
 from windowed_addons.ownership.abilities import ReadsTables

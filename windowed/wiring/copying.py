@@ -9,7 +9,7 @@ from dataclasses import replace
 from functools import cached_property, partial
 from typing import TYPE_CHECKING
 
-from windowed.joins.dimensions import dimensions_of
+from windowed.model.dimensions import dimensions_of
 from windowed.model.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
 from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables, Trace, TracesTables

@@ -9,10 +9,10 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from windowed.copies.column_names import check_column_names
-from windowed.copies.copying import Copy
 from windowed.engine import lifecycle
 from windowed.spark.frames import own_frames, read_all
+from windowed.wiring.column_names import check_column_names
+from windowed.wiring.copying import Copy
 from windowed_base.contracts.asking import knows_columns
 from windowed_base.messages.caller import calling
 from windowed_base.messages.errors import BadArgument

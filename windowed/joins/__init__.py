@@ -1,1 +1,0 @@
-"""Inputs that a transform joins whole: dimensions, and other full loads."""
