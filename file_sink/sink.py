@@ -21,13 +21,13 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.filesystems.tree import ExchangingTree
-from file_sink.jobs.batches import BatchRun, OverwritingRun
-from file_sink.jobs.own_reads import OwnReads
 from file_sink.layout import Places
 from file_sink.ownership.owners import spares_other_files
 from file_sink.publishing.existing_files import newest_window
 from file_sink.publishing.staging_folder import find_ledger, has_hidden_staging
 from file_sink.rollups.joiners import check_rollup
+from file_sink.runs.batches import BatchRun, OverwritingRun
+from file_sink.runs.own_reads import OwnReads
 from file_sink.runs.single_file import SingleFileRun
 from file_sink.runs.windows import RedoRun, SinkRun, despite_driver
 from file_sink.settings import checked_settings, single_file_settings, tree_of

@@ -14,14 +14,14 @@ import pyarrow
 
 from lake_sink.cluster.executors import Executors
 from lake_sink.errors import HistoryExpired, NeedsSpark, TableUnsuitable
-from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.ledger import BATCH_JOB
-from lake_sink.maintenance.upkeep import ROUND_WINDOWS, UpkeepOptions
 from lake_sink.mirrors.migrations import can_rewrite
 from lake_sink.mirrors.sweeping import Sweeper
 from lake_sink.ownership.owners import Owners
 from lake_sink.rows.modes import Mode
-from lake_sink.run import Options, Run
+from lake_sink.runs.run import Options, Run
+from lake_sink.runs.upkeep import ROUND_WINDOWS, UpkeepOptions
+from lake_sink.spark.writer_settings import WriterSettings
 from lake_sink.table import Change, Table
 from windowed_addons.copies.abilities import StartsOver
 from windowed_addons.jobs.abilities import Presence, RedoesRuns, Rehearses, TracesRows

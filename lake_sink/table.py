@@ -14,7 +14,7 @@ from lake_sink.ledger import Entry, ledger_key
 from lake_sink.maintenance.cleaner import Cleaner
 from lake_sink.rows.columns import conform, find_field
 from lake_sink.rows.modes import Mode
-from lake_sink.tasks import FileAccess, FileWriter, TaskFile, write_files
+from lake_sink.rows.tasks import FileAccess, FileWriter, TaskFile, write_files
 from windowed_base.contracts import ExecutorNeeds, SinkContext
 from windowed_base.contracts.claims import Claim, write_sole_claim
 from windowed_base.messages.errors import KitError

@@ -73,8 +73,8 @@ TARGETS = Side(
     databases="jdbc_sink.copies.declaration:DatabaseTarget",
     by_scheme={
         "kafka": "connectors.kafka.copies.declaration:KafkaTarget",
-        "delta": "lake_sink.delta.declaration:DeltaTarget",
-        "iceberg": "lake_sink.iceberg.declaration:IcebergTarget",
+        "delta": "lake_sink.copies.delta:DeltaTarget",
+        "iceberg": "lake_sink.copies.iceberg:IcebergTarget",
     },
 )
 

@@ -14,13 +14,13 @@ from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.tree import walk
 from file_sink.jobs.fitting import find_columns_to_fit
-from file_sink.jobs.own_reads import OwnReads
 from file_sink.jobs.receipts import Receipt, describe_files, find_files
 from file_sink.jobs.stream_log import StreamLog
 from file_sink.layout import FILES, append_window, join_path
 from file_sink.publishing.columns import FolderColumns
 from file_sink.publishing.existing_files import newest_window, visible_files
 from file_sink.publishing.overwriting import SUCCESS, mark_success
+from file_sink.runs.own_reads import OwnReads
 from file_sink.runs.windows import SinkRun
 from file_sink.settings import ANY, FAIL
 from file_sink.sink import FileSink

@@ -85,7 +85,7 @@ if TYPE_CHECKING:
     import pyarrow
 
     from file_sink.filesystems.tree import Tree
-    from file_sink.jobs.own_reads import OwnReads
+    from file_sink.runs.own_reads import OwnReads
     from file_sink.settings import Settings
     from windowed_base.contracts import Frame
     from windowed_base.model.values import Json

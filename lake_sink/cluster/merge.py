@@ -32,9 +32,9 @@ from lake_sink.cluster.scattered import (
 from lake_sink.rows.columns import conform
 from lake_sink.rows.merge import PLACE, added_rows, changed_rows, compared_columns, with_keys
 from lake_sink.rows.modes import Mode, refuse_nulls
+from lake_sink.rows.tasks import FileAccess, TaskFile, write_files
 from lake_sink.rows.text_lengths import fit_lengths
 from lake_sink.table import Change, ReplacedGroups
-from lake_sink.tasks import FileAccess, TaskFile, write_files
 from windowed_base.contracts.groups import count_by_group
 from windowed_base.contracts.targets import GROUPS_MAX
 from windowed_base.rows.pieces import distinct, gathered, slices

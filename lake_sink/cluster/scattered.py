@@ -20,7 +20,7 @@ from typing import Any, TypeAlias
 
 import pyarrow
 
-from lake_sink.tasks import OtherCopyError, map_tables, reading_task_errors
+from lake_sink.rows.tasks import OtherCopyError, map_tables, reading_task_errors
 from windowed_base.rows.pieces import in_key_order, slices, split_at
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.batches import collected

@@ -15,8 +15,8 @@ from lake_sink.cluster.merge import WindowOnExecutors, merge_in_tasks, work_byte
 from lake_sink.errors import TableUnsuitable
 from lake_sink.ledger import BATCH_JOB
 from lake_sink.rows.columns import BadRowsError
+from lake_sink.rows.tasks import TaskError, TaskFile, reading_task_errors
 from lake_sink.table import Change, Table
-from lake_sink.tasks import TaskError, TaskFile, reading_task_errors
 from windowed_addons.lakes.fields import UnreadableError
 from windowed_base.model.window import Window
 from windowed_base.spark.batches import collected, estimated_bytes, repeat_after_loss

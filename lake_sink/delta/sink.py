@@ -11,9 +11,9 @@ from lake_sink.delta.partitions import find_partition_problems
 from lake_sink.delta.paths import spell_for_spark
 from lake_sink.errors import NeedsSpark
 from lake_sink.jobs.rehearsal import RehearsedTable
-from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.modes import Mode
-from lake_sink.run import Options
+from lake_sink.runs.run import Options
+from lake_sink.runs.upkeep import UpkeepOptions
 from lake_sink.sink import (
     LakeSink,
     refuse_for_named_table,

@@ -59,14 +59,14 @@ from lake_sink.errors import (
 from lake_sink.ledger import BY_COPY, FOLDER, UPKEEP_BY, Entry
 from lake_sink.maintenance.cleaner import until_stopped
 from lake_sink.maintenance.marks import Mark
-from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.columns import GENERATED, BadRowsError, conform, conformed, find_field
 from lake_sink.rows.evolving import changed_fields, typed_paths
 from lake_sink.rows.merge import merged
 from lake_sink.rows.modes import Mode
+from lake_sink.rows.tasks import FileAccess, FileWriter
 from lake_sink.rows.text_lengths import fit_lengths, has_lengths, is_padded
+from lake_sink.runs.upkeep import UpkeepOptions
 from lake_sink.table import Change, Commit, Partition, Table, identity_partitions
-from lake_sink.tasks import FileAccess, FileWriter
 from windowed_addons.lakes.delta import TaskBucket
 from windowed_base.clients.buckets.in_tasks import reason_of, try_listing
 from windowed_base.clients.buckets.object_store import ObjectPlace

@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 from lake_sink.delta.paths import find_database_folder
 from lake_sink.delta.sink import DeltaSink
-from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.jobs.writes import (
     LakeWrite,
     build_sink_arguments,
@@ -22,6 +21,7 @@ from lake_sink.jobs.writes import (
     select_other_options,
 )
 from lake_sink.sink import with_writer_settings
+from lake_sink.spark.writer_settings import WriterSettings
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.redaction import redacted

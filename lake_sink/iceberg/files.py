@@ -21,7 +21,7 @@ import pyarrow.compute as compute
 from pyarrow import types
 
 from lake_sink.rows.columns import stored_type
-from lake_sink.tasks import FILE_BYTES
+from lake_sink.rows.tasks import FILE_BYTES
 from windowed_addons.lakes.fields import ById
 from windowed_addons.lakes.iceberg.file_io import open_io
 from windowed_base.messages.caller import with_caller

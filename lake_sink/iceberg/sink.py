@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING, Any, Self
 
 from lake_sink.errors import NeedsSpark
 from lake_sink.iceberg.partitions import find_partition_problems
-from lake_sink.iceberg.routing import SharedCatalog, TableStore
 from lake_sink.jobs.rehearsal import RehearsedTable
-from lake_sink.maintenance.upkeep import UpkeepOptions
+from lake_sink.routing.iceberg import SharedCatalog, TableStore
 from lake_sink.rows.modes import Mode
-from lake_sink.run import Options
+from lake_sink.runs.run import Options
+from lake_sink.runs.upkeep import UpkeepOptions
 from lake_sink.sink import (
     REWRITE_EVERY_S,
     LakeSink,

@@ -38,12 +38,12 @@ from lake_sink.iceberg.snapshots import NextSnapshot, needs_spark
 from lake_sink.ledger import BY_COPY, KEY, Entry
 from lake_sink.maintenance.cleaner import until_stopped
 from lake_sink.maintenance.marks import Mark
-from lake_sink.maintenance.upkeep import UpkeepOptions
 from lake_sink.rows.columns import as_in_table, find_field
 from lake_sink.rows.evolving import changed_fields, has_more_digits, typed_paths
 from lake_sink.rows.modes import Mode
+from lake_sink.rows.tasks import FileAccess, FileWriter
+from lake_sink.runs.upkeep import UpkeepOptions
 from lake_sink.table import Change, Commit, Partition, Table
-from lake_sink.tasks import FileAccess, FileWriter
 from windowed_addons.lakes.iceberg.catalog import ask_catalog, undoing_failed_commits
 from windowed_addons.lakes.iceberg.connection import UNPARSED, Connection, load_table
 from windowed_addons.lakes.iceberg.reading import StorageProbe, StoredFile, TaskReader

@@ -6,7 +6,6 @@ import re
 from typing import TYPE_CHECKING
 
 from lake_sink.iceberg.sink import IcebergSink
-from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.jobs.writes import (
     LakeWrite,
     build_sink_arguments,
@@ -15,6 +14,7 @@ from lake_sink.jobs.writes import (
     select_other_options,
 )
 from lake_sink.sink import with_writer_settings
+from lake_sink.spark.writer_settings import WriterSettings
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
 from windowed_base.messages.errors import BadArgument
 from windowed_base.spark.sessions import is_connect, session_setting

@@ -1,1 +1,1 @@
-"""Joins a table's small files, and deletes those that no version needs."""
+"""What the upkeep needs from a table format, and the marks by which it knows its own files."""

@@ -17,7 +17,7 @@ from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users ca
 
 from lake_sink.rows.columns import DECIMAL_DIGITS_MAX, find_field
 from lake_sink.rows.modes import Mode, advise_on_repeated_key
-from lake_sink.tasks import marked
+from lake_sink.rows.tasks import marked
 from windowed_base.rows.conversion import advice, normalized
 from windowed_base.spark.casts import cast_frame, quoted
 from windowed_base.spark.versions import try_cast

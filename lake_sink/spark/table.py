@@ -16,15 +16,15 @@ from pyspark.sql import DataFrame, SparkSession, types
 from pyspark.sql import functions as F  # noqa: N812 (as all of Spark's users call it)
 
 from lake_sink.errors import TableUnavailable, TableUnsuitable
-from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.ledger import Entry
 from lake_sink.rows.columns import BadRowsError
 from lake_sink.rows.evolving import has_more_digits
 from lake_sink.rows.modes import Mode
+from lake_sink.rows.tasks import marked_error
 from lake_sink.spark import rows as spark_rows
 from lake_sink.spark.early_entry import EarlyEntry
+from lake_sink.spark.writer_settings import WriterSettings
 from lake_sink.table import Change, Partition, Table
-from lake_sink.tasks import marked_error
 from windowed_addons.lakes.spark_catalogs import CATALOG_AWAY, NO_TABLE
 from windowed_base.contracts import SinkContext
 from windowed_base.messages.caller import words

@@ -25,7 +25,7 @@ ALLOWED = {
     "jdbc_sink/loads/staging_jobs.py": 1,
     "file_sink/writing/uploading.py": 3,  # a row for each file, a header, and no rows
     "lake_sink/cluster/scattered.py": 1,
-    "lake_sink/tasks.py": 1,
+    "lake_sink/rows/tasks.py": 1,
     "windowed_base/spark/tasks.py": 1,
     "windowed/jobs/fingerprints.py": 1,
     # Settings, listings, and the metadata of tables and checkpoints.

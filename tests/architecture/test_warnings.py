@@ -10,7 +10,7 @@ CHANNELS |= dict.fromkeys(("logger.warning", "logger.info", "logger.log", "self.
 SEVERAL_EVENTS = {
     "connectors/files/errors.py give",
     "file_sink/state/checkpoints.py checkpoints",
-    "lake_sink/run.py _tell_of_columns",
+    "lake_sink/runs/run.py _tell_of_columns",
     "lake_sink/sink.py held",
     "windowed/jobs/batch.py write_once",
     "windowlog/storage/mirror_sides.py begin",

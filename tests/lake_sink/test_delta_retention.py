@@ -27,7 +27,7 @@ from benchmarks.lakes.lake_spark import ICEBERG_SPARK
 from lake_sink import DeltaSink
 from lake_sink.delta import cleaner, log
 from lake_sink.delta import table as delta_table
-from lake_sink.maintenance.upkeep import UpkeepOptions
+from lake_sink.runs.upkeep import UpkeepOptions
 from tests.lake_sink import other_engines
 from windowed.testing.sink_story import Story, frame
 from windowed_base.contracts import SinkContext

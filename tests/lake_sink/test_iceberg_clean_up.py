@@ -23,11 +23,11 @@ from benchmarks.lakes.lake_spark import ICEBERG_SPARK
 from lake_sink import IcebergSink
 from lake_sink.errors import TableUnsuitable
 from lake_sink.iceberg import cleaner, history, ownership
-from lake_sink.maintenance import upkeep
 from lake_sink.maintenance.cleaner import Cleaner
+from lake_sink.runs import upkeep
 from tests.lake_sink import other_engines
 from tests.lake_sink.lakes import IcebergLake
-from tests.lake_sink.maintenance.test_upkeep import UPSERT, Job
+from tests.lake_sink.runs.test_upkeep import UPSERT, Job
 
 HOUR_S = 3600
 AGE = "history.expire.max-snapshot-age-ms"

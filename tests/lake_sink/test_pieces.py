@@ -24,7 +24,7 @@ SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.soak) for seed in range(1, 20
 def draw(request, monkeypatch, tiny_budget):
     chance = random.Random(request.param)
     monkeypatch.setattr("windowed_base.rows.spill.MEMORY_BYTES", chance.randrange(1000, 6000))
-    monkeypatch.setattr("lake_sink.tasks.FILE_BYTES", chance.randrange(1000, 4000))
+    monkeypatch.setattr("lake_sink.rows.tasks.FILE_BYTES", chance.randrange(1000, 4000))
     return chance
 
 
@@ -137,7 +137,7 @@ def test_only_the_whole_sum_must_fit(lake):
 
 
 def test_a_bad_value_in_the_last_piece_leaves_no_files(lake, monkeypatch):
-    monkeypatch.setattr("lake_sink.tasks.FILE_BYTES", 1000)
+    monkeypatch.setattr("lake_sink.rows.tasks.FILE_BYTES", 1000)
     lake.create(pyarrow.schema({"n": "int32"}))
     with pytest.raises(RowsUnsuitable):
         lake.write({"n": [*range(1000), 2**40]})

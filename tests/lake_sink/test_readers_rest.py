@@ -48,7 +48,7 @@ class TestRestCatalog(SinkContract):
 
 @pytest.mark.parametrize("loading", ["all", "refs"])
 def test_the_clean_up_needs_the_whole_history(catalog, tmp_path, monkeypatch, capsys, loading):
-    monkeypatch.setattr("lake_sink.maintenance.upkeep.ROUND_WINDOWS", 1)
+    monkeypatch.setattr("lake_sink.runs.upkeep.ROUND_WINDOWS", 1)
     settings, name = catalog | {"snapshot-loading-mode": loading}, f"shop.loading_{loading}"
     source = Tables()
     for number in range(3):

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from lake_sink.maintenance import upkeep
+from lake_sink.runs import upkeep
 from tests.lake_sink.lakes import DeltaLake, IcebergLake
 from tests.windowed_copy.gear import put
 

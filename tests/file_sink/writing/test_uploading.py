@@ -7,7 +7,7 @@ import pytest
 
 from file_sink.errors import FormatUnavailable, FrameUnsuitable
 from file_sink.writing import uploading
-from lake_sink import tasks
+from lake_sink.rows import tasks
 from tests.file_sink.outputs import Local, OnS3
 from tests.file_sink.variants import soak, variants
 from windowed import exactly_once, write_once

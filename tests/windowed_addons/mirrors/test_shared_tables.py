@@ -11,7 +11,7 @@ import pytest
 from jdbc_sink import JdbcSink
 from jdbc_sink.mirrors import changes
 from jdbc_sink.writing.clearing import Clearing
-from lake_sink.run import Run
+from lake_sink.runs.run import Run
 from tests.windowed_addons.mirrors.test_sweeps import (  # noqa: F401 (a fixture)
     MODES,
     PLACES,

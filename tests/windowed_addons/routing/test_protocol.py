@@ -12,7 +12,7 @@ import pytest
 from connectors import FileInput, TableInput
 from file_sink import FileSink
 from lake_sink import DeltaSink
-from lake_sink.iceberg.routing import TableStore
+from lake_sink.routing.iceberg import TableStore
 from lake_sink.sink import LakeSink
 from tests.connectors.table.gear import ask
 from tests.windowed_addons.routing.places import Deltas, Folders, Icebergs
@@ -368,7 +368,7 @@ def test_iceberg_has_one_connection_and_its_ledger_stays_small(tmp_path, monkeyp
     from pyiceberg.catalog.sql import SqlCatalog
 
     place, opened, connect = Icebergs(tmp_path), [], SqlCatalog.__init__
-    monkeypatch.setattr("lake_sink.maintenance.upkeep.ROUND_WINDOWS", 3)
+    monkeypatch.setattr("lake_sink.runs.upkeep.ROUND_WINDOWS", 3)
     monkeypatch.setattr(SqlCatalog, "__init__", lambda *a, **k: opened.append(connect(*a, **k)))
     run(job(place, WINDOWS))
     assert len(opened) == 1

@@ -20,8 +20,8 @@ _DECLARATIONS = {
     **dict.fromkeys(("parquet", "csv", "json", "orc", "text", "avro", "xml"), _FILES),
     "jdbc": "jdbc_sink.jobs.declaration:JdbcFormat",
     "kafka": "connectors.kafka.copies.declaration:KafkaTarget",
-    "delta": "lake_sink.delta.declaration:DeltaTarget",
-    "iceberg": "lake_sink.iceberg.declaration:IcebergTarget",
+    "delta": "lake_sink.copies.delta:DeltaTarget",
+    "iceberg": "lake_sink.copies.iceberg:IcebergTarget",
 }
 _LONG_NAMES = {
     "com.databricks.spark.avro": "avro",

@@ -18,7 +18,7 @@ from pyiceberg.table.snapshots import Snapshot
 from lake_sink import DeltaSink, IcebergSink
 from lake_sink.delta.cleaner import DeltaCleaner
 from lake_sink.iceberg.cleaner import IcebergCleaner
-from lake_sink.maintenance import upkeep
+from lake_sink.runs import upkeep
 from tests.connectors.table.gear import Killed
 from tests.copying import Tables, copy
 from tests.lake_sink.lakes import DeltaLake

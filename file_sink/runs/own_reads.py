@@ -10,7 +10,7 @@ from typing import Any
 
 from windowed_base.spark.reads import list_read_paths
 
-logger = logging.getLogger("file_sink.runs.own_reads")
+logger = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 from lake_sink.errors import TableUnsuitable
-from lake_sink.maintenance.upkeep import Upkeep, UpkeepOptions
-from lake_sink.run import Run
+from lake_sink.runs.run import Run
+from lake_sink.runs.upkeep import Upkeep, UpkeepOptions
 from lake_sink.table import Change
 from windowed_addons.routing.ledger import LEDGER_NAME, LedgerStore
 from windowed_base.messages.errors import Fenced

@@ -27,10 +27,7 @@ from lake_sink.errors import (
     TableUnavailable,
     TableUnsuitable,
 )
-from lake_sink.following import Evolution, Following
-from lake_sink.jobs.writer_settings import WriterSettings
 from lake_sink.ledger import BATCH_JOB, Entry
-from lake_sink.maintenance.upkeep import Upkeep, UpkeepOptions
 from lake_sink.mirrors.changes import Derived, derived_for
 from lake_sink.mirrors.migrations import Due, change_of
 from lake_sink.ownership.owners import Owners
@@ -46,8 +43,11 @@ from lake_sink.rows.columns import (
 from lake_sink.rows.evolving import changed_fields, known_type
 from lake_sink.rows.fitting import Fitting
 from lake_sink.rows.modes import Mode
+from lake_sink.rows.tasks import FileWriter, TaskError, write_in_tasks
+from lake_sink.runs.following import Evolution, Following
+from lake_sink.runs.upkeep import Upkeep, UpkeepOptions
+from lake_sink.spark.writer_settings import WriterSettings
 from lake_sink.table import Change, Commit, Table
-from lake_sink.tasks import FileWriter, TaskError, write_in_tasks
 from windowed_addons.copies.declarations.writes import NotHonoured
 from windowed_addons.jobs.abilities import Presence
 from windowed_addons.mirrors.changes import BadChanges
@@ -85,7 +85,7 @@ if TYPE_CHECKING:
     from windowed_base.contracts import Frame
     from windowed_base.model.window import Window
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("lake_sink.run")
 T = TypeVar("T")
 # Returns the claim that a change stores in this version of the table.
 Claiming = Callable[[Table, Change], Claim | None]
