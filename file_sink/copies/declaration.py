@@ -1,9 +1,8 @@
-"""Declares a folder or a single file as a target of `windowed copy` and `once`."""
+"""Declares a folder or a single file as a target of `windowed copy`."""
 
 from __future__ import annotations
 
 import os
-from typing import TYPE_CHECKING
 
 from windowed_addons.copies.declarations import (
     Call,
@@ -22,14 +21,10 @@ from windowed_addons.copies.declarations.places import (
     parse_local_path,
     split_folder_words,
 )
-from windowed_addons.copies.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
 from windowed_base.clients.local_paths import expand_path
 
-if TYPE_CHECKING:
-    from pyspark.sql import DataFrame
 
-
-class FileTarget(FillsTemplate, TakesSparkWrites):
+class FileTarget(FillsTemplate):
     """Builds a FileSink. It also gets each path that has no scheme and is not a database."""
 
     schemes = FILE_SCHEMES
@@ -67,12 +62,6 @@ class FileTarget(FillsTemplate, TakesSparkWrites):
         elif options.get("format") == "csv" and isinstance(format_options, dict):
             options["options"] = {"header": True, **format_options}
         return Call("file_sink.FileSink", (place,), options)
-
-    def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
-        """Return the folder that Spark would write."""
-        from file_sink.jobs.target import translate_file_write
-
-        return translate_file_write(request, frame)
 
     def build_rejects_sink(self, target: Location, sink_call: Call) -> Call | None:
         """Return the sink of the folder `out_rejects` for the target `out/` or `out.csv`."""

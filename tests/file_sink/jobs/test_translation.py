@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from file_sink.copies.declaration import FileTarget
+from file_sink.jobs.declaration import SparkFileTarget
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
 from windowed_base.messages.errors import BadArgument
 
@@ -22,7 +22,7 @@ def translate(path, settings=(), options=(), **request):
     spark = SimpleNamespace(conf=dict(settings), _jsparkSession=jvm)
     request = {"mode": "overwrite", "options": {"path": path, **dict(options)}, **request}
     frame = SimpleNamespace(sparkSession=spark)
-    return FileTarget().translate_write(WriteRequest("parquet", **request), frame)
+    return SparkFileTarget().translate_write(WriteRequest("parquet", **request), frame)
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from windowed_addons.copies.declarations.writes import (
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-_FILES = "file_sink.copies.declaration:FileTarget"
+_FILES = "file_sink.jobs.declaration:SparkFileTarget"
 _DECLARATIONS = {
     **dict.fromkeys(("parquet", "csv", "json", "orc", "text", "avro", "xml"), _FILES),
     "jdbc": "jdbc_sink.jobs.declaration:JdbcFormat",
