@@ -18,8 +18,8 @@ from lake_sink.ledger import BATCH_JOB
 from lake_sink.mirrors.migrations import can_rewrite
 from lake_sink.mirrors.sweeping import Sweeper
 from lake_sink.ownership.owners import Owners
-from lake_sink.rows.modes import Mode
-from lake_sink.runs.run import Options, Run
+from lake_sink.runs.options import Options
+from lake_sink.runs.run import Run
 from lake_sink.runs.upkeep import ROUND_WINDOWS, UpkeepOptions
 from lake_sink.spark.writer_settings import WriterSettings
 from lake_sink.table import Change, Table
@@ -27,11 +27,10 @@ from windowed_addons.copies.abilities import StartsOver
 from windowed_addons.jobs.abilities import Presence, RedoesRuns, Rehearses, TracesRows
 from windowed_addons.lakes.spark_catalogs import NO_SESSION, START_SESSION, active_session
 from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges
-from windowed_addons.mirrors.sweeps import Sweeps, check_other_rows
+from windowed_addons.mirrors.sweeps import Sweeps
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.sharing import choose_answer
 from windowed_addons.routing.template import TableSink
-from windowed_base.arguments import check_choice
 from windowed_base.contracts import (
     ExecutorNeeds,
     KnowsColumns,
@@ -59,7 +58,6 @@ from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import Special
 from windowed_base.model.width import DRIVER_WINDOW_BYTES
 from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns, TargetState
-from windowed_base.retries.retry import check_seconds
 from windowed_base.rows.modes import WriteMode
 
 if TYPE_CHECKING:
@@ -67,8 +65,6 @@ if TYPE_CHECKING:
     from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
-
-LOADS = ("auto", "driver", "executors")
 
 # One changed row rewrites a whole file, and the table keeps the old one for time travel.
 REWRITE_EVERY_S = 60.0
@@ -94,6 +90,7 @@ class LakeSink(
     Args:
         name: The table's short name, which the ledger stores. The table may move.
         where: Its full name for messages.
+        options: The arguments that both sinks have.
     """
 
     takes_arrow = True
@@ -102,18 +99,10 @@ class LakeSink(
     # After so many appends, the upkeep rewrites their small files.
     _append_rest_s = REWRITE_EVERY_S / ROUND_WINDOWS
 
-    def __init__(self, name: str, where: str, mode: Mode, options: Options) -> None:
-        load = options.load
-        check_choice("load", load, LOADS)
-        if options.evolve is not None:
-            check_choice("evolve", options.evolve, ("fail", "add_columns", "widen"))
-        if load == "executors" and mode.merges:
-            allowed = f"mode={mode.name!r} chooses by itself when tasks merge. Remove load="
-            raise BadArgument(argument="load", value=load, allowed=allowed)
-        check_seconds("patience_s", options.patience_s)
-        check_other_rows(options.other_rows)
-        self._name, self._where = name, where
-        self._mode = mode
+    def __init__(self, *, name: str, where: str, options: Options) -> None:
+        self._name = name
+        self._where = where
+        self._mode = options.mode
         self._options = options
         self._executors = Executors(where)
         self._run: Run | None = None
@@ -151,7 +140,7 @@ class LakeSink(
         vars(sink).update(vars(self))
         sink.table_template = None
         mode = replace(self._mode, allow_empty=True) if allow_empty else self._mode
-        LakeSink.__init__(sink, name, where, mode, self._options)
+        LakeSink.__init__(sink, name=name, where=where, options=replace(self._options, mode=mode))
         return sink
 
     def identity(self) -> SinkIdentity:

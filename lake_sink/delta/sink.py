@@ -12,7 +12,7 @@ from lake_sink.delta.paths import spell_for_spark
 from lake_sink.errors import NeedsSpark
 from lake_sink.jobs.rehearsal import RehearsedTable
 from lake_sink.rows.modes import Mode
-from lake_sink.runs.run import Options
+from lake_sink.runs.options import Options
 from lake_sink.runs.upkeep import UpkeepOptions
 from lake_sink.sink import (
     LakeSink,
@@ -138,11 +138,20 @@ class DeltaSink(LakeSink, WritesFiles):
             by=by,
             allow_empty=allow_empty,
         )
-        upkeep_options = UpkeepOptions(upkeep, retention_s, compact_every)
+        upkeep_options = UpkeepOptions(
+            upkeep=upkeep, retention_s=retention_s, compact_every=compact_every
+        )
         if self._parts:
             refuse_upkeep_of_named_table(upkeep_options)
-        options = Options(load, evolve, upkeep_options, patience_s, other_rows)
-        super().__init__(name, f"Delta table {self._url}", checked, options)
+        options = Options(
+            mode=checked,
+            load=load,
+            evolve=evolve,
+            upkeep=upkeep_options,
+            patience_s=patience_s,
+            other_rows=other_rows,
+        )
+        super().__init__(name=name, where=f"Delta table {self._url}", options=options)
         self._partition_by = column_names("partition_by", partition_by)
         self._properties = text_properties("properties", properties)
         self._storage_options = {"patience_s": patience_s, **(storage_options or {})}

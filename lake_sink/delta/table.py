@@ -186,7 +186,7 @@ class Delta(Table):
         self.entry, self.in_doubt = (None, stored) if isinstance(left, str) else (left, None)
         self.rolled_back = self.entry != stored
         self.columns = self.layout = None
-        self.by_copy = self.context.is_copy
+        self.by_copy = self.context.policy.follows_source_columns
         if table is not None:
             about = table.metadata()
             self.by_copy = BY_COPY in about.configuration
@@ -345,7 +345,7 @@ class Delta(Table):
 
     def create(self, columns: pyarrow.Schema) -> None:
         """Commit version 0, which fails if it exists."""
-        origin = {BY_COPY: "true"} if self.context.is_copy else {}
+        origin = {BY_COPY: "true"} if self.context.policy.follows_source_columns else {}
         self._call(
             DeltaTable.create,
             self._place.uri,

@@ -13,7 +13,7 @@ from lake_sink.iceberg.partitions import find_partition_problems
 from lake_sink.jobs.rehearsal import RehearsedTable
 from lake_sink.routing.iceberg import SharedCatalog, TableStore
 from lake_sink.rows.modes import Mode
-from lake_sink.runs.run import Options
+from lake_sink.runs.options import Options
 from lake_sink.runs.upkeep import UpkeepOptions
 from lake_sink.sink import (
     REWRITE_EVERY_S,
@@ -157,11 +157,22 @@ class IcebergSink(LakeSink, WritesFiles):
         )
         # The ledger has the name without Spark's catalog, as pyiceberg knows it.
         short = ".".join(self._parts[len(self._parts) > 2 :]) or table
-        upkeep_options = UpkeepOptions(upkeep, retention_s, compact_every)
+        upkeep_options = UpkeepOptions(
+            upkeep=upkeep, retention_s=retention_s, compact_every=compact_every
+        )
         if self._parts:
             refuse_upkeep_of_named_table(upkeep_options)
-        options = Options(load, evolve, upkeep_options, patience_s, other_rows)
-        super().__init__(f"Iceberg table {short}", f"Iceberg table {table}", checked, options)
+        options = Options(
+            mode=checked,
+            load=load,
+            evolve=evolve,
+            upkeep=upkeep_options,
+            patience_s=patience_s,
+            other_rows=other_rows,
+        )
+        super().__init__(
+            name=f"Iceberg table {short}", where=f"Iceberg table {table}", options=options
+        )
         self._catalog = {} if catalog is None else checked_catalog(catalog)
         self._table = table
         self._partition_by = tuple(map(_partition, column_names("partition_by", partition_by)))

@@ -121,7 +121,8 @@ class Iceberg(Table):
             self._use(table)
             return
         self._table = self.version = self.entry = self.columns = self.layout = None
-        self.rolled_back, self.by_copy = False, self.context.is_copy
+        self.rolled_back = False
+        self.by_copy = self.context.policy.follows_source_columns
         properties = self._settings.properties
         if reason := _unsupported(properties.get("format-version", "2"), properties):
             remedy = "Create it with Spark's CREATE TABLE, and run the job in that session."
@@ -210,7 +211,7 @@ class Iceberg(Table):
         catalog = self._connection.open()
         name, given = self._settings.table, dict(self._settings.properties)
         properties = _NEW_PROPERTIES | ownership.list_new_properties(catalog, name, given) | given
-        properties |= {BY_COPY: "true"} if self.context.is_copy else {}
+        properties |= {BY_COPY: "true"} if self.context.policy.follows_source_columns else {}
         create = partial(_create_table, catalog, name, properties)
         self._use(self._connection.with_login(ask_catalog(catalog.properties, create)))
 

@@ -78,20 +78,21 @@ class Following:
         self._outgrown: set[str] = set()
 
     @property
-    def is_copys(self) -> bool:
+    def follows_source(self) -> bool:
         """Whether the table's columns are only those of a copy's source, and so may follow it."""
-        return self._table.by_copy and self._table.context.is_copy and self._asked != "fail"
+        may_follow = self._table.context.policy.follows_source_columns
+        return self._table.by_copy and may_follow and self._asked != "fail"
 
     @property
     def evolve(self) -> str:
         """The sink's argument, or its default for this table."""
-        return self._asked or ("widen" if self.is_copys else "fail")
+        return self._asked or ("widen" if self.follows_source else "fail")
 
     @property
     def is_full_load(self) -> bool:
         """Whether each window replaces all rows, and brings its own types in that commit."""
         table = self._table
-        is_replaced = self.is_copys and table.mode.replaces_all
+        is_replaced = self.follows_source and table.mode.replaces_all
         return is_replaced and (table.columns is None or table.can_retype(table.columns))
 
     @property
@@ -124,14 +125,16 @@ class Following:
     def _is_unbound(self) -> bool:
         """Tell whether a copy is at its beginning, with an empty table that it has created."""
         if self._table.context.starts_over:
-            return self.is_copys
+            return self.follows_source
         held = self._table.held
-        return self.is_copys and bool(held and not held.positions) and not self._table.has_rows()
+        return (
+            self.follows_source and bool(held and not held.positions) and not self._table.has_rows()
+        )
 
     def renewed(self, frame: pyarrow.Schema) -> pyarrow.Schema | None:
         """Return the columns of a new table, if an unbound one has others and can get these."""
         table = self._table
-        if not self.is_copys or table.columns is None or any(frame_findings(frame, None)):
+        if not self.follows_source or table.columns is None or any(frame_findings(frame, None)):
             return None
         with suppress(TypeError):  # `Mode.findings` names the column
             columns = table.mode.new_columns(frame, table.smallest_integer_bits)
@@ -149,7 +152,7 @@ class Following:
         table = self._table
         if table.columns is None or redefines is False or not table.mode.replaces_all:
             return None
-        if self.is_copys or any(frame_findings(frame, None)):
+        if self.follows_source or any(frame_findings(frame, None)):
             return None
         partitions = None
         if (redefines or table.given_partitions) and not table.has_given_partitions():
@@ -193,7 +196,7 @@ class Following:
         """Return the frame's columns, with the table's type wherever `may_retype` keeps that."""
         columns = self._table.columns
         is_asked = self._asked == "widen"
-        if columns is None or not (self.is_copys or is_asked):
+        if columns is None or not (self.follows_source or is_asked):
             return frame
         sums = self._table.mode.spelled_as_in(frame).add
         fields = list(frame)
@@ -202,7 +205,7 @@ class Following:
             if theirs is None or known_type(theirs) == ours.type:
                 continue
             is_guess = is_needless(ours, preview, partial(_holds_values, known_type(theirs)), sums)
-            if not may_retype(is_own=self.is_copys, is_asked=is_asked, is_guess=is_guess):
+            if not may_retype(is_own=self.follows_source, is_asked=is_asked, is_guess=is_guess):
                 fields[at] = ours.with_type(known_type(theirs))
         return pyarrow.schema(fields, frame.metadata)
 
@@ -213,7 +216,12 @@ class Following:
         """
         table = self._table
         self.spared = []
-        if table.columns is None or self._asked != "widen" or self.is_copys or table.writes_frames:
+        if (
+            table.columns is None
+            or self._asked != "widen"
+            or self.follows_source
+            or table.writes_frames
+        ):
             return frame
         fields = list(frame)
         for at, ours in enumerate(fields):
@@ -287,7 +295,7 @@ class Following:
             return normalized(given)
         mode = self._table.mode.spelled_as_in(pyarrow.schema([stored]))
         is_compared = mode.order_by or mode.add or (mode.name == "history" and stored.name in TIMES)
-        wider = widened(known, given, to_text=self.is_copys and not is_compared)
+        wider = widened(known, given, to_text=self.follows_source and not is_compared)
         return known if (mode.key or mode.by) and types.is_floating(wider) else wider
 
     def _altered_type(self, old: pyarrow.DataType, wider: pyarrow.DataType) -> pyarrow.DataType:

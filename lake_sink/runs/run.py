@@ -11,7 +11,7 @@ import logging
 import random
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import partial
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -45,8 +45,8 @@ from lake_sink.rows.fitting import Fitting
 from lake_sink.rows.modes import Mode
 from lake_sink.rows.tasks import FileWriter, TaskError, write_in_tasks
 from lake_sink.runs.following import Evolution, Following
-from lake_sink.runs.upkeep import Upkeep, UpkeepOptions
-from lake_sink.spark.writer_settings import WriterSettings
+from lake_sink.runs.options import Options
+from lake_sink.runs.upkeep import Upkeep
 from lake_sink.table import Change, Commit, Table
 from windowed_addons.copies.declarations.writes import NotHonoured
 from windowed_addons.jobs.abilities import Presence
@@ -98,18 +98,6 @@ _FIT_COLUMNS = (
     ' new columns itself with evolve="add_columns".'
 )
 _ADD = Fix("add the new columns", target={"evolve": "add_columns"})
-
-
-@dataclass(frozen=True, slots=True)
-class Options:
-    """The arguments that both sinks have, besides the mode."""
-
-    load: str
-    evolve: str | None
-    upkeep: UpkeepOptions
-    patience_s: float
-    other_rows: str | None = None
-    writer: WriterSettings = field(default_factory=WriterSettings)
 
 
 class Run:
@@ -634,7 +622,8 @@ class Run:
             if not mode.allow_empty:
                 effect = "write nothing" if mode.by else "empty the table"
                 remedy = f"Check the source. To {effect}, pass mode=overwrite(allow_empty=True)."
-                what = "source" if self.table.context.is_copy else "frame for the overwrite"
+                is_source = self.table.context.policy.passes_rows_on
+                what = "source" if is_source else "frame for the overwrite"
                 error = TableUnsuitable(
                     table=self._where, reason=f"the {what} has no rows", remedy=remedy
                 )

@@ -84,7 +84,7 @@ class UpkeepOptions:
 
     def new_properties(self, context: SinkContext) -> dict[str, str]:
         """Return the property by which a copy later knows that it has created the table."""
-        if not context.is_copy or self.upkeep is False:
+        if not context.policy.manages_resources or self.upkeep is False:
             return {}
         return {UPKEEP_BY: ledger_key(context.pipeline, context.sink)}
 

@@ -185,7 +185,8 @@ def decide_on_empty_frames(
     if not tables.mode.replaces_all or tables.mode.allow_empty:
         return []
     context = tables.context
-    is_full = context.is_copy and all(source.is_full for source in context.inputs.values())
+    reads_all = all(source.is_full for source in context.inputs.values())
+    is_full = context.policy.passes_rows_on and reads_all
     has_input = any(plan.parts for plan in window.plans.values())
     drained = []
     for frame in sorted(set(frames) - set(filled)):
