@@ -192,8 +192,12 @@ class Producer(ABC):
 
         def progress() -> object:
             nonlocal fewest_open
+            open_count = count_open()
+            # Without TCP_INFO, only acknowledgements show that records are moving.
+            if open_count < fewest_open < math.inf:
+                self._moved_s = time.monotonic()
             # librdkafka's count includes events, which come and go during an outage.
-            fewest_open = min(fewest_open, count_open())
+            fewest_open = min(fewest_open, open_count)
             self._moved_s = max(self._moved_s, self._last_transfer_s())
             return fewest_open, self._moved_s
 
@@ -292,16 +296,16 @@ class PlainProducer(Producer):
             for topic, value, key, partition, timestamp_ms, headers in records
         ]
 
-        def count_open() -> int:
-            return sum(not future.is_done for future in futures)
+        def count_unacknowledged() -> int:
+            return sum(not future.succeeded() for future in futures)
 
         def flush(seconds: float) -> bool:
             # UnknownError means that a batch was split, and the futures follow its parts.
             with suppress(KafkaTimeoutError, UnknownError):
                 self._client.flush(seconds)
-            return not count_open()
+            return all(future.is_done for future in futures)
 
-        self._await(flush, self._stall_s, count_open)
+        self._await(flush, self._stall_s, count_unacknowledged)
         unsettled = [future for future in futures if not future.succeeded()]
         # One bad record fails the others of its batch, whose errors say less.
         for future in sorted(unsettled, key=lambda one: not hasattr(one.exception, "errno")):
