@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -404,17 +404,21 @@ class _Run:
         topic = None if name is None else self._existing([name])[name]
         self.ledger.create(topic.replicas if topic else None)
         entry = Entry(self._context.sink, after, topic.id if topic else None)
-        self._commit_with_retries(
-            Move(lambda found: found == before, entry, self._tuning(Records()))
-        )
+        self._commit_with_retries(lambda found: found == before, entry)
         self._topic_id = entry.topic_id
 
-    def _commit_with_retries(self, move: Move) -> None:
+    def _commit_with_retries(self, follows: Callable[[Held | None], bool], entry: Entry) -> None:
         """Retry as the loop does for a window. A cluster's first transaction is often slow."""
+
+        def commit_entry() -> None:
+            # A failed attempt may change the timeout.
+            records = Records()
+            self._commit(Move(follows, entry, self._tuning(records)), records)
+
         policy = RetryPolicy.current()
         for failures in range(1, policy.window_attempts):
             try:
-                return self._commit(move)
+                return commit_entry()
             except NotHeld as error:
                 pause_s = policy.pause_s(failures)
                 line = (
@@ -423,7 +427,7 @@ class _Run:
                 )
                 tell(line, logger, logging.WARNING)
                 pause(pause_s)
-        return self._commit(move)
+        return commit_entry()
 
     # ------------------------------------------------------------------------
     # Staging
@@ -525,7 +529,8 @@ class _Run:
         entry = Entry(context.sink, after, self._topic_id)
         pieces = map(encoder.records, records.pieces)
         started_s = time.monotonic()
-        self._commit(Move(follows, entry, self._tuning(records), pieces, self._groups(window)))
+        move = Move(follows, entry, self._tuning(records), pieces, self._groups(window))
+        self._commit(move, records)
         self.widest_window_bytes = widest_input_bytes(
             plans=window.plans.values(),
             sent=records,
@@ -536,9 +541,8 @@ class _Run:
 
     def _tuning(self, records: Records) -> Tuning:
         options = self._options
-        is_short = records.count <= _SHORT_RECORDS_MAX and records.size_bytes <= _SHORT_BYTES_MAX
         timeout_s = options.transaction_timeout_s or (
-            SHORT_TIMEOUT_S if is_short and not self._link.is_slow else LONG_TIMEOUT_S
+            SHORT_TIMEOUT_S if _is_small(records) and not self._link.is_slow else LONG_TIMEOUT_S
         )
         topics = [options.topic] if options.topic else records.partitions
         limits = [limit for name in topics if (limit := self.connection.batch_bytes_max(name))]
@@ -563,14 +567,27 @@ class _Run:
                 found[group] = {**found.get(group, {}), **present}
         return {group: offsets for group, offsets in found.items() if offsets}
 
-    def _commit(self, move: Move) -> None:
+    def _commit(self, move: Move, records: Records) -> None:
         # Positions are compared as they are read back.
         move = replace(move, entry=Entry.decode(move.entry.encode(), self.ledger.name))
         try:
             self.transactions.commit(move)
         except ProducerError as error:
+            # If only a slow link has raised the timeout, the usual one may still be enough.
+            may_be_short = self._options.transaction_timeout_s is None and _is_small(records)
+            if error.kind == "bad timeout" and may_be_short and self._link.is_slow:
+                self._link.is_slow = False
+                raise self._explain_refused_extension(move) from None
             self._link.is_slow |= error.needs_more_time
             raise self._explain(error, move) from None
+
+    def _explain_refused_extension(self, move: Move) -> NotHeld:
+        reason = (
+            f"the brokers do not allow a timeout of {move.tuning.transaction_timeout_s:g} s for a"
+            f" slow link, so the next attempt has {SHORT_TIMEOUT_S:g} s again (if that is too"
+            " short, set transaction_timeout_s to their transaction.max.timeout.ms)"
+        )
+        return NotHeld(sink=self._context.sink, window_id=move.entry.held.window_id, reason=reason)
 
     def _explain(self, error: ProducerError, move: Move) -> KitError:
         window_id, reason = move.entry.held.window_id, str(error)
@@ -596,6 +613,10 @@ class _Run:
                 window_id, f"the brokers refused a record ({reason}). {hint}", _CORRECT
             )
         return NotHeld(sink=self._context.sink, window_id=window_id, reason=reason)
+
+
+def _is_small(records: Records) -> bool:
+    return records.count <= _SHORT_RECORDS_MAX and records.size_bytes <= _SHORT_BYTES_MAX
 
 
 def _json_findings(role: str, kind: pyarrow.DataType) -> list[str]:

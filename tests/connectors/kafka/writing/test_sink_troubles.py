@@ -16,7 +16,7 @@ from kafka.admin import (
 )
 
 from connectors.kafka.sink_errors import RecordUnsuitable, SinkRefused, SinkUnavailable
-from connectors.kafka.writing.producers import FastProducer, PlainProducer, Producer
+from connectors.kafka.writing.producers import FastProducer, PlainProducer, Producer, ProducerError
 from tests.connectors.kafka.broker import Broker, numbered, until
 from tests.connectors.kafka.sinks import PRODUCERS, Target
 from tests.machine import need_java
@@ -223,6 +223,31 @@ def test_a_commit_whose_outcome_cannot_be_read_is_found_by_the_next_run(own, tar
 def test_a_transaction_timeout_above_the_brokers_limit_is_explained(target):
     with pytest.raises(SinkRefused, match=r"transaction\.max\.timeout\.ms"):
         target.write(ROWS, transaction_timeout_s=901)
+
+
+def test_a_slow_links_timeout_that_the_brokers_refuse_is_given_up(target, monkeypatch):
+    real_fence, real_send = Producer.fence, Producer.send
+    timeouts_s = []
+
+    def fence(producer):
+        timeouts_s.append(producer.tuning.transaction_timeout_s)
+        real_fence(producer)
+
+    def send_slowly(*_):
+        monkeypatch.setattr(Producer, "send", real_send)
+        raise ProducerError("the transaction took too long", needs_more_time=True)
+
+    monkeypatch.setattr("connectors.kafka.sink.LONG_TIMEOUT_S", 901)
+    monkeypatch.setattr(Producer, "fence", fence)
+    monkeypatch.setattr(Producer, "send", send_slowly)
+    target.write(ROWS, RetryPolicy(window_attempts=3, first_pause_s=0))
+    assert timeouts_s == [60, 901, 60]
+    assert target.values() == [b"first", *ROWS["value"]]
+
+    # A large window needs the long timeout on any link.
+    monkeypatch.setattr("connectors.kafka.sink._SHORT_RECORDS_MAX", 0)
+    with pytest.raises(SinkRefused, match="901 s is not allowed"):
+        target.write(ROWS)
 
 
 @pytest.mark.sample(1)
