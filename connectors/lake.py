@@ -1,0 +1,3 @@
+"""Keeps a released import path working."""
+
+from connectors.lakes import *  # noqa: F403
