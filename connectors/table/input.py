@@ -38,7 +38,6 @@ from connectors.table.settings import (
     checked_zone,
 )
 from connectors.tasks import Handover, as_dataframe
-from windowed_addons.ownership.abilities import ReadsTables, Trace, TracesTables
 from windowed_base.arguments import (
     check_choice,
     check_dimension,
@@ -85,6 +84,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from sqlalchemy import Engine
 
+    from windowed_addons.ownership.abilities import Trace
     from windowed_base.clients.sql.servers import Password
     from windowed_base.contracts import Batches, Frame, InputContext
 
@@ -125,8 +125,6 @@ class TableInput(
     ReleasesData,
     ChecksOtherInputs,
     ChecksReplays,
-    ReadsTables,
-    TracesTables,
     UsesExecutors,
 ):
     """Reads a table or query: its new and changed rows by a cursor column, or else all rows.
@@ -329,6 +327,7 @@ class TableInput(
         how = "in full" if self.is_full else f"by {self._settings.cursor}"
         return InputIdentity("table", f"{self._source.link.name}, {what} {how}")
 
+    # These two methods give the input the ownership add-on's ReadsTables and TracesTables.
     def locate_tables(self) -> Mapping[str, ResolvedLocation]:
         """Return each frame's table, or the database with the words of the query."""
         from windowed_base.clients.sql.locating import find_words
