@@ -242,7 +242,7 @@ class Tables:
         """
         mirrored_oids = {_last_oid_of(state) for state in position.tables.values()}
         stale_targets = {*map(_target_name, position.tables)} - {*map(_target_name, self._wanted)}
-        unfollowed = {}
+        unfollowed: dict[str, str] = {}
         for root, table, obstacle in self._list_obstacles(snapshot):
             oids = {root.oid, *(member.oid for member in root.members)}
             if oids & mirrored_oids or _target_name(root.frame) in stale_targets:
