@@ -32,6 +32,7 @@ from file_sink.writing import writers
 from file_sink.writing.writers import GROUP_BYTES, TIMESTAMP_TYPE, ValuesLost, is_misread
 from windowed_base.clients.buckets.in_tasks import open_store, reason_of, try_listing
 from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error
 from windowed_base.spark.casts import quoted
 from windowed_base.spark.sessions import session_setting
 from windowed_base.spark.shipping import shipped
@@ -52,8 +53,10 @@ if TYPE_CHECKING:
 # S3 copies at most 5 GiB in one request. A file ends at this size, and the rest is room for the
 # last batch, which Arrow limits to 2 GiB.
 FILE_BYTES = 2 * 2**30
-# Spark returns a task's error only as text.
-_FAILURE = re.compile(r"<file_sink (rows|module|store)>(.*?)</file_sink>", re.DOTALL)
+
+
+class UploadFailed(ErrorInTask, RuntimeError):
+    """The arguments are what has failed, "module", "rows" or "store", and the reason."""
 
 
 # ----------------------------------------------------------------------------
@@ -158,14 +161,14 @@ class _Task:
         try:
             store = open_store(self.login)
         except ImportError as error:
-            raise _marked("module", error) from None
+            raise UploadFailed("module", str(error)) from None
         try:
             for (task, below), group in groupby(self._pieces(batches), itemgetter(0)):
                 for file in self._files(rows for _, rows in group):
                     result = [task, below, *self.send(store, file)]
                     yield pyarrow.record_batch({"file": [json.dumps(result)]})
         except (ValuesLost, UnicodeError, pyarrow.ArrowNotImplementedError) as error:
-            raise _marked("rows", error) from None
+            raise UploadFailed("rows", str(error)) from None
 
     def _pieces(
         self, batches: Iterable[pyarrow.RecordBatch]
@@ -207,11 +210,7 @@ class _Task:
         except (BaseError, FileNotFoundError) as error:
             reason = reason_of(error, self.login)
         # Raised outside the handler, because the original may hold a secret.
-        raise _marked("store", reason)
-
-
-def _marked(kind: str, reason: object) -> RuntimeError:
-    return RuntimeError(f"<file_sink {kind}>{reason}</file_sink>")
+        raise UploadFailed("store", reason)
 
 
 # ----------------------------------------------------------------------------
@@ -318,11 +317,10 @@ class Upload:
         return _Format(settings.format, codec, ["line"], header, newline, encoding)
 
     def _explain(self, error: Exception) -> None:
-        # An error of the analysis shows the plan, which has the same text.
-        found = None if "Analysis" in type(error).__name__ else _FAILURE.search(str(error))
+        found = find_task_error(error, UploadFailed)
         if found is None:
             return
-        kind, reason = found.groups()
+        kind, reason = found
         if kind == "rows":
             raise ValuesLost(reason) from error
         if kind == "module":
@@ -379,7 +377,7 @@ def _line(names: list[str], values: list[Column], settings: Settings) -> Column:
         return F.to_json(row, options)
     if len(names) > 1:
         return F.to_csv(row, options)
-    lost = _marked("rows", writers.blank_rows("some", names[0]))
+    lost = UploadFailed("rows", writers.blank_rows("some", names[0]))
     in_quotes = F.to_csv(row, {"quoteall": "true", **options})
     return (
         F.when(writers.is_left_out(names[0], settings), F.raise_error(str(lost)))

@@ -6,8 +6,9 @@ import re
 from typing import TYPE_CHECKING, Any
 
 from jdbc_sink.connections import one_line
-from jdbc_sink.loads.staging_table_tasks import FAILED, RECEIPT, Job, task_function, try_job
+from jdbc_sink.loads.staging_table_tasks import RECEIPT, Job, StepFailed, task_function, try_job
 from windowed_base.clients.urls import redacted
+from windowed_base.messages.task_errors import find_task_error
 from windowed_base.spark.batches import NOT_REPEATABLE, PartitionLost, repeat_after_loss
 from windowed_base.spark.tasks import is_cancelled, run_in_tasks
 from windowed_base.spark.versions import for_python_tasks, map_in_arrow
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
 
-_TASK_ERROR = re.compile(rf"{FAILED} (import|connect|convert|load): (.*)")
 # Spark needs these itself, before any code of ours runs.
 _NO_ARROW = re.compile(r"No module named '(pyarrow|pandas)'|(PyArrow|Pandas) >= \S+ must be \w+")
 _CAUSE = re.compile(r"\w+(?:Error|Exception): (?!Job aborted|Traceback)(\S.*)")
@@ -85,7 +85,8 @@ def _for_tasks(frame: DataFrame, column_count: int, task_count: int) -> Any:
 
 
 def _raise_if_known(message: str) -> None:
-    if found := _TASK_ERROR.search(message):
-        raise TaskFailed(found[1], found[2]) from None
-    if found := _NO_ARROW.search(message):
-        raise TaskFailed("start", found[0]) from None
+    if found := find_task_error(message, StepFailed):
+        step, reason = found
+        raise TaskFailed(step, reason) from None
+    if no_arrow := _NO_ARROW.search(message):
+        raise TaskFailed("start", no_arrow[0]) from None

@@ -22,6 +22,7 @@ from jdbc_sink.writing.conversions import rounded_values
 from jdbc_sink.writing.server_rows import RowRules, packed, unpacked
 from windowed_base.contracts.groups import count_by_group
 from windowed_base.contracts.targets import GROUPS_MAX
+from windowed_base.messages.task_errors import ErrorInTask, mark_task_error
 from windowed_base.rows.conversion import cast_table
 from windowed_base.spark.shipping import shipped
 from windowed_base.spark.versions import with_offsets
@@ -31,12 +32,14 @@ if TYPE_CHECKING:
 
 # What each successful attempt returns to the driver. `notes` has its `Notes` as JSON.
 RECEIPT = "attempt string, stored long, size_bytes long, refused binary, notes string"
-# Spark reports a task's error as text. The driver finds ours by this word.
-FAILED = "WINDOWED_STAGING"
 # Each piece is a transaction of its own, so a task that computes or hangs holds no lock.
 PIECE_BYTES = 8 * 2**20
 # An original must fit MySQL's max_allowed_packet.
 _ORIGINAL_BYTES = 2**20
+
+
+class StepFailed(ErrorInTask, RuntimeError):
+    """The arguments are the step, "import", "connect", "convert" or "load", and the reason."""
 
 
 def staging_schema(schema: pyarrow.Schema) -> pyarrow.Schema:
@@ -220,12 +223,13 @@ def _reporting(step: str) -> Iterator[None]:
     except Exception as error:  # noqa: BLE001 (drivers raise their own)
         step = "import" if isinstance(error, ImportError) else step
         reason = " ".join(str(error).split()) or type(error).__name__
-        raise RuntimeError(f"{FAILED} {step}: {reason}") from None
+        raise StepFailed(step, reason) from None
 
 
 def task_function(job: Job) -> Callable[[Iterable[Any]], Iterator[Any]]:
     """Return the function for `mapInArrow`. A Spark plan shows only its name."""
-    run, failed = shipped(job.run), FAILED
+    run = shipped(job.run)
+    start, end = mark_task_error(StepFailed, "import", reason="\n").split("\n")
 
     # A nested function is always pickled by value, so it must use no global of the kit.
     def fill_staging_table(batches: Iterable[Any]) -> Iterator[Any]:
@@ -233,7 +237,7 @@ def task_function(job: Job) -> Callable[[Iterable[Any]], Iterator[Any]]:
         try:
             receipt = run(batches)
         except ImportError as error:
-            raise RuntimeError(f"{failed} import: {error}") from None
+            raise RuntimeError(f"{start}{error}{end}") from None
         yield receipt
 
     return fill_staging_table

@@ -7,7 +7,6 @@ are committed.
 from __future__ import annotations
 
 import pickle
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -19,6 +18,7 @@ import pyarrow
 from lake_sink.rows.columns import BadRowsError, BadTypeError, conform
 from windowed_addons.lakes.fields import UnreadableError
 from windowed_base.messages.errors import ExecutorLost
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error
 from windowed_base.rows.pieces import slices
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.batches import LOST_BLOCK
@@ -72,6 +72,10 @@ class OtherCopyError(Exception):
     """Rows on an executor are not those that the driver was told about."""
 
 
+class WriteFailed(ErrorInTask, RuntimeError):
+    """The arguments are a key of `_ERRORS`, which names the cause's class, and the reason."""
+
+
 _ERRORS: dict[str, type[Exception]] = {
     "type": BadTypeError,
     "rows": BadRowsError,
@@ -80,8 +84,6 @@ _ERRORS: dict[str, type[Exception]] = {
     "unreadable": UnreadableError,
     "copy": OtherCopyError,
 }
-# Spark returns a task's error only as text.
-_FAILURE = re.compile(rf"<lake_sink ({'|'.join(_ERRORS)})>(.*?)</lake_sink>", re.DOTALL)
 
 
 def write_files(
@@ -132,14 +134,16 @@ def reading_task_errors() -> Iterator[None]:
 
 def marked(kind: str, reason: object) -> str:
     """Return the text with which a task fails, so that `marked_error` finds the reason."""
-    return f"<lake_sink {kind}>{reason}</lake_sink>"
+    return str(WriteFailed(kind, reason))
 
 
 def marked_error(error: Exception) -> Exception | None:
     """Return the error that a task has reported inside one of Spark's, if any."""
-    # An error of the analysis shows the plan, which has the same text.
-    found = None if "Analysis" in type(error).__name__ else _FAILURE.search(str(error))
-    return _ERRORS[found[1]](found[2]) if found else None
+    found = find_task_error(error, WriteFailed)
+    if found is None:
+        return None
+    kind, reason = found
+    return _ERRORS[kind](reason)
 
 
 def _task(
@@ -153,7 +157,7 @@ def _task(
         yield from function(tables)
     except tuple(_ERRORS.values()) as error:
         kind = next(name for name, known in _ERRORS.items() if isinstance(error, known))
-        raise RuntimeError(marked(kind, error)) from None
+        raise WriteFailed(kind, str(error)) from None
 
 
 def _write_partition(

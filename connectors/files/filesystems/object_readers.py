@@ -14,6 +14,7 @@ from typing import Any
 
 from connectors.files.filesystems.file_readers import AHEAD_BYTES, Read
 from windowed_base.clients.buckets.in_tasks import open_store, reason_of
+from windowed_base.messages.task_errors import ErrorInTask
 
 # The key and the ETag, without its quotes.
 Version = tuple[str, str]
@@ -36,7 +37,14 @@ CACHE_BYTES = 80 * 2**20
 
 # Spark passes only the text of a task's error to the driver, which looks for these words.
 CHANGED = "was overwritten or deleted after its window was planned"
-FAILED = "could not be read by a task:"
+
+
+class ObjectNotRead(ErrorInTask, RuntimeError):
+    """A task's request has failed. The arguments are the bucket, the key and the store's reason."""
+
+    def __str__(self) -> str:
+        bucket, key, _ = self.args
+        return f"{key} in the bucket {bucket} could not be read by a task: {super().__str__()}"
 
 
 def fetch_range(store: Any, version: Version, start: int, end: int) -> bytes | None:
@@ -147,7 +155,8 @@ class TaskObjects:
     def _fetch(self, version: Version, start: int, end: int) -> bytes:
         from obstore.exceptions import BaseError
 
-        problem = CHANGED
+        bucket = self._login["bucket"]
+        failure: Exception = RuntimeError(f"{version[0]} in the bucket {bucket} {CHANGED}")
         try:
             if self._store is None:
                 self._store = open_store(self._login)
@@ -156,6 +165,6 @@ class TaskObjects:
         except FileNotFoundError:
             pass
         except BaseError as error:
-            problem = f"{FAILED} {reason_of(error, self._login)}"
+            failure = ObjectNotRead(bucket, version[0], reason_of(error, self._login))
         # Raised outside the handler, because Spark shows the original, which may hold a secret.
-        raise RuntimeError(f"{version[0]} in the bucket {self._login['bucket']} {problem}")
+        raise failure

@@ -35,9 +35,9 @@ from connectors.files.filesystems.base import (
 )
 from connectors.files.filesystems.object_readers import (
     CACHE_BYTES,
-    FAILED,
     WHOLE_BYTES,
     BlockCache,
+    ObjectNotRead,
     Version,
     fetch_range,
 )
@@ -45,6 +45,7 @@ from windowed_base.clients.buckets.in_tasks import try_listing
 from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
 from windowed_base.contracts import ExecutorNeeds
 from windowed_base.messages.errors import BadArgument, ObjectStoreRefused, StorageUnsuitable
+from windowed_base.messages.task_errors import find_task_error
 from windowed_base.retries.threads import ThreadPool
 
 # S3 and Google return this many keys for one request, and charge for each request.
@@ -244,9 +245,8 @@ class ObjectFileSystem(FileSystem):
 
     def explain(self, error: Exception) -> Exception | None:
         """Tell an outage that stopped a task from a refusal, as the driver's own requests do."""
-        where = re.escape(f" in the bucket {self._place.bucket} {FAILED} ")
-        found = re.search(f"{where}(.*)", str(error))
-        return self._place.explain(OSError(found[1]), "reading in a task") if found else None
+        found = find_task_error(error, ObjectNotRead, self._place.bucket)
+        return self._place.explain(OSError(found[-1]), "reading in a task") if found else None
 
     def close(self) -> None:
         """Drop the connections, the last listing and the cached bytes."""

@@ -33,6 +33,7 @@ from connectors.files.formats._typed import (
     TypedFormat,
     WrongColumns,
 )
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error, mark_task_error
 from windowed_base.rows.declared import Declared, with_declared
 
 METADATA = {"path": pyarrow.string(), "offset": pyarrow.int64()}
@@ -95,7 +96,7 @@ class Problem(NamedTuple):
         )
 
 
-class Stopped(Exception):
+class Stopped(ErrorInTask):
     """A problem that stops input `name`. It reaches the driver from a task only as text."""
 
     def __init__(self, name: str, problem: Problem) -> None:
@@ -105,13 +106,14 @@ class Stopped(Exception):
 
     def __str__(self) -> str:
         coded = json.dumps(self.problem).encode().hex()
-        return f"<input {self.name}: {coded}> {self.problem.path!r}: {self.problem.reason!r}"
+        reason = f"{self.problem.path!r}: {self.problem.reason!r}"
+        return mark_task_error(Stopped, self.name, coded, reason=reason)
 
     @staticmethod
     def found_in(error: BaseException, name: str) -> Problem | None:
         """Return the problem of input `name` that caused an error of Spark, if there is one."""
-        found = re.search(rf"<input {re.escape(name)}: (5b[0-9a-f]+5d)>", str(error))
-        return Problem(*json.loads(bytes.fromhex(found[1]))) if found else None
+        found = find_task_error(error, Stopped, name)
+        return Problem(*json.loads(bytes.fromhex(found[0]))) if found else None
 
 
 def storable(text: str) -> str:

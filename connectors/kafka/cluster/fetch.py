@@ -18,6 +18,7 @@ import pyarrow
 from connectors.kafka.cluster.columns import HEADERS, Columns, integers, parse_columns, unpacked
 from connectors.kafka.cluster.credentials import prepare_options
 from connectors.kafka.cluster.network import create_client, last_transfer_s
+from windowed_base.messages.task_errors import ErrorInTask, mark_task_error
 from windowed_base.messages.waits import ConnectionSilent, Wait
 from windowed_base.retries.waiting import current_waits
 
@@ -188,11 +189,8 @@ SCHEMA = pyarrow.schema(
 )
 
 
-class Unreadable(Exception):
+class Unreadable(ErrorInTask):
     """A record does not fit into a row. The arguments are topic, partition, offset and reason."""
-
-    def __str__(self) -> str:
-        return "<unreadable record: {}:{}@{} {}>".format(*self.args)
 
 
 def to_chunks(records: Sequence[Any], topic: str, partition: int) -> Iterator[pyarrow.RecordBatch]:
@@ -328,25 +326,33 @@ QUIET_S = 2.0
 _NOT_UTF8 = "UnicodeDecodeError"
 
 
-class Stalled(Exception):
+class Stalled(ErrorInTask):
     """A range made no progress. The arguments are topic, partition, position and end."""
 
+    def __str__(self) -> str:
+        return mark_task_error(Stalled, *self.args, reason="the range made no progress")
 
-class Undecodable(Exception):
+
+class Undecodable(ErrorInTask):
     """kafka-python cannot unpack some records, and its consumer is no longer usable.
 
     Each argument is a Range that may contain them, because a failed poll names no partition.
     """
 
+    what = "undecodable records"
+
     def __str__(self) -> str:
-        return "<undecodable records: {}:{}@{}-{}>".format(*self.args[0])
+        return mark_task_error(type(self), *self.args[0], reason=self.what)
+
+    def describe(self) -> str:
+        """Name the first range for a warning."""
+        return "<{}: {}:{}@{}-{}>".format(self.what, *self.args[0])
 
 
 class Damaged(Undecodable):
     """Records have a wrong checksum or are malformed."""
 
-    def __str__(self) -> str:
-        return "<damaged records: {}:{}@{}-{}>".format(*self.args[0])
+    what = "damaged records"
 
 
 def open_consumer(options: Mapping[str, Any]) -> Any:

@@ -23,6 +23,7 @@ from connectors.kafka.cluster.fetch import (
     to_chunks,
 )
 from connectors.kafka.cluster.native import LoginFailed, fetch_natively, is_faster, is_usable
+from windowed_base.messages.task_errors import ErrorInTask
 
 # A batch is passed on once it has this many records, or BYTES_AT_ONCE.
 BATCH_RECORDS = 20_000
@@ -36,11 +37,8 @@ Chunks = Generator[pyarrow.RecordBatch, None, None]
 _Step = tuple[Sequence[Range], int, list[Any]]
 
 
-class Unreachable(Exception):
-    """A task has lost its brokers. The driver recognises the markers in the text."""
-
-    def __str__(self) -> str:
-        return f"<brokers unreachable: {self.args[0]} :end>"
+class Unreachable(ErrorInTask):
+    """A task has lost its brokers. The argument is the reason."""
 
 
 def read_ranges(

@@ -96,7 +96,9 @@ class _Brokers:
                 return self._fetch(ranges, count)
             except Stalled:
                 raise TimeoutError("no records arrived") from None
-            except (Undecodable, errors.UnsupportedCodecError, *gone) as error:
+            except Undecodable as error:
+                raise _Unreadable(error.describe()) from None
+            except (errors.UnsupportedCodecError, *gone) as error:
                 raise _Unreadable(error) from None
 
         return self._connection.call(A_READ, request)

@@ -1,7 +1,4 @@
-"""The errors for records that cannot be read or decoded.
-
-An error in a task reaches the driver only as text, so it is recognised by markers in that text.
-"""
+"""The errors for records that cannot be read or decoded, in the driver or in a task."""
 
 from __future__ import annotations
 
@@ -13,6 +10,7 @@ import pyarrow
 
 from connectors.decoding.messages import remedies_for
 from connectors.decoding.reasons import Flaw, Reason
+from connectors.kafka.cluster.fetch import Damaged, Undecodable, Unreadable
 from connectors.kafka.cluster.offsets import OffsetRange
 from connectors.kafka.errors import (
     BadRecord,
@@ -23,9 +21,10 @@ from connectors.kafka.errors import (
 )
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError, pipeline_command
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error
 from windowed_base.messages.words import Fix
 
-_FOUND = r"([\w.-]+):(\d+)@(\d+) (.*)"
+_PLACE_AND_REASON = re.compile(r"([\w.-]+):(\d+)@(\d+) (.*)", re.ASCII)
 
 _SPARK_TIMESTAMP_OVERFLOW = (
     r"Record at topic ([\w.-]+) partition (\d+) offset (\d+)"
@@ -38,16 +37,23 @@ _DAMAGED_FOR_SPARK = (
 _NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not found"
 
 
+class NotDecoded(ErrorInTask):
+    """A task has rejected a record. The arguments are the input's name, the flaw and a reason.
+
+    The reason begins with TOPIC:PARTITION@OFFSET, which Spark itself can compute there.
+    """
+
+
 def error_marks(name: str) -> tuple[str, str]:
-    """Return the markers that surround TOPIC:PARTITION@OFFSET REASON in a task's error."""
-    return f"<undecodable record of input {name}: ", ">"
+    """Return the texts between which Spark puts the reason of a `NotDecoded`."""
+    start, end = str(NotDecoded(name, Flaw.OTHER.value, "\n")).split("\n")
+    return start, end
 
 
 def task_error_text(name: str, reject: Mapping[str, Any]) -> str:
     """Return the text of the error by which a task sends a bad record's facts to the driver."""
-    start, end = error_marks(name)
     place = f"{reject['topic']}:{reject['partition']}@{reject['offset']}"
-    return f"flaw={reject['flaw']} {start}{place} {reject['reason']}{end}"
+    return str(NotDecoded(name, reject["flaw"], f"{place} {reject['reason']}"))
 
 
 def first_bad_record(rejects: pyarrow.Table, name: str, window_id: str) -> BadRecord:
@@ -59,13 +65,15 @@ def first_bad_record(rejects: pyarrow.Table, name: str, window_id: str) -> BadRe
 
 def _bad_record_in(error: BaseException, name: str, window_id: str) -> BadRecord | None:
     """Recognise a record that a task could not decode."""
-    start, end = error_marks(name)
-    # There is no flaw if Spark itself has found that a text is not UTF-8.
-    match = re.search(rf"(?:flaw=(\w+) )?{re.escape(start)}{_FOUND}{end}", str(error), re.ASCII)
+    found = find_task_error(error, NotDecoded, name)
+    if found is None:
+        return None
+    flaw, place_and_reason = found
+    match = _PLACE_AND_REASON.match(place_and_reason)
     if match is None:
         return None
-    flaw, topic, partition, offset, text = match.groups()
-    reason = Reason(text, Flaw(flaw) if flaw else Flaw.OTHER)
+    topic, partition, offset, text = match.groups()
+    reason = Reason(text, Flaw(flaw))
     return bad_record(name, topic, int(partition), int(offset), reason, window_id)
 
 
@@ -73,13 +81,20 @@ def _unreadable_in(
     error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
 ) -> BadRecord | None:
     """Recognise `fetch.Unreadable`. It names no input, so the topic decides whose error it is."""
-    match = re.search(f"<unreadable record: {_FOUND}>", str(error), re.ASCII)
-    if match is None:
-        match = re.search(_SPARK_TIMESTAMP_OVERFLOW, str(error), re.ASCII)
-    if match is None or not is_read(match[1]):
+    found = find_task_error(error, Unreadable) or _search(_SPARK_TIMESTAMP_OVERFLOW, error)
+    if found is None:
         return None
-    location = match[1], int(match[2]), int(match[3])
-    return bad_record(name, *location, match[4], window_id, may_be_kept=False)
+    topic, partition, offset, reason = found
+    if not is_read(topic):
+        return None
+    location = topic, int(partition), int(offset)
+    return bad_record(name, *location, reason, window_id, may_be_kept=False)
+
+
+def _search(pattern: str, error: BaseException) -> list[str] | None:
+    """Return the facts in an error of Spark's own Kafka source."""
+    match = re.search(pattern, str(error), re.ASCII)
+    return list(match.groups()) if match else None
 
 
 def explain_read_error(
@@ -111,11 +126,10 @@ def _damaged_in(
     The Java client reports only the start of the batch, which may be before the planned range, so
     the offsets to skip are limited to that range.
     """
-    match = re.search(r"<damaged records: ([\w.-]+):(\d+)@(\d+)-\d+>", str(error), re.ASCII)
-    match = match or re.search(_DAMAGED_FOR_SPARK, str(error), re.ASCII)
-    if match is None or not is_read(match[1]):
+    found = find_task_error(error, Damaged) or _search(_DAMAGED_FOR_SPARK, error)
+    if found is None or not is_read(found[0]):
         return None
-    topic, partition, position = match[1], int(match[2]), int(match[3])
+    topic, partition, position = found[0], int(found[1]), int(found[2])
     ranges = [one for one in pieces if (one.topic, one.partition) == (topic, partition)]
     remaining = [one for one in ranges if one.end > position]
     if not remaining:
@@ -148,10 +162,10 @@ def _undecodable_in(
     error: BaseException, name: str, window_id: str, is_read: Callable[[str], bool]
 ) -> HeaderUnreadable | None:
     """Recognise `fetch.Undecodable`."""
-    match = re.search(r"<undecodable records: ([\w.-]+):(\d+)@(\d+)-(\d+)>", str(error), re.ASCII)
-    if match is None or not is_read(match[1]):
+    found = find_task_error(error, Undecodable)
+    if found is None or not is_read(found[0]):
         return None
-    topic, partition, position, end = match.groups()
+    topic, partition, position, end, _ = found
     part = f"{topic}:{partition}@{position}-{end}"
     skip = pipeline_command("skip", window_id, name, "--part", part, "--reason", "WHY")
     return HeaderUnreadable(

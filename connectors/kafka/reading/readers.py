@@ -28,7 +28,7 @@ from connectors.kafka.cluster.fetch import (
     size_of_rows,
 )
 from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.ranges import Chunks, place_of, read_task, unread
+from connectors.kafka.cluster.ranges import Chunks, Unreachable, place_of, read_task, unread
 from connectors.kafka.cluster.settings import Settings
 from connectors.kafka.errors import BrokerUnavailable, ReadStalled
 from connectors.kafka.reading.failures import explain_read_error
@@ -37,6 +37,7 @@ from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readabl
 from connectors.kafka.reading.widths import divide_equally, widest_limits
 from connectors.local_copy import COPY_BYTES_MAX, can_copy
 from windowed_base.messages.errors import BadArgument, KitError, tell
+from windowed_base.messages.task_errors import find_task_error
 from windowed_base.spark.sessions import is_connect, without_jvm_logs
 from windowed_base.spark.tasks import count_tasks, local_cores, run_in_tasks
 from windowed_base.spark.versions import count_slots, scala_module
@@ -395,8 +396,6 @@ WHOLE_RECORDS_MAX, WHOLE_BYTES_MAX = 5_000, 2**23
 # The assumed size of a record that could not be sampled. It gives the Java client's default poll.
 _UNKNOWN_RECORD_BYTES = 2**14
 
-_STALLED_TASK = re.compile(r"Stalled: \('([\w.-]+)', (\d+), (\d+), (\d+)\)", re.ASCII)
-_UNREACHABLE_IN_TASK = re.compile(r"(?<=<brokers unreachable: ).*?(?= :end>)")
 _SPARK_TIMEOUT = re.compile(
     r"Cannot fetch record for offset \d+ in \d+ milliseconds"
     r"|org\.apache\.kafka\.common\.errors\.TimeoutException: [^\n]*"
@@ -406,18 +405,21 @@ _SPARK_TIMEOUT = re.compile(
 def explain_stall(error: Exception, connection: Connection) -> KitError | None:
     """Return a transient error if a task gave up waiting for the brokers."""
     settings = connection.settings
-    if (match := _STALLED_TASK.search(str(error))) and settings.reads(match[1]):
-        return _stalled(connection, match[1], *map(int, match.groups()[1:]))
-    in_task = _UNREACHABLE_IN_TASK.search(str(error))
-    if match := in_task or _SPARK_TIMEOUT.search(str(error)):
-        return BrokerUnavailable(
-            input=connection.name,
-            what=A_READ,
-            servers=settings.where,
-            tried="in a task" if in_task else "in Spark's Kafka source",
-            reason=match[0],
-        )
-    return None
+    if stalled := find_task_error(error, Stalled):
+        topic, partition, position, end, _ = stalled
+        if settings.reads(topic):
+            return _stalled(connection, topic, int(partition), int(position), int(end))
+    if unreachable := find_task_error(error, Unreachable):
+        tried = "in a task"
+        [reason] = unreachable
+    elif timeout := _SPARK_TIMEOUT.search(str(error)):
+        tried = "in Spark's Kafka source"
+        reason = timeout[0]
+    else:
+        return None
+    return BrokerUnavailable(
+        input=connection.name, what=A_READ, servers=settings.where, tried=tried, reason=reason
+    )
 
 
 def _stalled(

@@ -23,6 +23,7 @@ from urllib.parse import quote
 from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
 from connectors.broker_waits import silence_limit_s
+from windowed_base.messages.task_errors import ErrorInTask
 from windowed_base.retries.transfers import Transfers
 from windowed_base.retries.waiting import pause, waiting_for
 
@@ -66,12 +67,8 @@ class Stored:
     texts: tuple[str, ...]
 
 
-class RegistryError(Exception):
-    """A request failed. Its text has markers, by which the driver recognises a task's error."""
-
-    def __str__(self) -> str:
-        url, kind, reason = self.args
-        return f"<schema registry {url} {kind}: {reason} :end>"
+class RegistryError(ErrorInTask):
+    """A request failed. The arguments are the registry's URL, the kind of failure and a reason."""
 
 
 class _NoRedirects(HTTPRedirectHandler):

@@ -24,6 +24,7 @@ from connectors.kafka.registry.client import (
     RegistryError,
 )
 from windowed_base.messages.errors import BadArgument, KitError, Outage
+from windowed_base.messages.task_errors import find_task_error
 from windowed_base.retries.retry import Backoff
 
 logger = logging.getLogger(__name__)
@@ -110,17 +111,18 @@ def connect(address: Address, timeout_s: float) -> Registry:
 
 def explain_registry_error(error: Exception, address: Address, owner: str) -> KitError | None:
     """Translate a RegistryError, or a task's error that quotes one. `owner` is like "Input a"."""
-    match = re.search(rf"<schema registry {re.escape(address.url)} (\w+): (.*?) :end>", str(error))
-    if match is None:
+    found = find_task_error(error, RegistryError, address.url)
+    if found is None:
         return None
-    values: dict[str, Any] = {"owner": owner, "url": address.url, "reason": match[2]}
-    if match[1] == DOWN:
+    kind, reason = found
+    values: dict[str, Any] = {"owner": owner, "url": address.url, "reason": reason}
+    if kind == DOWN:
         return RegistryUnavailable(**values)
-    refusal = RegistryRefused(**values, remedy=_REMEDIES[match[1]])
-    if match[1] in (FOREIGN, UNTRUSTED):
+    refusal = RegistryRefused(**values, remedy=_REMEDIES[kind])
+    if kind in (FOREIGN, UNTRUSTED):
         # While the registry is away, a gateway may answer with its own page and certificate.
         return refusal.may_be(Outage.MISSING)
-    return refusal.may_be(Outage.LOGIN if "with HTTP 401" in match[2] else None)
+    return refusal.may_be(Outage.LOGIN if "with HTTP 401" in reason else None)
 
 
 @contextmanager

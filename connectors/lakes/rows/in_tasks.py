@@ -7,7 +7,6 @@ The files never change, so a task that runs twice sends the same rows to the sam
 
 from __future__ import annotations
 
-import re
 import uuid
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -31,6 +30,7 @@ from connectors.lakes.rows.steps import (
 from connectors.lakes.table import Piece
 from connectors.tasks import number_readers, split_evenly
 from windowed_base.messages.redaction import redacted
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error
 from windowed_base.rows.conversion import cast_table, inner_types, with_inner
 from windowed_base.rows.pieces import gathered
 from windowed_base.rows.spill import Spill
@@ -69,15 +69,19 @@ class _Work(NamedTuple):
         return cost_bytes(self.pieces)
 
 
+class PieceNotRead(ErrorInTask, RuntimeError):
+    """A task has failed. The arguments are the read's id, the piece's number and the reason."""
+
+
 class _Labelled(Piece):
     """A piece whose errors carry a label, since only their text gets through Spark."""
 
-    def __init__(self, piece: Piece, label: str) -> None:
+    def __init__(self, piece: Piece, read_id: str, number: int) -> None:
         self.path = piece.path
         self.size_bytes = piece.size_bytes
         self.row_count = piece.row_count
         self._piece = piece
-        self._label = label
+        self._label = read_id, number
 
     def read(self, columns: pyarrow.Schema) -> Iterator[tuple[int, pyarrow.Table]]:
         """Yield the rows of the piece."""
@@ -85,7 +89,7 @@ class _Labelled(Piece):
             yield from self._piece.read(columns)
         except Exception as error:  # noqa: BLE001 (each storage raises its own)
             reason = redacted(f"{self.path}: {type(error).__name__}: {error}")
-            raise RuntimeError(f"A task cannot read {reason} ({self._label})") from None
+            raise PieceNotRead(*self._label, f"A task cannot read {reason}") from None
 
 
 class TaskRead:
@@ -95,7 +99,7 @@ class TaskRead:
         self._spark = spark
         # The works have the pieces, which the tasks after the shuffle do not need.
         self._window = replace(window, steps=[replace(step, pieces=()) for step in window.steps])
-        self._label = f"read {uuid.uuid4().hex}, piece "
+        self._read_id = uuid.uuid4().hex
         self._pieces: list[Piece] = []
         self._direct: list[_Work] = []
         self._compared: list[_Work] = []
@@ -107,7 +111,7 @@ class TaskRead:
         if step.kind == "truncate":
             works.append(_Work(number, ()))
         for piece in step.pieces:
-            works.append(_Work(number, [_Labelled(piece, f"{self._label}{len(self._pieces)}")]))
+            works.append(_Work(number, [_Labelled(piece, self._read_id, len(self._pieces))]))
             self._pieces.append(piece)
 
     def frame(self) -> DataFrame:
@@ -131,9 +135,9 @@ class TaskRead:
 
     def explain(self, error: Exception) -> Exception | None:
         """Read the piece again on which a task has failed, and return the driver's own error."""
-        if found := re.search(rf"{self._label}(\d+)", str(error)):
+        if found := find_task_error(error, PieceNotRead, self._read_id):
             try:
-                for _ in self._pieces[int(found[1])].read(self._window.columns):
+                for _ in self._pieces[int(found[0])].read(self._window.columns):
                     pass
             except Exception as own:  # noqa: BLE001 (the caller raises it)
                 return own

@@ -16,6 +16,7 @@ from connectors.table.conversions import Conversion
 from connectors.table.in_tasks import reading
 from connectors.tasks import as_dataframe, number_readers
 from windowed_base.clients.urls import redacted
+from windowed_base.messages.task_errors import find_task_error
 from windowed_base.rows.spill import Spill
 from windowed_base.rows.unfit import joined
 from windowed_base.spark.batches import collected
@@ -32,7 +33,7 @@ from windowed_base.spark.versions import (
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-_TASK_REASON = re.compile(rf"(?:{reading.FAILED}|(?:ModuleNotFound|Import)Error: )(.+)")
+_IMPORT_ERROR = re.compile(r"(?:ModuleNotFound|Import)Error: (.+)")
 # The line that ends a Python traceback. The frames before it would fill the whole message.
 _PYTHON_ERROR = re.compile(r"Traceback \(most recent call last\):\n(?: .*\n)+(\S.*)")
 _REASON_LETTERS = 300
@@ -121,7 +122,13 @@ def explaining_task_errors() -> Iterator[None]:
     except Exception as error:
         if is_cancelled(error):
             raise
-        text = str(error)
-        found = _TASK_REASON.search(text) or _PYTHON_ERROR.search(text)
-        reason = " ".join(redacted(found[1] if found else text).split())
+        reason = " ".join(redacted(_find_reason(error)).split())
         raise TasksFailed(f"a task failed: {reason[:_REASON_LETTERS]}") from error
+
+
+def _find_reason(error: Exception) -> str:
+    if found := find_task_error(error, reading.RangeNotRead):
+        return found[0]
+    text = str(error)
+    match = _IMPORT_ERROR.search(text) or _PYTHON_ERROR.search(text)
+    return match[1] if match else text

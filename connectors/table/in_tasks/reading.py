@@ -19,6 +19,7 @@ import pyarrow.compute as compute
 from connectors.table.conversions import Conversion, FindSamples
 from connectors.table.databases.postgresql_copy import copy_in_pieces, parse_csv
 from windowed_base.clients.sql.login import Login
+from windowed_base.messages.task_errors import ErrorInTask
 from windowed_base.model.special_kinds import Special
 from windowed_base.rows.row_numbers import positions
 from windowed_base.rows.special import marked, may_have, printed
@@ -30,14 +31,16 @@ PIECES = "reader bigint, attempt string, kind string, row_count bigint, data bin
 PLAIN = "plain"
 SPECIAL = "special"
 END = "end"
-# Precedes a task's reason in Spark's error.
-FAILED = "A task cannot read its range: "
 # Small pieces divide evenly among the slots, but each column of a piece has a fixed cost.
 _PIECE_BYTES_MIN = 2**16
 _PIECE_BYTES_PER_COLUMN = 2**13
 _COMPRESSED_SHARE_MAX = 0.75
 # Each batch has a fixed cost too, in the conversions and in Spark.
 _PIECES_PER_BATCH = 8
+
+
+class RangeNotRead(ErrorInTask, RuntimeError):
+    """A task cannot read its range. The argument is the reason."""
 
 
 @dataclass(frozen=True)
@@ -69,7 +72,7 @@ def read_ranges(job: Job, numbers: Iterable[pyarrow.RecordBatch]) -> Iterator[py
             try:
                 yield from _read_range(job, reader)
             except Exception as error:  # noqa: BLE001 (each driver raises its own)
-                raise RuntimeError(FAILED + _one_line(error)) from None
+                raise RangeNotRead(_one_line(error)) from None
 
 
 def _read_range(job: Job, reader: int) -> Iterator[pyarrow.RecordBatch]:

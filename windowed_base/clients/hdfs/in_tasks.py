@@ -6,19 +6,19 @@ which Spark displays.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from windowed_base.clients.hdfs.webhdfs import NOT_NOW, Refusal, Unavailable, user_of
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error
 
 if TYPE_CHECKING:
     from windowed_base.clients.hdfs.paths import HdfsPlace
 
-# Spark passes only the text of a task's error to the driver.
-_MARK = "HDFS has failed in a task"
-_MARKED = re.compile(rf"{_MARK} \((\w+)\)")
+
+class HdfsOutage(ErrorInTask, OSError):
+    """HDFS has failed in a task. The arguments are the kind of the failure and its reason."""
 
 
 def login_of(place: HdfsPlace) -> dict[str, Any]:
@@ -44,20 +44,20 @@ def marking_outages() -> Iterator[None]:
     except requests.exceptions.SSLError:
         raise
     except (requests.RequestException, urllib3.exceptions.HTTPError) as error:
-        raise OSError(f"{_MARK} ({type(error).__name__}): {error}") from None
+        raise HdfsOutage(type(error).__name__, str(error)) from None
     except hdfs.HdfsError as error:
         kind = "InvalidToken" if "InvalidToken" in str(error) else error.exception
         if kind not in {*NOT_NOW, "InvalidToken"}:
             raise
-        raise OSError(f"{_MARK} ({kind}): {error}") from None
+        raise HdfsOutage(kind, str(error)) from None
 
 
 def find_outage(error: Exception) -> Exception | None:
     """Return the outcome of the request that has stopped a task, if it was marked."""
-    found = _MARKED.search(str(error))
+    found = find_task_error(error, HdfsOutage)
     if found is None:
         return None
-    kind = found[1]
+    kind, _ = found
     return Refusal(kind, kind) if kind == "InvalidToken" else Unavailable(kind)
 
 

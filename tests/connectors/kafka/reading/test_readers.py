@@ -229,7 +229,7 @@ def test_a_stalled_task_fails(broker: Broker, spark: SparkSession) -> None:
     frame = executors_source.load(
         spark, [[(topic, 0, 0, 5)]], executors_source.source_with(consumer, 1.0)
     )
-    with pytest.raises(Exception, match=rf"Stalled: \('{topic}', 0, 3, 5\)") as caught:
+    with pytest.raises(Exception, match=f"Stalled {topic} 0 3 5>") as caught:
         frame.collect()
     explained = KafkaInput(broker.bootstrap, topic).explain(caught.value)
     assert explained.passing
