@@ -187,8 +187,7 @@ class OverwriteRefused(KitError):
 class LedgerInDoubt(KitError):
     """The ledger {found} has a row for sink {sink} of this job, and it cannot be told whether that
     row is about {tables} or about other tables. Nothing was changed.
-    If it is about {tables}, pass {words.for_sink:ledger_table="{found}"}. Otherwise pass
-    {words.for_sink:ledger_table="{new}"}.
+    If it is about {tables}, pass {found:as ledger_table}. Otherwise pass {new:as ledger_table}.
     """
 
     code = "JS19"

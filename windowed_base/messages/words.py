@@ -32,7 +32,8 @@ class Words:
 
     An error's template names them as `{words.replay}`, and other code as `words().replay`. The
     template's `{window_id:window}` gives "window 5", "batch 4" or "run monday". A template advises
-    an argument of a sink as `{words.for_sink:load="driver"}`.
+    an argument of a sink as `{words.for_sink:load="driver"}`, or with one of its values as
+    `{table:as ledger_table}`.
     """
 
     has_commands = True
@@ -132,4 +133,6 @@ class _Filler(Formatter):
             return self._words.numbered(value, self._sink)
         if format_spec == "argument":
             return self._words.argument(str(value))
+        if format_spec.startswith("as "):
+            return self._words.spell_for_sink(f'{format_spec.removeprefix("as ")}="{value}"')
         return format(value, format_spec)
