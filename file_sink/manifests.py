@@ -3,15 +3,11 @@
     manifests/000000000003.json   what each sink holds, the staged files, the digest of manifest 2
     marks/000000000003.json       manifests up to 3 are published; older ones are ignored (I8)
 
-Each manifest records one move: a `hold`, an `adopt`, a roll-up or a redo. Manifests are numbered by
-move and created exclusively, so of two writers one loses. If they were numbered by window, an
-`adopt` to window 41 would not conflict with a running driver's `hold` of window 42.
+Both lie in the staging folder. Creating a manifest commits a window. Its files become visible
+later, and only then does the mark advance. So the newest manifest says what is committed, and those
+above the mark say what a run must still publish. runs/windows.py takes these steps.
 
-All sinks that ever wrote to a folder share one chain. A renamed sink keeps its folder, and with a
-chain for each name both the old and the new name could publish.
-
-The newest manifest is never purged. The mark is checked after every read and every creation,
-because a paused driver can recreate a number that was purged long ago.
+This assumes that the storage creates a record whole or not at all, and refuses a name in use.
 """
 
 from __future__ import annotations
@@ -33,6 +29,10 @@ from windowlog.records import Marks, create_exclusively
 KIND = "manifest"
 # How many digests of durable manifests are cached. More manifests rarely exist at once.
 KNOWN_MAX = 8
+
+
+# ----------------------------------------------------------------------------
+# What a manifest says
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +68,11 @@ class RunCommit:
     key: str
     number: int
     held: Held
+
+    def as_own_manifest(self, commit: Manifest) -> Manifest:
+        """Return the run's own manifest for its commit among the job's."""
+        ledgers = {commit.sink: self.held}
+        return Manifest(self.number, commit.pipeline, commit.sink, ledgers, columns={})
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,16 +116,28 @@ class WholeFile:
 
 @dataclass(frozen=True, slots=True)
 class Manifest:
-    """One move of the ledger, made by `sink`.
+    """One move of the ledger: a window's commit, an adoption, a roll-up or a redo.
 
-    `ledgers` maps each sink that ever wrote to the folder to what it holds; a roll-up leaves it
-    unchanged. `digest` covers the manifest's own bytes. `columns` is a `FolderColumns` as JSON:
-    empty before the first rows, and None in manifests from before columns were recorded. With
-    `replaces`, the staged folder takes the place of the window's published one. A redo names that
-    window in `past_window`, and its number stays in `redo` of all later manifests. A batch run that
-    overwrites commits in the job's manifests, with `run`. The highest window id of such runs stays
-    in `last_run`. `file` stays too, until a manifest has another, and so does `by_copy`, which says
-    that a pipeline without a transform began the folder, and so do the pipeline's `claims`.
+    A plain window needs only the first five attributes.
+
+    Attributes:
+        number: Its place in the chain, which `Manifests.move` assigns.
+        pipeline: The pipeline that owns the folder.
+        sink: The sink that made this move.
+        ledgers: The entry of each sink that ever wrote to the folder, with the window it holds.
+        staged: The files that this move commits.
+        rolled: The roll-up that this move commits, in which small files were joined.
+        digest: The digest of the manifest's own bytes.
+        columns: A `FolderColumns` as JSON. It is empty before the first rows, and None in
+            manifests from before columns were recorded.
+        replaces: The staged folder takes the place of the window's published one.
+        past_window: The window whose rows a redo replaces.
+        redo: The highest number of a redo so far.
+        run: The batch run whose overwrite this is. Such runs commit in their job's manifests.
+        last_run: The highest window id of such runs so far.
+        file: The one file of a sink with `single_file`.
+        by_copy: A pipeline without a transform began the folder.
+        claims: Where the rows came from, as the add-on `ownership` stores it.
     """
 
     number: int
@@ -165,6 +182,26 @@ class Manifest:
         return Manifest(0, self.pipeline, sink, self.ledgers, columns=self.columns)
 
 
+def entry_of(manifest: Manifest | None, sink: str) -> Held | None:
+    """Return a sink's ledger entry, or None if it has never written to the folder."""
+    return None if manifest is None else manifest.ledgers.get(sink)
+
+
+# ----------------------------------------------------------------------------
+# The chain
+#
+# Manifests are numbered by move and created exclusively, so of two writers one loses. If they were
+# numbered by window, an adoption of window 41 would not conflict with a commit of window 42.
+#
+# All sinks that ever wrote to a folder share one chain. A renamed sink keeps its folder, and with a
+# chain for each name both the old and the new name could publish.
+#
+# Manifests below the mark are deleted, so the newest one always stays. The mark is checked after
+# every read and every creation, because a paused driver can recreate a number that was deleted.
+#
+# A manifest is synced before it is trusted, because its writer may have been killed before that.
+
+
 class Manifests:
     """The manifests of one folder. `fenced(evidence)` builds the error for an overtaken driver."""
 
@@ -190,11 +227,11 @@ class Manifests:
         if not numbers:
             return None
         newest = self._newest(numbers[-1])
-        found = [self.read(number) for number in numbers[:-1] if number > mark]
-        unpublished = [move for move in found if move is not None]
+        earlier = [self.read(number) for number in numbers[:-1] if number > mark]
+        unpublished = [move for move in earlier if move is not None]
         if newest.number > mark:
             unpublished.append(newest)
-        return newest, list(_valid(unpublished))
+        return newest, list(_without_taken_back(unpublished))
 
     def _live_numbers(self) -> tuple[list[int], int]:
         """Return the sorted manifest numbers at or above the mark, and the mark."""
@@ -222,6 +259,10 @@ class Manifests:
         """Return the number of the last published manifest, or 0."""
         return self._marks.newest(0)
 
+    def is_published(self, number: int) -> bool:
+        """Tell whether any driver has published this manifest."""
+        return self.mark() >= number
+
     def read(self, number: int) -> Manifest | None:
         """Return a manifest, synced, or None if the mark has passed it."""
         name = records.record_name(number)
@@ -240,17 +281,13 @@ class Manifests:
         """Create the manifest after `newest`. Raises Fenced if another driver got there first."""
         number = 0 if newest is None else newest.number + 1
         previous = "" if newest is None else newest.digest
-        if newest is not None and newest.redo > moved.redo:
-            moved = replace(moved, redo=newest.redo)
-        if newest is not None and newest.last_run > moved.last_run:
-            moved = replace(moved, last_run=newest.last_run)
         if newest is not None:
-            by_copy = moved.by_copy or newest.by_copy
-            claims = newest.claims if moved.claims is None else moved.claims
-            moved = replace(moved, file=moved.file or newest.file, by_copy=by_copy, claims=claims)
+            moved = _inherit(newest, moved)
+        name = records.record_name(number)
         data = codec.encode(KIND, number, _to_json(moved, previous))
-        if not create_exclusively(self._records, records.record_name(number), data):
-            raise self._fenced(f"it has created {records.record_name(number)} in {self.describe()}")
+        # This is the commit. A kill leaves the whole manifest or none.
+        if not create_exclusively(self._records, name, data):
+            raise self._fenced(f"it has created {name} in {self.describe()}")
         self._remember_durable(data)
         mark = self.mark()
         if mark > number:
@@ -264,16 +301,13 @@ class Manifests:
                 return self.move(newest, moved)
             except Fenced:
                 later = self.newest()
-                if later is None or not later.keeps_ledgers or newest is None:
-                    raise
-                if later.number <= newest.number or later.ledgers != newest.ledgers:
-                    raise
-                if later.redo and later.columns not in (newest.columns, moved.columns):
+                if newest is None or later is None or not _may_follow(later, newest, moved):
                     raise
                 newest = later
 
     def published(self, number: int) -> None:
         """Advance the mark to this durably published manifest, then delete older ones."""
+        # The mark comes first. A kill then leaves only old manifests, which are ignored.
         reached = self._marks.advance(number)
         for older in self._numbers():
             if older < min(number, reached):
@@ -297,13 +331,41 @@ class Manifests:
         return list(records.attempts_by_record(self._records.list()))
 
 
-def _valid(moves: list[Manifest]) -> Iterator[Manifest]:
-    for at, move in enumerate(moves):
-        window_id = move.window_id
-        taken_back = any(later.held.window_id < window_id for later in moves[at + 1 :])
+def _inherit(newest: Manifest, moved: Manifest) -> Manifest:
+    """Give a new manifest the entries that last, since older manifests are deleted."""
+    return replace(
+        moved,
+        redo=max(moved.redo, newest.redo),
+        last_run=max(moved.last_run, newest.last_run),
+        file=moved.file or newest.file,
+        by_copy=moved.by_copy or newest.by_copy,
+        claims=newest.claims if moved.claims is None else moved.claims,
+    )
+
+
+def _may_follow(later: Manifest, expected: Manifest, moved: Manifest) -> bool:
+    """Tell whether a move that was meant to follow `expected` may follow `later` instead."""
+    if not later.keeps_ledgers:
+        return False
+    if later.number <= expected.number or later.ledgers != expected.ledgers:
+        return False
+    # A redo may have given the folder columns that the staged files do not fit.
+    return not later.redo or later.columns in (expected.columns, moved.columns)
+
+
+def _without_taken_back(moves: list[Manifest]) -> Iterator[Manifest]:
+    for index, move in enumerate(moves):
+        later_moves = moves[index + 1 :]
+        is_taken_back = any(later.held.window_id < move.window_id for later in later_moves)
         # Always settle a roll-up, or a paused driver could still carry it out later.
-        if move.rolled is not None or not taken_back:
+        if move.rolled is not None or not is_taken_back:
             yield move
+
+
+# ----------------------------------------------------------------------------
+# The stored form
+#
+# Released versions read and write these names, so they must never change.
 
 
 def _to_json(manifest: Manifest, previous: str) -> dict[str, Json]:
@@ -368,26 +430,38 @@ def _rolled_to_json(rolled: Rolled) -> Json:
 def _from_bytes(number: int, data: bytes) -> Manifest:
     name = records.record_name(number)
     body: Any = codec.decode(data, kind=KIND, record_id=number, name=name)
-    how, run = body.get("overwrite"), body.get("run")
-    overwrite = Overwrite(how["depth"], how["atomic"], how.get("success", True)) if how else None
-    return Manifest(
-        number,
-        body["pipeline"],
-        body["sink"],
-        {sink: _held(entry) for sink, entry in body["memories"].items()},
-        Staged(body["folder"], _files(body["files"]), body["rows"], overwrite),
-        _rolled(body["rolled"]) if "rolled" in body else None,
-        codec.digest(data),
-        body.get("columns"),
-        body.get("replaces", False),
-        body.get("past_window"),
-        body.get("redo", 0),
-        RunCommit(run["key"], run["number"], _held(run["held"])) if run else None,
-        body.get("last_run", 0),
-        WholeFile(*body["file"]) if "file" in body else None,
-        body.get("by_copy", False),
-        body.get("claims"),
+    staged = Staged(
+        folder=body["folder"],
+        files=_files(body["files"]),
+        rows=body["rows"],
+        overwrite=_overwrite(body["overwrite"]) if body.get("overwrite") else None,
     )
+    return Manifest(
+        number=number,
+        pipeline=body["pipeline"],
+        sink=body["sink"],
+        ledgers={sink: _held(entry) for sink, entry in body["memories"].items()},
+        staged=staged,
+        rolled=_rolled(body["rolled"]) if "rolled" in body else None,
+        digest=codec.digest(data),
+        columns=body.get("columns"),
+        replaces=body.get("replaces", False),
+        past_window=body.get("past_window"),
+        redo=body.get("redo", 0),
+        run=_run(body["run"]) if body.get("run") else None,
+        last_run=body.get("last_run", 0),
+        file=WholeFile(*body["file"]) if "file" in body else None,
+        by_copy=body.get("by_copy", False),
+        claims=body.get("claims"),
+    )
+
+
+def _overwrite(body: Any) -> Overwrite:
+    return Overwrite(body["depth"], body["atomic"], body.get("success", True))
+
+
+def _run(body: Any) -> RunCommit:
+    return RunCommit(body["key"], body["number"], _held(body["held"]))
 
 
 def _files(body: Any) -> tuple[StagedFile, ...]:
@@ -413,11 +487,11 @@ def _held_to_json(held: Held) -> Json:
 
 def _held(body: Any) -> Held:
     return Held(
-        body["log"],
-        body["window"],
-        body["digest"],
-        body["run"],
-        SinkIdentity(body["target"], body["mode"]),
-        body["positions"],
-        body["skips"],
+        log_id=body["log"],
+        window_id=body["window"],
+        digest=body["digest"],
+        run_id=body["run"],
+        identity=SinkIdentity(body["target"], body["mode"]),
+        positions=body["positions"],
+        skips=body["skips"],
     )

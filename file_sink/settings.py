@@ -137,42 +137,63 @@ class Settings:
         return SinkIdentity(f"folder {name}", f"{self.format} {self.layout}{by}{mode}")
 
 
-def checked_settings(**given: Any) -> Settings:
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Arguments:
+    """FileSink's arguments as the user gave them. `checked_settings` turns them into Settings."""
+
+    format: str | None
+    layout: str | None = None
+    partition_by: Sequence[str] = ()
+    sort_by: Sequence[str] = ()
+    options: Mapping[str, Any] | None = None
+    compression: str | None = None
+    target_file_bytes: int | None = None
+    max_records_per_file: int | None = None
+    rollup: int | None = None
+    evolve: str = WARN
+    mode: WriteMode = _APPEND
+
+
+def checked_settings(given: Arguments) -> Settings:
     """Validate all of FileSink's arguments except `path` and `storage`."""
-    file_format = "text" if given["format"] == "lines" else given["format"]
-    _one_of("format", file_format, FORMATS)
-    mode, layout = given.get("mode", _APPEND), given["layout"]
+    file_format = _one_of("format", "text" if given.format == "lines" else given.format, FORMATS)
+    mode = given.mode
+    layout = given.layout
     if layout is None:
         layout = FILES if mode.name == "overwrite" else WINDOWS
     _one_of("layout", layout, LAYOUTS)
-    for argument in ("target_file_bytes", "max_records_per_file"):
-        value = given[argument]
+    limits = {
+        "target_file_bytes": given.target_file_bytes,
+        "max_records_per_file": given.max_records_per_file,
+    }
+    for argument, value in limits.items():
         if value is not None and (type(value) is not int or value < 1):
             raise BadArgument(
                 argument=argument, value=value, allowed="Pass a whole number of 1 or more, or None"
             )
-    rollup = given["rollup"]
+    rollup = given.rollup
     if rollup is not None and (type(rollup) is not int or rollup < 2):
         allowed = "Pass a whole number of windows (2 or more), or None to turn roll-ups off"
         raise BadArgument(argument="rollup", value=rollup, allowed=allowed)
-    evolve = given.get("evolve", WARN)
-    evolve = ADD_COLUMNS if evolve == "widen" else evolve  # as the other sinks call it
+    # The other sinks call it "widen".
+    evolve = ADD_COLUMNS if given.evolve == "widen" else given.evolve
     if evolve not in (WARN, FAIL, ADD_COLUMNS, ANY):
         allowed = f"Pass {WARN!r}, {FAIL!r}, {ADD_COLUMNS!r} or {ANY!r}"
         raise BadArgument(argument="evolve", value=evolve, allowed=allowed)
-    compression, options = given["compression"], given["options"]
+    compression = given.compression
+    options = given.options
     if compression is None and isinstance(options, Mapping):
         options = dict(options)
         compression = options.pop("compression", None)
     settings = Settings(
         format=file_format,
         layout=layout,
-        partition_by=_columns("partition_by", given["partition_by"]) or mode.by,
-        sort_by=_columns("sort_by", given["sort_by"]),
+        partition_by=_columns("partition_by", given.partition_by) or mode.by,
+        sort_by=_columns("sort_by", given.sort_by),
         options=_options(options),
         compression=_codec(file_format, compression),
-        target_file_bytes=given["target_file_bytes"],
-        max_records_per_file=given["max_records_per_file"],
+        target_file_bytes=given.target_file_bytes,
+        max_records_per_file=given.max_records_per_file,
         rollup=rollup,
         evolve=evolve,
         mode=mode,
@@ -182,26 +203,32 @@ def checked_settings(**given: Any) -> Settings:
     return settings
 
 
-def single_file_settings(path: str, **given: Any) -> Settings:
+def single_file_settings(path: str, given: Arguments) -> Settings:
     """Like `checked_settings`, for one file whose name gives the defaults."""
-    for argument in ("layout", "partition_by", "max_records_per_file", "rollup"):
-        if given[argument]:
+    for_folders = {
+        "layout": given.layout,
+        "partition_by": given.partition_by,
+        "max_records_per_file": given.max_records_per_file,
+        "rollup": given.rollup,
+    }
+    for argument, value in for_folders.items():
+        if value:
             allowed = f"The target is one file. Remove {argument}, or write a folder"
-            raise BadArgument(argument=argument, value=given[argument], allowed=allowed)
-    if by := given["mode"].by:
+            raise BadArgument(argument=argument, value=value, allowed=allowed)
+    if by := given.mode.by:
         allowed = "One file has no partitions to replace. Replace it whole, or write a folder"
         raise BadArgument(argument="by", value=list(by), allowed=allowed)
-    if given["evolve"] == ANY:
+    if given.evolve == ANY:
         allowed = "One file has one type for each column. Remove it, or write a folder"
         raise BadArgument(argument="evolve", value=ANY, allowed=allowed)
     _, *endings = path.rpartition("/")[2].lower().split(".")
     codec = _CODEC_OF[endings.pop()] if endings and endings[-1] in _CODEC_OF else None
     ending = endings[-1] if endings else ""
-    file_format = given["format"] or _FORMAT_OF.get(ending)
+    file_format = given.format or _FORMAT_OF.get(ending)
     if file_format in (None, "orc", *SPARK_ONLY) or (codec and file_format == "parquet"):
         allowed = "One file can be .csv, .tsv, .jsonl, .txt or .parquet. Choose one, or a folder"
         raise BadArgument(argument="path", value=shown_place(path), allowed=allowed)
-    settings = checked_settings(**given | {"format": file_format, "layout": FILES})
+    settings = checked_settings(replace(given, format=file_format, layout=FILES))
     if settings.format == "csv":
         settings = settings.with_defaults(
             {"header": "true", "sep": "\t" if ending == "tsv" else ","}
@@ -251,10 +278,11 @@ def _folder(path: Any, text: str) -> str:
     return stripped
 
 
-def _one_of(argument: str, value: Any, allowed: Sequence[str]) -> None:
+def _one_of(argument: str, value: Any, allowed: Sequence[str]) -> str:
     if value not in allowed:
         supported = f"Supported {argument}s: {', '.join(map(repr, allowed))}"
         raise BadArgument(argument=argument, value=value, allowed=supported)
+    return cast("str", value)
 
 
 def _codec(name: str, given: Any) -> str | None:

@@ -1,42 +1,38 @@
-"""FileSink: staged files, held by a manifest, published by renames or copies."""
+"""FileSink: staged files, held by a manifest, published by renames or copies.
+
+runs/windows.py has the protocol. This class assembles the add-ons, and imports each where it is
+first needed: `ownership` when a run opens, `routing` for a template, and `copies` to start over.
+"""
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing
 from copy import copy
 from dataclasses import replace
-from functools import partial
 from os import PathLike, fspath
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn, Self
-from weakref import WeakKeyDictionary
 
 from file_sink import layout
-from file_sink.errors import (
-    FolderTaken,
-)
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.filesystems.tree import ExchangingTree
 from file_sink.layout import Places
-from file_sink.ownership.owners import spares_other_files
 from file_sink.publishing.existing_files import newest_window
 from file_sink.publishing.staging_folder import find_ledger, has_hidden_staging
 from file_sink.rollups.joiners import check_rollup
 from file_sink.runs.batches import BatchRun, OverwritingRun
-from file_sink.runs.own_reads import OwnReads
+from file_sink.runs.folder import OpenFolder
+from file_sink.runs.guard import Guard
+from file_sink.runs.own_reads import OwnReads, track_reads
+from file_sink.runs.redo import RedoRun, despite_driver
+from file_sink.runs.sharing import check_not_shared, forget_open, remember_open
 from file_sink.runs.single_file import SingleFileRun
-from file_sink.runs.windows import RedoRun, SinkRun, despite_driver
-from file_sink.settings import checked_settings, single_file_settings, tree_of
+from file_sink.runs.windows import SinkRun
+from file_sink.settings import Arguments, checked_settings, single_file_settings, tree_of
 from file_sink.writing.uploading import needs_for_uploads
-from windowed_addons.copies.abilities import StartsOver
-from windowed_addons.jobs.abilities import RedoesRuns, Rehearses
-from windowed_addons.ownership.abilities import KnowsOwners
-from windowed_addons.routing.ledger import FolderStore, LedgerStore
-from windowed_addons.routing.template import TableSink, Template, parse_template
 from windowed_base.arguments import known_arguments
 from windowed_base.contracts import (
     ExecutorNeeds,
@@ -45,6 +41,7 @@ from windowed_base.contracts import (
     PublishesWindowIds,
     ReplacesWindows,
     RollsUp,
+    Sink,
     SinkContext,
     TakesWideWindows,
     UsesExecutors,
@@ -52,7 +49,6 @@ from windowed_base.contracts import (
 )
 from windowed_base.contracts.claims import Claim
 from windowed_base.contracts.targets import Target
-from windowed_base.messages.caller import words
 from windowed_base.messages.errors import (
     BadArgument,
     SinkUsedAlone,
@@ -61,7 +57,9 @@ from windowed_base.model.findings import Findings
 from windowed_base.model.location import ResolvedLocation, locate_path
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import Special
+from windowed_base.model.templates import is_template
 from windowed_base.model.wiring import Held, SinkIdentity, StoredRows, TargetColumns, TargetState
+from windowed_base.packages import has_module
 from windowed_base.rows.modes import WriteMode, check_supported, checked_mode
 from windowlog import records
 
@@ -69,66 +67,18 @@ if TYPE_CHECKING:
     import pyarrow
 
     from file_sink.filesystems.tree import Tree
+    from windowed_addons.routing.ledger import LedgerStore
+    from windowed_addons.routing.template import Template
     from windowed_base.contracts import Frame
     from windowed_base.model.window import Window
 
 
-# ----------------------------------------------------------------------------
-# Sinks that share a folder
-#
-# In the manifests, two sinks on one folder look like one renamed sink. The mistake shows only in
-# both being open in the same run, so open sinks are tracked here.
-
-# A run never spans processes, so a registry in this process is enough.
-_open: WeakKeyDictionary[object, tuple[Places, SinkContext]] = WeakKeyDictionary()
-_lock = threading.Lock()
-
-
-def remember_open(sink: object, places: Places, context: SinkContext) -> None:
-    """Remember that a sink is open."""
-    with _lock:
-        _open[sink] = places, context
-
-
-def forget_open(sink: object) -> None:
-    """Forget a sink that is closed."""
-    with _lock:
-        _open.pop(sink, None)
-
-
-def check_not_shared(sink: object) -> None:
-    """Raise FolderTaken if the folders of another sink in the same run overlap this sink's."""
-    with _lock:
-        places, context = _open[sink]
-        others = [(p, c) for each, (p, c) in _open.items() if each is not sink]
-    for other, theirs in others:
-        ours = (context.log_id, context.run_id)
-        if (theirs.log_id, theirs.run_id) != ours or theirs.sink == context.sink:
-            continue
-        if places.overlaps(other):
-            where = "the same folder" if other.path == places.path else other.path
-            raise FolderTaken(
-                sink=context.sink,
-                path=places.path,
-                reason=f"sink {theirs.sink} of this {words().pipeline} writes to {where}",
-                remedy="Give each sink a folder of its own, and do not nest them.",
-            )
-
-
-# ----------------------------------------------------------------------------
-# FileSink
-
-
 @known_arguments
 class FileSink(
-    TableSink,
-    RedoesRuns,
-    Rehearses,
+    Sink,
     ReplacesWindows,
     RollsUp,
     KnowsColumns,
-    StartsOver,
-    KnowsOwners,
     WritesFiles,
     PublishesWindowIds,
     TakesWideWindows,
@@ -198,6 +148,7 @@ class FileSink(
 
     keeps_runs = True
     stages_in_one_pass = True
+    table_template: Template | None = None
     _run: SinkRun | None = None
     _prefers_hidden_staging = False
     # Which kind of staging folder `open` has found, if any.
@@ -233,8 +184,7 @@ class FileSink(
         if single_file and not isinstance(self._tree, LocalTree | BucketTree):
             allowed = "One file can only be local or in a bucket. Write a folder"
             raise BadArgument(argument="path", value=self._path, allowed=allowed)
-        check = partial(single_file_settings, self._path) if single_file else checked_settings
-        self._settings = check(
+        given = Arguments(
             format="parquet" if format is None and not single_file else format,
             layout=layout,
             partition_by=partition_by,
@@ -247,20 +197,21 @@ class FileSink(
             evolve=evolve,
             mode=checked_mode(mode, by=by, allow_empty=allow_empty),
         )
+        if single_file:
+            self._settings = single_file_settings(self._path, given)
+        else:
+            self._settings = checked_settings(given)
         check_rollup(self._settings, self._tree)
         if single_file:
             self.keeps_runs = False
         if self._settings.format == "parquet":
             self.lacks = Special.UNFIT | Special.INFINITE_TIME
         self._given_path = fspath(path)
-        self._reads = self._track_reads(self._given_path)
-        self.table_template = parse_template(self._path, "/", table_names)
+        self._reads = track_reads(self._tree, self._path, self._given_path)
+        if table_names is not None or is_template(self._path.rpartition("/")[2]):
+            from windowed_addons.routing.template import parse_template
 
-    def _track_reads(self, given_path: str) -> OwnReads:
-        if isinstance(self._tree, LocalTree):
-            # Spark would not expand ~, and would look for the path in its default file system.
-            return OwnReads(self._tree.spark_path(self._tree.absolute_path(self._path)))
-        return OwnReads(given_path)
+            self.table_template = parse_template(self._path, "/", table_names)
 
     def __repr__(self) -> str:
         return f"FileSink({self._path!r}, format={self._settings.format!r})"
@@ -295,7 +246,7 @@ class FileSink(
         sink.table_template = None
         sink._path = place
         given_parent = self._given_path.rstrip("/").rpartition("/")[0]
-        sink._reads = sink._track_reads(f"{given_parent}/{place.rpartition('/')[2]}")
+        sink._reads = track_reads(self._tree, place, f"{given_parent}/{place.rpartition('/')[2]}")
         if allow_empty:
             mode = replace(self._settings.mode, allow_empty=True)
             sink._settings = replace(self._settings, mode=mode)
@@ -303,6 +254,8 @@ class FileSink(
 
     def open_ledger_store(self, template: Template, context: SinkContext) -> LedgerStore:
         """Keep the common ledger in the folder that has the tables."""
+        from windowed_addons.routing.ledger import FolderStore
+
         parent = self._places().path.rpartition("/")[0]
         return FolderStore(self._tree.records(parent), context.pipeline, template.name)
 
@@ -335,12 +288,25 @@ class FileSink(
         if not self._settings.single_file:
             self._has_hidden_staging = has_hidden_staging(self._tree, self._places().path)
         places = find_ledger(self._tree, self._places(context.batch_run), context.sink)
-        run = self._choose_run(context)
-        settings = replace(self._settings, spares_other_files=spares_other_files(places, context))
-        self._run = run(self._tree, places, settings, self.identity(), context, self._reads)
+        folder = OpenFolder(
+            tree=self._tree,
+            places=places,
+            settings=self._settings,
+            identity=self.identity(),
+            context=context,
+            reads=self._reads,
+        )
+        guard = Guard()
+        # A job that asks for protection must fail without the add-on, and never run unguarded.
+        if context.protection is not None or has_module("file_sink.ownership.owners"):
+            from file_sink.ownership.owners import Owners, spare_other_files
+
+            folder = spare_other_files(folder)
+            guard = Owners(folder)
+        self._run = self._choose_run(context)(folder, guard)
         remember_open(self, places, context)
 
-    def _choose_run(self, context: SinkContext) -> Callable[..., SinkRun]:
+    def _choose_run(self, context: SinkContext) -> Callable[[OpenFolder, Guard], SinkRun]:
         if self._settings.single_file:
             return SingleFileRun
         if context.batch_run:
@@ -362,17 +328,18 @@ class FileSink(
         if self._settings.overwrites:
             return 1
         if isinstance(self._run, SingleFileRun):
-            return self._run.free_from()
+            return self._run.checks.free_from()
         places = self._places()
         return newest_window(self._tree, places, self._settings.layout) + 1
 
     def target(self) -> TargetState:
         """Return whether the folder exists, and which other sinks of this log wrote to it."""
-        return self._opened().target()
+        return self._opened().checks.describe_target()
 
     def target_columns(self, table: str | None) -> TargetColumns:
         """Return the types of the published files, and whether they may change."""
-        return self._opened().target_columns()
+        run = self._opened()
+        return run.columns.describe_target(run.newest)
 
     def widest_window_bytes(self) -> int | None:
         """Bound the windows of a single file, and those that would have too many files."""
@@ -393,7 +360,9 @@ class FileSink(
 
     def survey_targets(self) -> Sequence[Target]:
         """Describe the folder or file. No other pipeline can write it."""
-        return [self._opened().survey()]
+        from file_sink.ownership.owners import survey_folder
+
+        return [survey_folder(self._opened())]
 
     def store_claim(self, table: str | None, claim: Claim) -> None:
         """Raise, since only another job's delete changes a claim outside a window."""
@@ -403,11 +372,15 @@ class FileSink(
         self, table: str | None, schema: pyarrow.Schema
     ) -> Iterator[pyarrow.Table] | None:
         """Offer the rows that an overwrite would delete, if pyarrow reads their files."""
-        return self._opened().owners.read_rows(schema)
+        from file_sink.ownership.owners import Owners
+
+        return Owners(self._opened().folder).read_rows(schema)
 
     def clearing(self, *, keeps_rows: bool) -> ProposedChange:
         """Propose deleting the files that the sink has written. All others stay."""
-        return ([], None) if keeps_rows else self._opened().clearing()
+        from file_sink.copies.clearing import propose_clearing
+
+        return ([], None) if keeps_rows else propose_clearing(self._opened())
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Move the ledger. Raises FolderTaken if later windows or another sink use the folder."""
@@ -449,7 +422,8 @@ class FileSink(
 
     def redo_number(self) -> int:
         """Return the redo number of the newest manifest."""
-        return despite_driver(self._opened().redo_number)
+        newest = despite_driver(self._opened().newest)
+        return 0 if newest is None else newest.redo
 
     def stored_rows(self, window_id: int, table: str | None) -> StoredRows:
         """Count the rows in the window's folder. For CSV, JSON and text, count lines."""
@@ -464,10 +438,10 @@ class FileSink(
     def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
         """Check the folder, and the rows against its published columns, without writing a file."""
         run = self._opened()
-        if not run.starts_over:
-            run.preflight(findings, window, rows)
+        if not run.folder.context.starts_over:
+            run.checks.preflight(findings, window, rows)
         elif rows is not None:
-            run.check_format(rows.schema)
+            run.checks.check_format(rows.schema)
 
     def held_row_count(self) -> int | None:
         """Return how many rows the last `hold` was given."""

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING
 
-from file_sink.errors import FolderTaken
+from file_sink.errors import FolderTaken, ManifestDamaged
 from file_sink.filesystems.hdfs import HdfsTree
 from file_sink.filesystems.local import LocalTree
 from file_sink.layout import (
@@ -19,14 +20,92 @@ from file_sink.layout import (
     parent_of,
     published_file,
 )
+from file_sink.ownership.owners import Owners
 from file_sink.publishing.existing_files import is_data
 from file_sink.publishing.overwriting import SUCCESS, contents_of
+from file_sink.runs.present_file import find_fingerprint, recorded_file
 from file_sink.settings import FORMATS
 from windowed_base.messages.errors import RecordNotFound, StorageFailed
 
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Tree
+    from file_sink.manifests import Manifest
+    from file_sink.publishing.committing import Proposed
+    from file_sink.runs.folder import OpenFolder
+    from file_sink.runs.windows import SinkRun
     from file_sink.settings import Settings
+
+
+def propose_clearing(run: SinkRun) -> Proposed:
+    """Implement `Sink.clearing`, for a caller that does not keep the rows."""
+    folder = run.folder
+    newest = None
+    lines = []
+    try:
+        newest = run.newest()
+    except ManifestDamaged:
+        lines.append(f"delete the damaged ledger in {folder.places.staging_root}")
+    if folder.settings.single_file:
+        lines += _describe_file(folder, newest)
+    else:
+        lines += _describe_data_files(folder)
+    return lines, partial(_clear, run) if lines or newest else None
+
+
+def _describe_file(folder: OpenFolder, newest: Manifest | None) -> list[str]:
+    """Say that a single file is deleted, if the sink has written it."""
+    written = recorded_file(newest)
+    found = find_fingerprint(folder)
+    if not (written.fingerprint and found):
+        return []
+    edits = "" if found == written.fingerprint else ", with the changes that were made to it"
+    return [f"delete the file {folder.places.path}{edits}"]
+
+
+def _describe_data_files(folder: OpenFolder) -> list[str]:
+    path = folder.places.path
+    names = set(own_files(folder.tree, path, folder.settings, folder.context.sink)) - {SUCCESS}
+    count = "1 data file" if len(names) == 1 else f"{len(names):,} data files"
+    lines = [f"delete {count} in the folder {path}"] if names else []
+    if folder.settings.replaces_all and (others := Owners(folder).foreign_files()):
+        lines.append(f"replace {len(others):,} file(s) of other programs, such as {others[0]}")
+    return lines
+
+
+def _clear(run: SinkRun) -> None:
+    """Drop all unpublished work first, or a later start would still carry it out."""
+    run.abandon()
+    folder = run.folder
+    places = folder.places
+    newest = None
+    try:
+        newest = run.newest()
+    except ManifestDamaged:
+        folder.tree.remove(places.staging)
+        run.manifests.close()  # It is opened again, without what it has cached.
+    if newest is not None:
+        by_copy = folder.context.policy.follows_source_columns
+        emptied = replace(newest.follower(newest.sink), columns={}, by_copy=by_copy, claims=[])
+        created = run.manifests.move(newest, emptied)
+        run.manifests.published(created.number)
+    run.overwrites.sweep()  # It returns other programs' files to their place.
+    redos = replace(places, is_redo=True).staging
+    for path in (places.staged(), places.spark(), places.rolled(), redos):
+        folder.tree.remove(path)
+    _delete_published(folder, newest)
+    folder.refresh_cache()
+    run.forget_folder()
+
+
+def _delete_published(folder: OpenFolder, newest: Manifest | None) -> None:
+    tree = folder.tree
+    path = folder.places.path
+    if not folder.settings.single_file:
+        delete_files(tree, path, own_files(tree, path, folder.settings, folder.context.sink))
+        delete_empty_partitions(tree, path, folder.settings)
+    elif _describe_file(folder, newest):
+        above, _, name = path.rpartition("/")
+        delete_files(tree, above or "/", [name])
 
 
 def own_files(tree: Tree, path: str, settings: Settings, sink: str) -> list[str]:

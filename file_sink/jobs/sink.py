@@ -20,6 +20,10 @@ from file_sink.layout import FILES, append_window, join_path
 from file_sink.publishing.columns import FolderColumns
 from file_sink.publishing.existing_files import newest_window, visible_files
 from file_sink.publishing.overwriting import SUCCESS, mark_success
+from file_sink.runs.batches import BatchOverwrites
+from file_sink.runs.columns import RunColumns
+from file_sink.runs.folder import OpenFolder
+from file_sink.runs.guard import Guard
 from file_sink.runs.own_reads import OwnReads
 from file_sink.runs.windows import SinkRun
 from file_sink.settings import ANY, FAIL
@@ -58,7 +62,7 @@ class OnceSink(FileSink, TracesRows):
             marks_success=marks_success,
         )
 
-    def _choose_run(self, context: SinkContext) -> Callable[..., SinkRun]:
+    def _choose_run(self, context: SinkContext) -> Callable[[OpenFolder, Guard], SinkRun]:
         if self._settings.spark_writer == "batch":
             return _BatchWrite
         return _OnceRun if self._settings.overwrites else partial(_StreamWrite, self._stream_log())
@@ -104,18 +108,35 @@ class OnceSink(FileSink, TracesRows):
         return self._reads.missed_write
 
 
-class _OnceRun(SinkRun):
+class _FittedColumns(RunColumns):
     """Fits appends to the folder's files. Like Spark's writer, it takes no options from them."""
 
     def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
-        settings = self._settings
+        folder = self._folder
+        settings = folder.settings
         columns = None
         if schema and settings.evolve != ANY and not settings.overwrites:
-            path = self._places.path
-            columns = find_columns_to_fit(self._tree, path, settings, self._context.sink, schema)
+            path = folder.places.path
+            columns = find_columns_to_fit(folder.tree, path, settings, folder.context.sink, schema)
         if settings.evolve == FAIL:
             columns = super()._find_columns(recorded, schema).schema or columns
         return FolderColumns(columns)
+
+
+class _SparkOverwrites(BatchOverwrites):
+    """Leaves `_SUCCESS` where Spark's overwrite would."""
+
+    def _leaves_success(self) -> bool:
+        """Spark's overwrite of partitions neither creates nor deletes `_SUCCESS`."""
+        if self._settings.replaces_all:
+            return self._settings.marks_success
+        return any(entry.name == SUCCESS for entry in self._tree.list(self._places.path))
+
+
+class _OnceRun(SinkRun):
+    """A run that stands for Spark's writer."""
+
+    _columns_kind = _FittedColumns
 
 
 class _BatchWrite(_OnceRun):
@@ -125,79 +146,72 @@ class _BatchWrite(_OnceRun):
     files are random, as Spark's are, and files of any window may be in the folder already.
     """
 
+    _overwrites_kind = _SparkOverwrites
+
     def make_receipt(self) -> Receipt:
         """Describe the staged files."""
-        assert self._staged is not None, "stage() comes first"
-        _, staged, _ = self._staged
-        return describe_files(self._tree, self._places, staged)
+        assert self._attempt is not None, "stage() comes first"
+        return describe_files(self.folder.tree, self.folder.places, self._attempt.staged)
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
         """Accept any change of mode. `prepare` checks whether the folder suits the new one."""
 
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
-        if self._reads.missed_write and reads_folder(frame, self._reads.path):
+        if self.folder.reads.missed_write and reads_folder(frame, self.folder.reads.path):
             raise FolderUnsuitable(
                 sink=self._context.sink,
-                path=self._places.path,
+                path=self.folder.places.path,
                 reason="the frame was read from there while an earlier write was unfinished, so"
                 " writing it could lose or repeat rows",
                 remedy="That write is finished now. Run the job again, including its reads.",
             )
-        if not self._settings.overwrites:
+        if not self.folder.settings.overwrites:
             self._warn_of_unrecorded_appends(window.id)
-        if self._reads.outdated and not self._reads.may_be_read_by(frame):
-            self._reads.outdated.clear()
+        if self.folder.reads.outdated and not self.folder.reads.may_be_read_by(frame):
+            self.folder.reads.outdated.clear()
         staged, columns = super()._write(window, frame)
-        if not (staged.files or self._settings.overwrites):
+        if not (staged.files or self.folder.settings.overwrites):
             self._renew_success()  # There is nothing to publish.
         return staged, columns
 
     def _warn_of_unrecorded_appends(self, window_id: int) -> None:
-        if isinstance(self._tree, HdfsTree):
+        if isinstance(self.folder.tree, HdfsTree):
             return  # Listing every partition would take too long.
-        names = [name for name, _ in walk(self._tree, self._places.path)]
+        names = [name for name, _ in walk(self.folder.tree, self.folder.places.path)]
         newest_name = max(names, key=append_window, default="")
         # The ledger is read after the listing, so it has the appends of simultaneous writers.
         held = self.held() if append_window(newest_name) >= window_id else None
         if held is not None and append_window(newest_name) > held.window_id:
             text = (
-                f"{self._places.path}/{newest_name} is from an append that the ledger in"
-                f" {self._places.staging} does not record. If the ledger was restored from an older"
-                " backup, a retry of that append adds its rows again."
+                f"{self.folder.places.path}/{newest_name} is from an append that the ledger in"
+                f" {self.folder.places.staging} does not record. If the ledger was restored from an"
+                " older backup, a retry of that append adds its rows again."
             )
             warn(ReadersMayDiffer(text))
-
-    def _as_overwrite(self, window: Window, staged: Staged) -> Staged:
-        self._refuse_outdated(staged)
-        return super()._as_overwrite(window, staged)
-
-    def _leaves_success(self) -> bool:
-        """Spark's overwrite of partitions neither creates nor deletes `_SUCCESS`."""
-        if self._settings.replaces_all:
-            return self._settings.marks_success
-        return any(entry.name == SUCCESS for entry in self._tree.list(self._places.path))
 
     def _publish(self, manifest: Manifest) -> None:
         if manifest.writer.run_id == self._context.run_id:
             super()._publish(manifest)
-        elif isinstance(self._tree, BucketTree) or self._tree.kind(self._places.path):
+        elif isinstance(self.folder.tree, BucketTree) or self.folder.tree.kind(
+            self.folder.places.path
+        ):
             self._finish_earlier_write(manifest)
         # Otherwise the folder was deleted after that commit, and its rows went with it.
 
     def _finish_earlier_write(self, manifest: Manifest) -> None:
         # A retried overwrite may start from the rows before its first attempt.
-        if manifest.staged.overwrite is None or not self._settings.overwrites:
-            self._reads.missed_write |= bool(manifest.staged.files)
+        if manifest.staged.overwrite is None or not self.folder.settings.overwrites:
+            self.folder.reads.missed_write |= bool(manifest.staged.files)
         if manifest.staged.overwrite is not None:
-            self._reads.outdated.update(self._overwriting.unfinished(manifest, if_begun=True))
+            self.overwrites.note_unfinished(manifest, if_begun=True)
         try:
             super()._publish(manifest)
         except RowsLost:
-            if not self._settings.replaces_all:
+            if not self.folder.settings.replaces_all:
                 raise
             text = (
-                f"An interrupted write to {self._places.path} cannot be finished, because its files"
-                " were deleted or changed. This overwrite replaces it."
+                f"An interrupted write to {self.folder.places.path} cannot be finished, because"
+                " its files were deleted or changed. This overwrite replaces it."
             )
             tell(text, logger, logging.WARNING)
 
@@ -209,23 +223,23 @@ class _BatchWrite(_OnceRun):
 
     def _renew_success(self) -> None:
         """Schedulers may go by the time of `_SUCCESS`, which Spark writes after each append."""
-        if self._settings.marks_success:
-            self._tree.remove(join_path(self._places.path, SUCCESS))
-            mark_success(self._tree, self._places.path)
+        if self.folder.settings.marks_success:
+            self.folder.tree.remove(join_path(self.folder.places.path, SUCCESS))
+            mark_success(self.folder.tree, self.folder.places.path)
 
 
 class _StreamWrite(_OnceRun):
     """A stream that appends, and lists its files in `_spark_metadata` as Spark's file sink does."""
 
-    def __init__(self, log: StreamLog, *others: Any) -> None:
-        super().__init__(*others)
+    def __init__(self, log: StreamLog, folder: OpenFolder, guard: Guard) -> None:
+        super().__init__(folder, guard)
         self._log = log
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
         super()._check_adoption(newest, held, after)
         last_batch = self._log.find_last_batch()
         if last_batch is not None and last_batch >= after.window_id:
-            raise self._taken(
+            raise self.folder.taken(
                 f"its _spark_metadata lists batches up to {last_batch}, but the query would"
                 f" continue with batch {after.window_id}",
                 "Use the checkpoint of the query that wrote them, or choose another folder.",
@@ -237,11 +251,11 @@ class _StreamWrite(_OnceRun):
         batch = manifest.window_id - 1
         if batch < 0 or not self._log.is_wanted(batch, sizes):
             return
-        scratch = self._places.staged(self._staging.new_folder(manifest.window_id))
+        scratch = self.folder.places.staged(self._staging.new_folder(manifest.window_id))
         try:
             is_listed = self._log.add_batch(batch, sizes, scratch, self._context.spark)
         except RecordNotFound:
-            if not self._is_past(manifest.number):
+            if not self.manifests.is_published(manifest.number):
                 raise
             return  # Another driver has listed the batch, and swept our folder.
         if not is_listed:

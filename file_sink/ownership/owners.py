@@ -7,12 +7,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
+from file_sink.errors import ManifestDamaged
 from file_sink.layout import FILES, join_path, published_file
 from file_sink.publishing.existing_files import is_read
 from file_sink.publishing.overwriting import contents_of, replaced_folders
+from file_sink.runs.guard import Guard
 from windowed_addons.ownership.rulings import Replacement, Ruling, refuse_losses, tell_of_loss
 from windowed_base.contracts.claims import Claim, read_sole_claim, write_sole_claim
 from windowed_base.contracts.targets import Target
@@ -24,41 +28,48 @@ from windowed_base.model.location import locate_path
 if TYPE_CHECKING:
     import pyarrow
 
-    from file_sink.filesystems.tree import Tree
     from file_sink.layout import Places
     from file_sink.manifests import Manifest, Staged
-    from file_sink.settings import Settings
-    from windowed_base.contracts import SinkContext
+    from file_sink.runs.folder import OpenFolder
+    from file_sink.runs.windows import SinkRun
     from windowed_base.model.values import Json
 
 logger = logging.getLogger("file_sink.publishing.owners")
 
 
-def spares_other_files(places: Places, context: SinkContext) -> bool:
-    """Tell whether an overwrite keeps the data files that neither a sink nor Spark has named.
+def spare_other_files(folder: OpenFolder) -> OpenFolder:
+    """Decide whether an overwrite keeps the data files that neither a sink nor Spark has named.
 
     The files are told apart when they are deleted, so this also holds for one that arrives late.
     """
-    protection = context.protection
-    is_confirmed = protection is None or protection.covers(_short_name(places))
+    protection = folder.context.protection
+    is_confirmed = protection is None or protection.covers(_short_name(folder.places))
     request = Request.CONFIRMED if is_confirmed else Request.NONE
-    return not guard.decide(Loss(Owner.UNKNOWN, request, is_optional=True)).allows
+    decision = guard.decide(Loss(Owner.UNKNOWN, request, is_optional=True))
+    settings = replace(folder.settings, spares_other_files=not decision.allows)
+    return replace(folder, settings=settings)
 
 
 def _short_name(places: Places) -> str:
     return places.path.rpartition("/")[2]
 
 
-class Owners:
+def survey_folder(run: SinkRun) -> Target:
+    """Describe the folder or file as of the newest manifest."""
+    newest = None
+    with suppress(ManifestDamaged):  # A start-over needs no ledger, and a run has stopped.
+        newest = run.newest()
+    return Owners(run.folder).survey(newest)
+
+
+class Owners(Guard):
     """The claim on the folder or file of one open sink."""
 
-    def __init__(
-        self, tree: Tree, places: Places, settings: Settings, context: SinkContext
-    ) -> None:
-        self._tree = tree
-        self._places = places
-        self._settings = settings
-        self._context = context
+    def __init__(self, folder: OpenFolder) -> None:
+        self._tree = folder.tree
+        self._places = folder.places
+        self._settings = folder.settings
+        self._context = folder.context
         self._ruling: Ruling | None = None
         self._foreign: list[str] = []
 

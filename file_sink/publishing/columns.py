@@ -239,11 +239,11 @@ _FAIL = Fix("refuse new columns", target={"evolve": FAIL})
 class Conforming:
     """Converts the frames of one run to the columns of the folder `path`."""
 
-    def __init__(self, settings: Settings, sink: str, path: str, *, is_copy: bool) -> None:
+    def __init__(self, settings: Settings, sink: str, path: str, *, infers_columns: bool) -> None:
         self._settings = settings
         # No reader can merge a placeholder with a later type. So a copy stores one only in files
         # that are all written again, and otherwise leaves out a column that has no value yet.
-        follows_values = is_copy and settings.format in COUNTED
+        follows_values = infers_columns and settings.format in COUNTED
         is_rewritten = settings.replaces_all or settings.single_file
         self._stores_placeholders = follows_values and is_rewritten
         self._omits_untyped = follows_values and not is_rewritten and settings.evolve != FAIL

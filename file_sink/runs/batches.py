@@ -4,25 +4,27 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from file_sink import layout
 from file_sink.filesystems.tree import walk
-from file_sink.layout import Places
-from file_sink.manifests import Manifest, Manifests, RunCommit, Staged
+from file_sink.manifests import Manifest, RunCommit, Staged
 from file_sink.publishing.columns import FolderColumns
 from file_sink.publishing.overwriting import (
     replaced_folders,
 )
-from file_sink.runs.windows import SinkRun, despite_driver, manifest_of_run
+from file_sink.runs.folder import OpenFolder
+from file_sink.runs.guard import Guard
+from file_sink.runs.overwrites import Overwrites, require_exchange
+from file_sink.runs.redo import despite_driver
+from file_sink.runs.windows import SinkRun
+from file_sink.writing.staging import Staging
 from windowed_base.messages.errors import (
     Fenced,
-    NotHeld,
 )
 from windowed_base.model.wiring import Held
 
 if TYPE_CHECKING:
-    from file_sink.filesystems.tree import Tree
     from windowed_base.contracts import Frame
     from windowed_base.model.values import Json
     from windowed_base.model.window import Window
@@ -37,9 +39,9 @@ class BatchRun(SinkRun):
     repeats the window's id, so staged folders are numbered by the manifest that would hold them.
     """
 
-    def __init__(self, tree: Tree, places: Places, *others: Any) -> None:
-        super().__init__(tree, places, *others)
-        self._job = Manifests(tree.records(replace(places, batch_run=None).staging), self._fenced)
+    def __init__(self, folder: OpenFolder, guard: Guard) -> None:
+        super().__init__(folder, guard)
+        self._job = folder.of_batch_run(None).open_manifests()
         self._staging.number = 0
 
     def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
@@ -47,38 +49,38 @@ class BatchRun(SinkRun):
 
     def _job_manifest(self) -> Manifest:
         while True:
-            with suppress(Fenced):  # Another run has just replaced the newest one.
-                newest = self._read(self._job.newest)
+            # It is fenced if another run has just replaced the newest one.
+            with suppress(Fenced), self.folder.reading_ledger():
+                newest = self._job.newest()
                 break
         if newest is None:
-            raise self._fenced(f"{self._job.describe()} was deleted")
+            raise self.folder.fenced(f"{self._job.describe()} was deleted")
         return newest
 
-    def _recorded_columns(self) -> Json:
-        self._seen_columns = self._job_manifest().columns
-        return self._seen_columns
+    def _manifest_with_columns(self) -> Manifest:
+        return self._job_manifest()
 
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
-        newest = self._newest()
+        newest = self.newest()
         assert newest is not None, "adopt() comes first"
         self._staging.number = newest.number + 1
-        if newest.held.window_id < window.id or self._settings.overwrites:
+        if newest.held.window_id < window.id or self.folder.settings.overwrites:
             return super()._write(window, frame)
         # Once its files are replaced, an earlier manifest could no longer be published.
         self.committed(window.id)
-        self._probe_exchange()
+        require_exchange(self.folder, self._staging)
         staged, columns = super()._write(window, frame)
         return self._staging.as_replacement(staged, window.id), columns
 
     def hold(self, window: Window, *, redo: bool = False) -> None:
         """Record new columns for the other runs, then commit."""
-        assert self._staged is not None, "stage() comes first"
-        _, staged, columns = self._staged
-        ours = columns.to_json()
-        if staged.rows and ours != self._seen_columns and not staged.overwrite:
+        assert self._attempt is not None, "stage() comes first"
+        staged = self._attempt.staged
+        ours = self._attempt.columns.to_json()
+        if staged.rows and ours != self.columns.seen and not staged.overwrite:
             while (newest := self._job_manifest()).columns != ours:
-                if newest.columns != self._seen_columns or newest.run is not None:
-                    raise self._not_held(window, _OTHER_COLUMNS)
+                if newest.columns != self.columns.seen or newest.run is not None:
+                    raise self.folder.not_held(window.id, _OTHER_COLUMNS)
                 with suppress(Fenced):
                     self._job.move(newest, replace(newest, columns=ours))
         super().hold(window, redo=redo)
@@ -89,6 +91,15 @@ class BatchRun(SinkRun):
         self._job.close()
 
 
+class BatchOverwrites(Overwrites):
+    """The overwrites of a batch job, whose frame may have been read from the folder itself."""
+
+    def plan(self, staging: Staging, window: Window, staged: Staged) -> Staged:
+        """Refuse a frame that may have outdated rows first."""
+        self.refuse_outdated(staged)
+        return super().plan(staging, window, staged)
+
+
 class OverwritingRun(BatchRun):
     """A batch run that overwrites. Such runs need one order, so they commit in the job's manifests.
 
@@ -96,15 +107,19 @@ class OverwritingRun(BatchRun):
     done before the job gets another manifest, so only the job's newest can be ahead of a run's.
     """
 
-    def __init__(self, tree: Tree, places: Places, *others: Any) -> None:
-        super().__init__(tree, places, *others)
-        self._publisher = SinkRun(tree, replace(places, batch_run=None), *others)
+    _overwrites_kind = BatchOverwrites
 
-    def _newest(self) -> Manifest | None:
+    def __init__(self, folder: OpenFolder, guard: Guard) -> None:
+        super().__init__(folder, guard)
+        self._publisher = SinkRun(folder.of_batch_run(None), guard)
+
+    def newest(self) -> Manifest | None:
+        """Return the run's newest manifest, which may still be among the job's."""
         job = self._job_manifest()  # First, because the entry moves from there to the run.
-        own, run = super()._newest(), job.run
-        if own and run and run.key == self._places.batch_run and run.number > own.number:
-            return manifest_of_run(job, run)
+        own = super().newest()
+        run = job.run
+        if own and run and run.key == self.folder.places.batch_run and run.number > own.number:
+            return run.as_own_manifest(job)
         return own
 
     def _published_job(self) -> Manifest:
@@ -116,21 +131,19 @@ class OverwritingRun(BatchRun):
 
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
         job = self._published_job()
-        if self._settings.replaces_all:
+        if self.folder.settings.replaces_all:
             self._refuse_late(job, window.id, Staged())
-            self._refuse_outdated(Staged())
+            self.overwrites.refuse_outdated(Staged())
         return super()._write(window, frame)
-
-    def _as_overwrite(self, window: Window, staged: Staged) -> Staged:
-        self._refuse_outdated(staged)
-        return super()._as_overwrite(window, staged)
 
     def _refuse_late(self, job: Manifest, window_id: int, staged: Staged) -> None:
         later = range(window_id + 1, job.last_run + 1)
-        for below in replaced_folders(staged.files, len(self._settings.mode.by)) if later else ():
-            found = walk(self._tree, self._places.path, below) if below else []
+        for below in (
+            replaced_folders(staged.files, len(self.folder.settings.mode.by)) if later else ()
+        ):
+            found = walk(self.folder.tree, self.folder.places.path, below) if below else []
             if not below or any(layout.overwrite_window(name) in later for name, _ in found):
-                raise self._not_replaced(
+                raise self.folder.not_replaced(
                     f"{below or 'it'} has the rows of a run that began after this one",
                     "Skip this run. To replace the newer rows anyway, pass a new value as run=.",
                 )
@@ -147,23 +160,22 @@ class OverwritingRun(BatchRun):
         if newest is None:
             super()._move(newest, after, staged, columns)
             return
-        context, is_whole = self._context, self._settings.replaces_all
+        context = self._context
+        is_whole = self.folder.settings.replaces_all
         run = RunCommit(str(context.batch_run), newest.number + 1, after)
         while True:
             job = self._published_job()
             if (held := self.held()) != newest.held:
                 if held is not None and held.digest == after.digest:
                     return  # Another run has published our manifest before we saw it created.
-                raise self._fenced(self._at(held))
+                raise self.folder.fenced(self.folder.describe_ledger(held))
             moved = Manifest(0, context.pipeline, context.sink, job.ledgers, staged, run=run)
             moved = replace(moved, columns=job.columns)
             if staged.overwrite is not None:
                 if is_whole or not replaces:
                     self._refuse_late(job, after.window_id, staged)
-                if not is_whole and job.columns not in (self._seen_columns, columns):
-                    raise NotHeld(
-                        sink=context.sink, window_id=after.window_id, reason=_OTHER_COLUMNS
-                    )
+                if not is_whole and job.columns not in (self.columns.seen, columns):
+                    raise self.folder.not_held(after.window_id, _OTHER_COLUMNS)
                 moved = replace(moved, columns=columns, last_run=after.window_id)
             with suppress(Fenced):
                 self._job.move(job, moved)
@@ -171,10 +183,10 @@ class OverwritingRun(BatchRun):
 
     def committed(self, window_id: int) -> None:
         """Publish through the job's manifests, then delete this run's leftovers."""
-        self._usable()
+        self._check_usable()
         self._published_job()
         self._committing.committed(window_id)
-        self._reads.outdated.clear()
+        self.folder.reads.outdated.clear()
 
     def close(self) -> None:
         """Close the publisher too."""

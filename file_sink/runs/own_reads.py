@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+from file_sink.filesystems.local import LocalTree
+from file_sink.filesystems.tree import Tree
 from windowed_base.spark.reads import list_read_paths
 
 logger = logging.getLogger(__name__)
@@ -47,3 +49,11 @@ class OwnReads:
         except Exception as error:  # noqa: BLE001 (classic Spark and Connect share no error class)
             # A session without the bucket's jars, or a serverless one, has nothing cached.
             logger.debug("Spark did not refresh %s: %s", self.path, type(error).__name__)
+
+
+def track_reads(tree: Tree, path: str, given_path: str) -> OwnReads:
+    """Begin to track the reads of a folder, which the user has spelled as `given_path`."""
+    if isinstance(tree, LocalTree):
+        # Spark would not expand ~, and would look for the path in its default file system.
+        return OwnReads(tree.spark_path(tree.absolute_path(path)))
+    return OwnReads(given_path)

@@ -11,7 +11,7 @@ import pyarrow
 
 from file_sink.errors import FrameUnsuitable
 from file_sink.layout import FILES
-from file_sink.settings import Settings, checked_settings, schema_findings
+from file_sink.settings import Arguments, Settings, checked_settings, schema_findings
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.schema import as_arrow
 from windowed_base.spark.sessions import session_setting
@@ -81,17 +81,7 @@ class Columns:
 
     def settings(self, compression: str | None) -> Settings:
         """Return the settings for writing Parquet files into one folder."""
-        return checked_settings(
-            format="parquet",
-            layout=FILES,
-            partition_by=(),
-            sort_by=(),
-            options=None,
-            compression=compression,
-            target_file_bytes=None,
-            max_records_per_file=None,
-            rollup=None,
-        )
+        return checked_settings(Arguments(format="parquet", layout=FILES, compression=compression))
 
     def empty(self, spark: SparkSession | None) -> DataFrame | pyarrow.Table:
         """Return an empty frame. Raises BadArgument for a schema that cannot be used."""

@@ -7,6 +7,7 @@ import re
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from itertools import count
+from typing import Any
 
 from windowed_addons.routing.ledger import DELTA_LOG, LEDGER_NAME, LedgerStore
 from windowed_base.contracts import Sink, SinkContext
@@ -77,9 +78,18 @@ class TableSink(Sink):
     A pipeline then runs a RoutingSink in its place, which makes a copy of it for each table. It
     must have the abilities KnowsColumns, KnowsOwners and StartsOver, and must compare its ledger
     with `Window.previous_id`.
+
+    A class that has these members counts as a subclass, so that it works without this add-on.
     """
 
     table_template: Template | None = None
+
+    @classmethod
+    def __subclasshook__(cls, other: type) -> Any:
+        members = ("table_template", "build_table_sink", "open_ledger_store")
+        if cls is TableSink and all(hasattr(other, member) for member in members):
+            return True
+        return NotImplemented
 
     @required
     def build_table_sink(self, place: str, *, allow_empty: bool) -> TableSink:

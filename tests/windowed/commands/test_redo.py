@@ -380,7 +380,7 @@ def test_a_driver_that_commits_during_each_listing_does_not_starve_a_redo(shop, 
         return existing_files.joined_files(*arguments)
 
     shop.run(1)
-    monkeypatch.setattr("file_sink.runs.windows.joined_files", slow_listing)
+    monkeypatch.setattr("file_sink.runs.redo.joined_files", slow_listing)
     shop.command("redo 1 --apply")
     shop.has(2, 1, 1)
 

@@ -1,0 +1,198 @@
+"""What a run finds in its folder, and refuses, before it stages a window."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+
+import pyarrow
+
+from file_sink.errors import FolderTaken, FrameUnsuitable, RollUpRefused
+from file_sink.filesystems.buckets import BucketTree
+from file_sink.filesystems.tree import ExchangingTree
+from file_sink.manifests import Manifest, Manifests, entry_of
+from file_sink.publishing.existing_files import (
+    check_logs,
+    foreign_rows,
+    lacks_published,
+    refuse_file,
+    refuse_mixed,
+    refuse_published,
+    warn_of_hidden_files,
+)
+from file_sink.rollups import joiners
+from file_sink.runs.columns import RunColumns
+from file_sink.runs.folder import OpenFolder
+from file_sink.settings import schema_findings, schema_fixes
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell
+from windowed_base.model.findings import Findings
+from windowed_base.model.window import Window
+from windowed_base.model.wiring import Held, TargetState
+
+logger = logging.getLogger("file_sink.runs.windows")
+
+_NO_ROLL_UP = (
+    "To get fewer files without a roll-up, set target_file_bytes= or make windows larger (a"
+    " longer trigger, or higher limits on the input)."
+)
+
+
+class FolderChecks:
+    """The checks of one run. Only `make_folders` changes anything.
+
+    Args:
+        read_newest: Returns the run's newest manifest.
+    """
+
+    def __init__(
+        self,
+        folder: OpenFolder,
+        manifests: Manifests,
+        columns: RunColumns,
+        read_newest: Callable[[], Manifest | None],
+    ) -> None:
+        self._folder = folder
+        self._tree = folder.tree
+        self._places = folder.places
+        self._settings = folder.settings
+        self._context = folder.context
+        self._manifests = manifests
+        self._columns = columns
+        self._read_newest = read_newest
+        self._has_sought_later_windows = False
+        self._has_sought_newest_files = False
+
+    # ------------------------------------------------------------------------
+    # The folder
+
+    def check_path(self) -> None:
+        """Raise FolderUnsuitable if the path is a file."""
+        refuse_file(self._tree, self._places, self._context.sink)
+
+    def describe_target(self) -> TargetState:
+        """Implement `Sink.target`."""
+        newest = self._read_newest()
+        exists = self._tree.kind(self._places.path) == "folder"
+        # A bucket has no empty folders.
+        exists |= newest is not None and isinstance(self._tree, BucketTree)
+        is_new = exists and newest is None and self._context.batch_run is None
+        is_new &= not self._settings.overwrites  # An overwrite cannot duplicate rows.
+        rows = foreign_rows(self._tree, self._places, self._settings) if is_new else None
+        if exists and newest is not None and not self._has_sought_newest_files:
+            self._has_sought_newest_files = True
+            self._tell_of_missing_files(newest)
+        return replace(self._other_sinks(newest), exists=exists, rows=rows)
+
+    def _tell_of_missing_files(self, newest: Manifest) -> None:
+        """Users may delete published files, so their absence must not stop a pipeline."""
+        places = self._places
+        files = newest.staged.files
+        is_pipeline = bool(self._context.inputs) and not self._context.starts_over
+        if not (files and is_pipeline) or self._settings.replaces_all:
+            return
+        if self._manifests.mark() < newest.number:
+            return  # The files have yet to be published.
+        is_missing = lacks_published(
+            self._tree, places, self._settings.layout, newest.window_id, files[0].name
+        )
+        if is_missing and self._read_newest() == newest:
+            start_over = "--start-over" if words().has_flags else "start_over()"
+            text = (
+                f"Sink {self._context.sink}: {places.path} lacks the files of window"
+                f" {newest.window_id}, the last that was written there. They are not written again."
+                " If the folder was deleted or restored by mistake, put its newest version back, or"
+                f" load everything again with {start_over}."
+            )
+            tell(text, logger, logging.WARNING)
+
+    def _other_sinks(self, newest: Manifest | None) -> TargetState:
+        ledgers = {} if newest is None else newest.ledgers
+        others = {
+            name: held.window_id
+            for name, held in sorted(ledgers.items())
+            if name != self._context.sink and held.log_id == self._context.log_id
+        }
+        return TargetState(True, tuple(others), tuple(others.values()))
+
+    def check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+        """Raise FolderTaken if the folder has files of another kind, or of later windows."""
+        sink = self._context.sink
+        if held is None or held.identity != after.identity:
+            refuse_mixed(self._tree, self._places, self._settings, sink)
+        # A stream adopts each batch that it does not write, and must not list the folder each time.
+        goes_on = held and held.run_id == after.run_id and held.window_id < after.window_id
+        if self._settings.overwrites or (goes_on and self._has_sought_later_windows):
+            return
+        try:
+            refuse_published(self._tree, self._places, self._settings.layout, sink, after.window_id)
+        except FolderTaken as refused:
+            if self._read_newest() != newest:
+                evidence = "it changed the sink's ledger while this driver was checking the folder"
+                raise self._folder.fenced(evidence) from refused
+            raise
+        self._has_sought_later_windows = True
+
+    def make_folders(self) -> None:
+        """Create the folders, and check that renames between them are atomic."""
+        places = self._places
+        for path in (places.path, places.staging, places.staged()):
+            self._tree.make(path)
+        if not self._tree.one_system(places.path, places.staged()):
+            raise self._folder.unsuitable(
+                f"{places.staging_root} is on another file system or mount, so files cannot be"
+                " renamed from there",
+                "Use a folder below the mount point, not the mount point itself. In a container,"
+                " mount the parent folder.",
+            )
+
+    def check_visibility(self) -> None:
+        """Refuse or warn if readers would not find the new files."""
+        # A batch job's own entry is prepared too, but only its run reports.
+        if self._context.batch_run != "":
+            check_logs(self._tree, self._places, self._settings, self._context.sink)
+            warn_of_hidden_files(self._tree, self._places, self._settings, self._context.sink)
+
+    def check_roll_up(self) -> None:
+        """Raise RollUpRefused if the format or the file system allows no roll-up."""
+        reason = joiners.cannot_join(self._settings)
+        if not isinstance(self._tree, ExchangingTree):
+            reason = "its file system cannot exchange two folders atomically"
+        if reason is not None:
+            raise RollUpRefused(
+                sink=self._context.sink, path=self._places.path, reason=reason, remedy=_NO_ROLL_UP
+            )
+
+    # ------------------------------------------------------------------------
+    # The frame
+
+    def check_format(self, schema: pyarrow.Schema) -> None:
+        """Raise FrameUnsuitable if the format or layout cannot hold these columns."""
+        findings = schema_findings(self._settings, schema)
+        if findings:
+            raise FrameUnsuitable(
+                sink=self._context.sink, path=self._places.path, findings="; ".join(findings)
+            ).fixed_by(*schema_fixes(self._settings, schema))
+
+    def check_schema(self, schema: pyarrow.Schema) -> None:
+        """Check that the format holds these columns, and that the folder takes such files."""
+        self.check_format(schema)
+        self.check_path()
+        if not self._settings.single_file:
+            refuse_mixed(self._tree, self._places, self._settings, self._context.sink)
+
+    def preflight(self, findings: Findings, window: Window, rows: pyarrow.Table | None) -> None:
+        """Implement `Sink.preflight`."""
+        settings = self._settings
+        sink = self._context.sink
+        is_new = entry_of(self._read_newest(), sink) is None
+        if is_new and self._context.inputs and not settings.overwrites:
+            with findings.trying():
+                refuse_published(self._tree, self._places, settings.layout, sink, window.id - 1)
+        findings.add("unchecked", "The format's writer and the renames need a write to try.")
+        check_logs(self._tree, self._places, settings, sink)
+        if rows is not None:
+            self.check_schema(rows.schema)
+            warn_of_hidden_files(self._tree, self._places, settings, sink)
+            self._columns.try_rows(rows)
