@@ -25,7 +25,7 @@ from file_sink.rollups import joiners
 from file_sink.runs.columns import RunColumns
 from file_sink.runs.folder import OpenFolder
 from file_sink.settings import schema_findings, schema_fixes
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import tell
 from windowed_base.model.findings import Findings
 from windowed_base.model.window import Window
@@ -100,7 +100,7 @@ class FolderChecks:
         if is_missing and self._read_newest() == newest:
             start_over = "--start-over" if words().has_flags else "start_over()"
             text = (
-                f"Sink {self._context.sink}: {places.path} lacks the files of window"
+                f"{sink_title(self._context.sink)}: {places.path} lacks the files of window"
                 f" {newest.window_id}, the last that was written there. They are not written again."
                 " If the folder was deleted or restored by mistake, put its newest version back, or"
                 f" load everything again with {start_over}."

@@ -13,7 +13,7 @@ from file_sink.manifests import Manifest, Manifests, RunCommit
 from file_sink.runs.own_reads import OwnReads
 from file_sink.settings import Settings
 from windowed_base.contracts import SinkContext
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_phrase, words
 from windowed_base.messages.errors import Fenced, NotHeld, RecordTorn
 from windowed_base.model.wiring import Held, SinkIdentity
 
@@ -77,7 +77,7 @@ class OpenFolder:
 
     def describe_ledger(self, held: Held | None) -> str:
         """Say in a clause where the sink's ledger is."""
-        return f"the ledger of sink {self.context.sink} is at {self.describe_entry(held)}"
+        return f"the ledger of {sink_phrase(self.context.sink)} is at {self.describe_entry(held)}"
 
     def fenced(self, evidence: str) -> Fenced:
         """Build the error for a driver that another one has overtaken."""

@@ -22,7 +22,7 @@ from file_sink.publishing.overwriting import (
 from file_sink.runs.folder import OpenFolder
 from file_sink.settings import OVERWRITE_MODE
 from file_sink.writing.staging import Staging
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import warn
 from windowed_base.messages.words import Fix
 from windowed_base.model.window import Window
@@ -130,9 +130,10 @@ class Overwrites:
                 is_spared = self._settings.spares_other_files
                 deleted = "its own and Spark's files" if is_spared else "the folder's data files"
                 text = (
-                    f"Sink {self._context.sink}: the overwrite keeps {folder}/{names[0]}{more},"
-                    f" because it deletes only {deleted}. Readers may take such files"
-                    " for rows, or fail. Move them away, or begin their names with '_'."
+                    f"{sink_title(self._context.sink)}: the overwrite keeps"
+                    f" {folder}/{names[0]}{more}, because it deletes only {deleted}. Readers may"
+                    " take such files for rows, or fail. Move them away, or begin their names"
+                    " with '_'."
                 )
                 if is_spared and words().has_flags:
                     flags = f"--take-over {self._places.path.rpartition('/')[2]} --apply"
@@ -145,9 +146,9 @@ class Overwrites:
         ours = replaced_folders(staged.files, len(self._settings.mode.by))
         if pair := next(other_spellings(self._tree, path, ours), None):
             text = (
-                f"Sink {self._context.sink}: the overwrite keeps {path}/{pair[0]}, which readers"
-                f" can take for the same partition as the new {pair[1]}. If it is, delete the"
-                " outdated files there, or their rows are read too."
+                f"{sink_title(self._context.sink)}: the overwrite keeps {path}/{pair[0]}, which"
+                f" readers can take for the same partition as the new {pair[1]}. If it is, delete"
+                " the outdated files there, or their rows are read too."
             )
             warn(ReadersMayDiffer(text))
 

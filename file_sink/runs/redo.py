@@ -22,6 +22,7 @@ from file_sink.runs.windows import SinkRun
 from file_sink.settings import row_counter
 from file_sink.writing.staging import Staging
 from windowed_base.contracts import Frame
+from windowed_base.messages.caller import sink_phrase
 from windowed_base.messages.errors import Fenced
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import StoredRows
@@ -127,7 +128,7 @@ class RedoRun(SinkRun):
         if (newest := self._committing.wait_until_published()) is None:
             raise self.folder.not_held(window.id, _UNPUBLISHED)
         if newest.redo > context.redo:
-            return f"its redo {newest.redo} has reached sink {context.sink}"
+            return f"its redo {newest.redo} has reached {sink_phrase(context.sink)}"
         held = newest.ledgers.get(context.sink)
         if not window.is_in(held, self.folder.identity):
             return self.folder.describe_ledger(held)

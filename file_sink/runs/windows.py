@@ -55,7 +55,7 @@ from file_sink.runs.guard import Guard
 from file_sink.runs.overwrites import Overwrites
 from file_sink.writing.staging import Staging
 from windowed_base.contracts import Frame
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
 from windowed_base.model.values import Json
 from windowed_base.model.window import Window
@@ -373,7 +373,7 @@ class SinkRun:
 
     def _check_usable(self) -> None:
         if self._failure is not None:
-            raise PreviousFailure(what=f"Sink {self._context.sink}", reason=self._failure)
+            raise PreviousFailure(what=sink_title(self._context.sink), reason=self._failure)
 
     # ------------------------------------------------------------------------
     # Steps 3 to 5: publishing

@@ -72,6 +72,7 @@ from windowed_base.clients.buckets.in_tasks import reason_of, try_listing
 from windowed_base.clients.buckets.object_store import ObjectPlace
 from windowed_base.clients.folders import check_folders, forget_folder, remember_folder
 from windowed_base.contracts import ExecutorNeeds, SinkContext, Storage
+from windowed_base.messages.caller import for_sink
 from windowed_base.messages.errors import KitError, RecordExists, RecordNotFound, warn
 from windowed_base.messages.waits import ConnectionSilent
 from windowed_base.model.wiring import Held
@@ -563,7 +564,8 @@ class Delta(Table):
         paths = [os.path.join(self._place.url, file["path"]) for file in files]
         if missing := [path for path in paths if not os.path.exists(path)]:
             reason = f"a task wrote {missing[0]}, but the driver does not see that file"
-            remedy = 'Use a folder that all machines share, an object store, or load="driver".'
+            in_driver = for_sink('load="driver"')
+            remedy = f"Use a folder that all machines share, an object store, or {in_driver}."
             raise TableUnsuitable(table=self._place.name, reason=reason, remedy=remedy)
         self._sync(paths)
 

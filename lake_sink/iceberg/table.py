@@ -50,6 +50,7 @@ from windowed_addons.lakes.iceberg.reading import StorageProbe, StoredFile, Task
 from windowed_addons.lakes.iceberg.watching import local_path
 from windowed_base.clients.folders import forget_folder
 from windowed_base.contracts import ExecutorNeeds, SinkContext
+from windowed_base.messages.caller import for_sink
 from windowed_base.messages.errors import KitError, tell, warn
 from windowed_base.messages.redaction import redacted
 from windowed_base.model.wiring import Held
@@ -428,7 +429,8 @@ class Iceberg(Table):
         for path in (file.file_path for file in files):
             if local_path(path) and not self._loaded.io.new_input(path).exists():
                 reason = f"a task wrote {path}, but the driver does not see that file"
-                remedy = 'Use a warehouse that all machines share, or pass load="driver".'
+                in_driver = for_sink('load="driver"')
+                remedy = f"Use a warehouse that all machines share, or pass {in_driver}."
                 raise TableUnsuitable(table=self._name, reason=reason, remedy=remedy)
 
     def discard(self, files: Sequence[Any]) -> None:

@@ -59,7 +59,7 @@ from windowed_base.contracts.claims import Claim
 from windowed_base.contracts.news import FrameNews, Migration, SinkNews
 from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import for_sink, sink_phrase, words
 from windowed_base.messages.errors import (
     ColumnBecomesText,
     CommitUnknown,
@@ -95,7 +95,7 @@ LOST_RACES_MAX = 50
 _JITTER_S = 0.05
 _FIT_COLUMNS = (
     "Select, rename or cast the columns {words.in_transform}, or alter the table. The sink adds"
-    ' new columns itself with evolve="add_columns".'
+    ' new columns itself with {words.for_sink:evolve="add_columns"}.'
 )
 _ADD = Fix("add the new columns", target={"evolve": "add_columns"})
 
@@ -328,7 +328,7 @@ class Run:
             return
         window, identity = self._announced
         if window.is_in(held, identity):
-            evidence = f"the ledger of sink {table.context.sink} in {self._where} has moved"
+            evidence = f"the ledger of {sink_phrase(table.context.sink)} in {self._where} has moved"
             raise Fenced(pipeline=table.context.pipeline, evidence=evidence)
         if due is None or held == due.marked(held):
             return
@@ -651,7 +651,8 @@ class Run:
                     table=self._where, window_id=window.id, reason=reason
                 ) from None
             if isinstance(cause, ImportError):
-                remedy = 'Install it on the executors, or pass load="driver".'
+                in_driver = for_sink('load="driver"')
+                remedy = f"Install it on the executors, or pass {in_driver}."
                 reason = f"a task lacks a package ({cause})"
                 raise TableUnsuitable(table=self._where, reason=reason, remedy=remedy) from None
             raise self.table.explain(cause) from None
@@ -785,7 +786,7 @@ class Run:
             if is_window and table.held == after:
                 return  # an earlier attempt of this run has arrived late
             if not follows(table.held):
-                evidence = f"the ledger of sink {context.sink} in {self._where} has moved"
+                evidence = f"the ledger of {sink_phrase(context.sink)} in {self._where} has moved"
                 raise Fenced(pipeline=context.pipeline, evidence=evidence)
             version, failure = table.version, self._send(after, change, claiming)
             if failure is None:
