@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from jdbc_sink.casts.policy import checked_zone
 from jdbc_sink.loads.spools import folder_beside
 from jdbc_sink.modes import Mode, with_statements
-from jdbc_sink.routing.template import Template
 from jdbc_sink.writing.rows import ONLY
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
+from windowed_base.arguments import check_choice
 from windowed_base.clients.hdfs.paths import HdfsPlace, parse_folder
 from windowed_base.clients.local_paths import FILE_URL, HOME, check_local_path
 from windowed_base.clients.sql.databases.names import TableName, fold
+from windowed_base.clients.sql.jdbc_properties import with_properties
+from windowed_base.clients.sql.servers import Password
 from windowed_base.clients.urls import (
     naming_argument,
     redacted,
@@ -40,6 +44,83 @@ MODE_OPTIONS = (
     "by",
     "allow_empty",
 )
+
+
+@dataclass(frozen=True, slots=True, kw_only=True, repr=False)
+class Settings:
+    """The checked arguments of a sink. Those not listed here are as `JdbcSink` describes them.
+
+    Attributes:
+        database: The URL with its user and properties, or the user's engine or connection.
+        modes: Each table and its mode by the name of its frame, which is ONLY for `table=`.
+        template: The argument `table`, if it names a table after each frame.
+    """
+
+    database: Any
+    password: Password
+    modes: Mapping[str, tuple[TableName, Mode]]
+    template: TableName | None
+    table_names: Mapping[str, str]
+    ledger_table: TableName
+    dead_letters: TableName | None
+    max_rejects: int
+    evolve: str | None
+    exact: bool | None
+    time_zone: str | None
+    other_rows: str | None
+    load: str
+    spool: Any
+    max_connections: int
+    rows_per_statement: int
+    release_s: float
+    lock_wait_s: float
+
+    @property
+    def reserved_tables(self) -> list[TableName]:
+        """The ledger, and the table of dead letters if there is one."""
+        return [self.ledger_table, *filter(None, [self.dead_letters])]
+
+    @property
+    def schemas(self) -> frozenset[str | None]:
+        """The schemas of all tables that the sink writes."""
+        names = [*self.reserved_tables, *(name for name, _ in self.modes.values())]
+        return frozenset(name.schema for name in names)
+
+
+def check_arguments(given: Mapping[str, Any]) -> Settings:
+    """Check the arguments of `JdbcSink`, by their names. Raises BadArgument."""
+    ledger = checked_table_name("ledger_table", given["ledger_table"])
+    time_zone = given["time_zone"]
+    if time_zone is not None:
+        time_zone = checked_zone("time_zone", time_zone)
+    options = {name: given[name] for name in MODE_OPTIONS}
+    modes = checked_table_modes(given["table"], given["mode"], given["tables"], ledger, options)
+    check_options(given)
+    if given["other_rows"] is not None:
+        check_choice("other_rows", given["other_rows"], ("remove", "keep"))
+    database = with_properties(
+        given["database"], user=given["user"], properties=given["properties"]
+    )
+    return Settings(
+        database=database,
+        password=given["password"],
+        modes=modes,
+        ledger_table=ledger,
+        dead_letters=dead_letter_table(given["dead_letters"], ledger, modes),
+        max_rejects=given["max_rejects"],
+        template=checked_template(modes, given["table_names"]),
+        table_names=dict(given["table_names"] or {}),
+        evolve=given["evolve"],
+        exact=given["exact"],
+        time_zone=time_zone,
+        other_rows=given["other_rows"],
+        load=given["load"],
+        spool=given["spool"],
+        max_connections=given["max_connections"],
+        rows_per_statement=given["rows_per_statement"],
+        release_s=given["release_s"],
+        lock_wait_s=given["lock_wait_s"],
+    )
 
 
 def checked_table_name(argument: str, value: Any) -> TableName:
@@ -145,9 +226,9 @@ def dead_letter_table(
 
 
 def checked_template(
-    modes: Mapping[str, tuple[TableName, Mode]], own_names: Any, reserved: Sequence[TableName]
-) -> Template | None:
-    """Return the template in `table`, if it has one, with the argument `table_names`."""
+    modes: Mapping[str, tuple[TableName, Mode]], own_names: Any
+) -> TableName | None:
+    """Return the template in `table`, if it has one, and check the argument `table_names`."""
     for key, (name, mode) in modes.items():
         if is_template(str(name)) and (key != ONLY or is_template(name.schema)):
             allowed = "A template belongs in table=, and after the schema, as in 'raw.{topic}'"
@@ -160,7 +241,7 @@ def checked_template(
     template = next((name for name, _ in modes.values() if is_template(name.name)), None)
     if own_names is not None:
         _check_table_names(own_names, template)
-    return None if template is None else Template(template, dict(own_names or {}), reserved)
+    return template
 
 
 def _check_table_names(names: Any, template: TableName | None) -> None:
@@ -173,14 +254,6 @@ def _check_table_names(names: Any, template: TableName | None) -> None:
         ):
             return
     raise BadArgument(argument="table_names", value=names, allowed=allowed)
-
-
-def schemas_of(
-    ledger: TableName, modes: Mapping[str, tuple[TableName, Mode]], letters: TableName | None
-) -> frozenset[str | None]:
-    """Return the schemas of all tables that the sink writes."""
-    names = [ledger, *(name for name, _ in modes.values()), *([letters] if letters else [])]
-    return frozenset(name.schema for name in names)
 
 
 def check_options(given: Mapping[str, Any]) -> None:

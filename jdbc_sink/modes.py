@@ -178,6 +178,10 @@ class ReplaceWindow(Mode):
         return [insert_window_sql(terms, self.column)]
 
 
+# The modes that need the add-on mirrors.
+DERIVED_MODES = ("apply_changes", "history")
+
+
 class Derived(Mode):
     """`apply_changes` or `history`. It becomes an upsert once the frame's columns are known."""
 

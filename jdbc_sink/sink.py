@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import AbstractContextManager, closing, contextmanager, nullcontext, suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, closing, contextmanager, nullcontext
 from dataclasses import replace
 from functools import partial
 from os import PathLike
@@ -14,22 +13,12 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from sqlalchemy import URL
 
-from jdbc_sink.arguments import (
-    MODE_OPTIONS,
-    check_options,
-    checked_table_modes,
-    checked_table_name,
-    checked_template,
-    dead_letter_table,
-    schemas_of,
-    spool_place,
-)
-from jdbc_sink.casts.policy import ValuePolicy, checked_zone
+from jdbc_sink.arguments import Settings, check_arguments, spool_place
+from jdbc_sink.casts.policy import ValuePolicy
 from jdbc_sink.connections import Connections
-from jdbc_sink.copies import starting_over
 from jdbc_sink.dialects import database_of
-from jdbc_sink.errors import TableShared, ZoneKept
-from jdbc_sink.ledgers.ledger import REDO, Ledger, row_name
+from jdbc_sink.ledgers.ledger import Ledger
+from jdbc_sink.ledgers.rows import REDO, row_name
 from jdbc_sink.ledgers.site import Search, Site
 from jdbc_sink.ledgers.table_names import find_spark_names
 from jdbc_sink.loads.choice import Loads
@@ -37,37 +26,24 @@ from jdbc_sink.loads.early_append import EarlyAppend
 from jdbc_sink.loads.server_limit import ServerLimit
 from jdbc_sink.loads.spools import database_file
 from jdbc_sink.loads.staging_tables import StagingTables
-from jdbc_sink.mirrors.comparing import all_rows
-from jdbc_sink.mirrors.sweeping import Sweeper
-from jdbc_sink.modes import ReplaceWindow
-from jdbc_sink.ownership.owners import Owners
-from jdbc_sink.ownership.sharing import SharedTables
-from jdbc_sink.routing.template import refuse_unfit_names, warn_of_rows
+from jdbc_sink.modes import DERIVED_MODES, ReplaceWindow
+from jdbc_sink.runs.add_ons import Mirroring
+from jdbc_sink.runs.attempt import WindowAttempt
 from jdbc_sink.runs.preflight import check_rights, check_rows
-from jdbc_sink.runs.tables import Ready, Tables, by_frame
+from jdbc_sink.runs.preparing import Preparer
+from jdbc_sink.runs.rivals import refuse_rivals
+from jdbc_sink.runs.run import Run
+from jdbc_sink.runs.tables import Tables
 from jdbc_sink.transaction import Committer
 from jdbc_sink.writing.clearing import stored_window
 from jdbc_sink.writing.rejects import DeadLetters, Staged
 from jdbc_sink.writing.rows import ONLY, large_bytes
 from jdbc_sink.writing.server_rows import ServerRows
-from jdbc_sink.writing.spark_zones import warn_if_spark_shifted, warn_if_zone_differs, zone_option
-from windowed_addons.copies.abilities import StartsOver
-from windowed_addons.jobs.abilities import RedoesRuns
-from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges, feeds_mirror
-from windowed_addons.mirrors.sweeps import check_other_rows
-from windowed_addons.ownership.abilities import KnowsOwners
-from windowed_addons.ownership.rulings import (
-    Ruling,
-    judge_new_table,
-    refuse_losses,
-)
-from windowed_addons.ownership.sharing import REMOVE
 from windowed_base.arguments import known_arguments
 from windowed_base.clients.hdfs.paths import HdfsPlace
 from windowed_base.clients.sql.databases.names import TableName
-from windowed_base.clients.sql.jdbc_properties import with_properties
 from windowed_base.clients.sql.rights import need_file
-from windowed_base.clients.sql.server_urls import SERVER_ZONE, url_time_zone
+from windowed_base.clients.sql.server_urls import url_time_zone
 from windowed_base.contracts import (
     ExecutorNeeds,
     KnowsColumns,
@@ -86,16 +62,12 @@ from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.errors import (
     BadArgument,
-    KitError,
     NotHeld,
     PreviousFailure,
     SinkNotPicklable,
     SinkUsedAlone,
-    tell,
-    warn,
 )
 from windowed_base.model.findings import Findings
-from windowed_base.model.guard import Verdict
 from windowed_base.model.location import ResolvedLocation
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import NOT_IN_PYTHON
@@ -108,19 +80,20 @@ from windowed_base.model.wiring import (
     TargetColumns,
     TargetState,
 )
+from windowed_base.packages import has_module
 from windowed_base.rows.modes import Columns, WriteMode
 
 if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection, Engine
 
+    from jdbc_sink.ownership.owners import Owners
+    from jdbc_sink.routing.template import Template
     from windowed_base.clients.sql.servers import Password
     from windowed_base.contracts import Output, ProposedChange, Schema, SinkContext
     from windowed_base.contracts.news import SinkNews
     from windowed_base.model.window import Window
 
-
-logger = logging.getLogger(__name__)
 
 # Combining 5 million rows in one statement took 300 MB more than in five, and no less time.
 ROWS_PER_STATEMENT = 1_000_000
@@ -146,21 +119,17 @@ _file_turn = threading.RLock()
 
 _NOT_PICKLED = (
     *("_database", "_url", "_connections", "_tables", "_letters", "_loads", "_server_limit"),
-    *("_ledger", "_committer", "_staged", "_early", "_attempted", "_sweeps", "_counts", "_sites"),
+    *("_settings", "_template", "_ledger", "_run", "_staged", "_early", "_attempted"),
+    *("_sweeps", "_counts", "_sites"),
 )
 
 
 @known_arguments
 class JdbcSink(
     Sink,
-    RedoesRuns,
     ReplacesWindows,
-    MirrorsChanges,
-    FollowsSource,
     StagesBatches,
     KnowsColumns,
-    StartsOver,
-    KnowsOwners,
     WritesFiles,
     PreviewsRows,
     NeedsRest,
@@ -247,7 +216,7 @@ class JdbcSink(
     stages_in_one_pass = True
     takes_arrow = True
     _has_exact_names = False
-    _committer: Committer | None = None
+    _run: Run | None = None
     _staged: Staged | None = None
     _early: EarlyAppend | None = None
     _attempted: int | None = None
@@ -291,66 +260,62 @@ class JdbcSink(
         max_connections: int = MAX_CONNECTIONS,
     ) -> None:
         self._arguments = {name: value for name, value in locals().items() if name != "self"}
-        self._ledger_name = checked_table_name("ledger_table", ledger_table)
-        self._time_zone = None if time_zone is None else checked_zone("time_zone", time_zone)
-        self._build(self._arguments)
+        self._build(check_arguments(self._arguments))
 
-    def _build(self, given: Mapping[str, Any]) -> None:
-        options = {name: given[name] for name in MODE_OPTIONS}
-        tables = given["table"], given["mode"], given["tables"]
-        modes = checked_table_modes(*tables, self._ledger_name, options)
-        check_options(given)
-        check_other_rows(given["other_rows"])
-        url = with_properties(given["database"], user=given["user"], properties=given["properties"])
-        self._database, engine, keep = database_of(url, given["password"])
-        self._url_zone = url_time_zone(url)
-        database = self._database
-        letters = dead_letter_table(given["dead_letters"], self._ledger_name, modes)
-        schemas = schemas_of(self._ledger_name, modes, letters)
-        reserved = [self._ledger_name, *filter(None, [letters])]
-        waits = {name: given[name] for name in ("release_s", "lock_wait_s")}
-        self._connections = Connections(engine, database, schemas, keep=keep, **waits)
-        self._tables = Tables(
-            modes,
-            database,
-            evolve=given["evolve"],
-            rows_per_statement=given["rows_per_statement"],
-            policy=ValuePolicy(exact=given["exact"], dead_letters=letters is not None),
-            template=checked_template(modes, given["table_names"], reserved),
-        )
-        self.tables, self.routes = self._tables.names, self._tables.template is not None
-        # The user's own code would meet texts and numbers that stand for other values.
-        self.lacks = (
-            database.values.lacks | NOT_IN_PYTHON
-            if self._tables.runs_custom_code
-            else database.values.lacks
-        )
-        self.has_dead_letters = letters is not None
-        self._letters = (
-            None if letters is None else DeadLetters(letters, given["max_rejects"], database)
-        )
-        self._loads = self._make_loads(given, engine, keep=keep)
-        self._server_limit = ServerLimit(database, self._connections)
+    def _build(self, settings: Settings) -> None:
+        self._settings = settings
+        database, engine, keep = database_of(settings.database, settings.password)
+        self._database = database
         self._url = None if keep else engine.url
+        url_zone = url_time_zone(settings.database)
+        self._given_zone = settings.time_zone or url_zone
+        self._connections = Connections(
+            engine,
+            database,
+            settings.schemas,
+            keep=keep,
+            release_s=settings.release_s,
+            lock_wait_s=settings.lock_wait_s,
+        )
+        self._letters = None
+        if settings.dead_letters is not None:
+            self._letters = DeadLetters(settings.dead_letters, settings.max_rejects, database)
+        self.has_dead_letters = self._letters is not None
+        self._template = _build_template(settings)
+        self._tables = Tables(
+            settings.modes,
+            database,
+            evolve=settings.evolve,
+            rows_per_statement=settings.rows_per_statement,
+            policy=ValuePolicy(exact=settings.exact, dead_letters=self.has_dead_letters),
+            template=self._template,
+        )
+        self.tables = self._tables.names
+        self.routes = self._template is not None
+        self.lacks = database.values.lacks
+        if self._tables.runs_custom_code:
+            # The user's own code would meet texts and numbers that stand for other values.
+            self.lacks = database.values.lacks | NOT_IN_PYTHON
+        self._loads = self._make_loads(engine, keep=keep)
+        self._server_limit = ServerLimit(database, self._connections)
         self._sites: dict[tuple[str, ...], Site] = {}
 
-    def _make_loads(self, given: Mapping[str, Any], engine: Engine, *, keep: bool) -> Loads:
-        load = given["load"]
-        spool = given["spool"]
-        database, tables = self._database, None
-        if spool is None and database.loader.task_loader() is not None:
-            tables = StagingTables(
+    def _make_loads(self, engine: Engine, *, keep: bool) -> Loads:
+        settings = self._settings
+        database = self._database
+        staging_tables = None
+        if settings.spool is None and database.loader.task_loader() is not None:
+            staging_tables = StagingTables(
                 engine,
                 database,
                 self._connections,
-                self._ledger_name.schema,
-                max_connections=given["max_connections"],
-                has_fallback=load == "auto",
+                settings.ledger_table.schema,
+                max_connections=settings.max_connections,
+                has_fallback=settings.load == "auto",
             )
         file = engine.url.database if database.in_file and not keep else None
-        return Loads(
-            load, spool_place(spool, file), file, None if keep else str(engine.url), tables
-        )
+        url = None if keep else str(engine.url)
+        return Loads(settings.load, spool_place(settings.spool, file), file, url, staging_tables)
 
     def __repr__(self) -> str:
         word, _, names = self._tables.identity().target.partition(" ")
@@ -398,7 +363,7 @@ class JdbcSink(
     def place(self) -> SinkPlace:
         """Return where the tables and the ledger are, for messages."""
         database = self._connections.name
-        name = self._ledger_name if self._committer is None else self._ledger.name
+        name = self._settings.ledger_table if self._run is None else self._ledger.name
         ledger = f"the ledger table {name} in {database}"
         return SinkPlace(f"{self.identity().target} in {database}", ledger)
 
@@ -412,33 +377,67 @@ class JdbcSink(
         self._connections.drop()
         self._unstage()
         self._sweeps = bool(context.batch_run)
-        wait_s = self._arguments["lock_wait_s"]
+        wait_s = self._settings.lock_wait_s
         queues = self._takes_turns(context) and wait_s == LOCK_WAIT_S
         self._connections.lock_wait_s = BATCH_LOCK_WAIT_S if queues else wait_s
-        self._tables.reset(context)
         self._database.sessions.old_session = False
-        self._open_loads(context, self._ledger_name)
+        self._open_loads(context, self._settings.ledger_table)
         self._ledger = Ledger(
-            self._ledger_name,
+            self._settings.ledger_table,
             self._database,
             context.pipeline,
             context.sink,
             context.batch_run,
             find=partial(self._site, context),
-            time_zone=self._time_zone,
+            time_zone=self._settings.time_zone,
         )
-        owners = Owners(context, self._connections, self._database, self._ledger, self._tables)
-        other_rows = self._arguments.get("other_rows")
-        self._tables.shared = SharedTables(owners.name_writers, other_rows, context.protection)
-        self._committer = Committer(
+        committer = Committer(
             context=context,
             connections=self._connections,
             database=self._database,
             ledger=self._ledger,
+            identity=self._tables.identity(),
+        )
+        run = Run(
+            context=context,
+            connections=self._connections,
+            database=self._database,
+            ledger=self._ledger,
+            committer=committer,
             tables=self._tables,
             letters=self._letters,
-            owners=owners,
         )
+        self._assemble_add_ons(run)
+        self._tables.reset(context)
+        self._run = run
+
+    def _assemble_add_ons(self, run: Run) -> None:
+        """Give the run its add-ons. One that it asks for and that is missing raises ImportError."""
+        context = run.context
+        # Every run notes whose rows it writes, so that a protected job does not delete them.
+        if context.protection is not None or has_module("jdbc_sink.ownership"):
+            from jdbc_sink.ownership.owners import Owners
+
+            run.guard = Owners(run, self._settings.other_rows)
+        # Any run may be the first after a start-over.
+        can_start_over = has_module("jdbc_sink.copies") and has_module("jdbc_sink.ownership")
+        if context.starts_over or can_start_over:
+            from jdbc_sink.copies.starting_over import StartingOver
+
+            run.restarts = StartingOver(run, _owners_of(run))
+        if self._template is not None:
+            from jdbc_sink.routing.router import Router
+
+            run.routing = Router(
+                run,
+                self._template,
+                _owners_of(run),
+                other_rows=self._settings.other_rows,
+                applies_changes=self.applies_changes(None),
+            )
+        run.tables.mirrors = Mirroring()
+        if any(mode.name in DERIVED_MODES for _, mode in run.tables.modes):
+            _add_mirrors(run)
 
     def _takes_turns(self, context: SinkContext) -> bool:
         """Tell whether other runs may write at the same time, so that commits wait in a queue."""
@@ -447,9 +446,13 @@ class JdbcSink(
     def _open_loads(self, context: SinkContext, ledger: TableName) -> None:
         run = f"{REDO}-{context.redo}" if context.redo else context.batch_run
         row = context.pipeline, row_name(context.sink, run)
-        owner = str(self._ledger_name), *row
+        owner = str(self._settings.ledger_table), *row
         self._loads.open(
-            owner, context.sink, schema=ledger.schema, is_copy=context.is_copy, spark=context.spark
+            owner,
+            context.sink,
+            schema=ledger.schema,
+            passes_rows_on=context.policy.passes_rows_on,
+            spark=context.spark,
         )
 
     def _site(self, context: SinkContext, connection: Connection) -> Site:
@@ -464,7 +467,7 @@ class JdbcSink(
                 self._tables.use_names(exact_names)
             tables = [name for name, _ in self._tables.modes]
             names = context.pipeline, context.sink, self.identity().target
-            search = Search(connection, self._database, self._ledger_name, tables, *names)
+            search = Search(connection, self._database, self._settings.ledger_table, tables, *names)
             self._sites = {key: replace(search.site(), names=exact_names)}
         return self._sites[key]
 
@@ -472,32 +475,14 @@ class JdbcSink(
         """Return this sink's ledger row, or None."""
         if self._connections.missing:
             return None
-        return self._opened().held()
+        return self._opened().committer.read_ledger()
 
     def target(self) -> TargetState:
         """Return whether the tables exist, and which other sinks of this log fill them."""
-        context = self._opened().context
+        run = self._opened()
         if self._connections.missing:
             return TargetState(exists=False)
-
-        def read(connection: Connection) -> tuple[TargetState, bool]:
-            others = self._ledger.others_at(connection, self.identity().target, context.log_id)
-            self._opened().recall_tables(connection)
-            found = self._tables.existing(connection)
-            absent = tuple(f"table {name}" for name, exists in found.items() if not exists)
-            held = self._ledger.read(connection) if context.batch_run is None else None
-            missing = absent if any(found.values()) else ()
-            # A template has no table yet if its windows had no frames, and has lost none.
-            exists = not absent and bool(found or (held and held.positions))
-            state = TargetState(exists, tuple(others), tuple(others.values()), None, missing)
-            return state, context.batch_run is None and held is None
-
-        state, is_new = self._connections.run(read, reads=True)
-        if is_new:
-            # The count only feeds the warning of a first run, so it must not stop one.
-            with suppress(KitError), self._connections.transaction(reads=True) as connection:
-                state = replace(state, rows=self._tables.count_rows(connection))
-        return state
+        return run.read_target_state()
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Create the ledger table if needed, and insert or move this sink's row."""
@@ -513,7 +498,7 @@ class JdbcSink(
         def describe(connection: Connection) -> TargetColumns:
             run.ledger.locate(connection)
             target = self._tables.target_of(table)
-            is_free = starting_over.find_renewable(run, connection, [table or ONLY])
+            is_free = run.restarts.find_renewable(connection, [table or ONLY])
             columns = target.described(None if is_free else connection)
             return replace(columns, filled=()) if run.context.starts_over else columns
 
@@ -521,19 +506,20 @@ class JdbcSink(
 
     def locate_target(self) -> ResolvedLocation:
         """Return the database, as its server identifies it."""
-        return self._opened().owners.locate()
+        return _owners_of(self._opened()).locate()
 
     def survey_targets(self) -> Sequence[Target]:
         """Describe the tables, of a template those that the ledger has noted."""
         run = self._opened()
-        run.owners.locate()
+        owners = _owners_of(run)
+        owners.locate()
         if self.routes and not self._connections.missing:
-            self._connections.run(run.recall_tables, reads=True)
-        return list(run.owners.survey(self._tables.targets).values())
+            self._connections.run(run.routing.recall_tables, reads=True)
+        return list(owners.survey(self._tables.targets).values())
 
     def store_claim(self, table: str | None, claim: Claim) -> None:
         """Change the claim in the sink's ledger row."""
-        owners = self._usable().owners
+        owners = _owners_of(self._usable())
         owners.stored(self._connections.run(partial(owners.store, claims={table or ONLY: claim})))
 
     def clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
@@ -541,15 +527,16 @@ class JdbcSink(
 
         The modes `sql` and `call` may write anywhere, so their rows cannot be cleared.
         """
-        if keeps_rows:
-            return starting_over.propose_dropping(self._usable())
-        if self._tables.runs_custom_code:
-            return None
-        return starting_over.propose_emptying(self._usable())
+        return self._usable().restarts.propose_clearing(keeps_rows=keeps_rows)
 
     def follows_migrations(self, table: str | None) -> bool:
         """Accept `apply_changes` and `history` in the databases that the kit knows, but no view."""
-        follows = self._tables.follows_migrations(table)
+        _, mode = self._tables.mode_of(table)
+        if mode.name not in DERIVED_MODES:
+            return False
+        from jdbc_sink.mirrors.add_on import can_migrate
+
+        follows = can_migrate(mode, self._database)
         if not follows or self._connections.missing:
             return follows
         is_view = partial(self._database.catalog.is_view, table=self._tables.target_of(table).name)
@@ -557,11 +544,11 @@ class JdbcSink(
 
     def announce(self, window: Window, news: SinkNews) -> None:
         """Learn the window's copies, and the migrations that `prepare` must follow."""
-        self._tables.announce(window, news)
         run = self._opened()
-        run.sweeper = None
-        if news.copies and run.context.log_storage is not None:
-            run.sweeper = Sweeper(run.context, window, news, self._tables)
+        if news.copies:
+            # The end of a copy is also noted for tables in other modes.
+            _add_mirrors(run)
+        run.tables.mirrors.announce(window, news)
 
     def preview_rows(self, window: Window, previews: Mapping[str | None, Preview]) -> bool:
         """Let the values decide on inferred types, and alter tables together with their rows."""
@@ -569,139 +556,29 @@ class JdbcSink(
 
     def prepare(self, schema: Schema) -> None:
         """Create or check the tables, once for each schema."""
-        committer = self._usable()
+        run = self._usable()
         if self._tables.is_prepared(schema):
             return
-        context, trial = committer.context, partial(self._connections.transaction, reads=True)
-        row = self._ledger.table, context.pipeline, context.sink
-        self._connections.retry_on_outage(lambda: self._database.sessions.check_ledger(trial, *row))
-        has_new_tables = self._route(schema if isinstance(schema, Mapping) else ())
-        if context.is_copy and not self._database.transactions.transactional_ddl:
-            # Such a table is altered before its rows are staged, and no refusal would undo that.
-            committer.owners.judge_whole_tables(by_frame(schema))
-
-        def create(connection: Connection) -> tuple[Ready, Held | None, str]:
-            if self._letters is not None:
-                self._letters.prepare(connection, context.sink)
-            held = self._ledger.read(connection)
-            is_settled = self._ledger.notes.own_types or self._tables.new_table.column_types
-            if not (is_settled or all(self._tables.existing(connection).values())):
-                self._ledger.note(connection, own_types=True)
-            fence = self._database, self._ledger, self.identity(), self._tables.shared
-            with self._tables.migrations.fenced(connection, *fence, committer.fenced):
-                ready, wanted = self._prepare_in_zone(connection, schema, context)
-            # Last, so that a noted table exists even where DDL commits at once.
-            if has_new_tables:
-                self._ledger.note(connection, tables=self._tables.routed())
-            return ready, held, wanted
-
+        context = run.context
+        preparer = Preparer(run, self._given_zone)
+        has_new_tables = preparer.check_before_changes(schema)
+        create = partial(preparer.create_tables, schema=schema, has_new_tables=has_new_tables)
         with self._turn():
-            ready, held, wanted = self._connections.create(create)
-        self._tables.accept(ready)
-        if self._ledger.name != self._ledger_name:
+            prepared = self._connections.create(create)
+        self._tables.accept(prepared.ready)
+        if self._ledger.name != self._settings.ledger_table:
             self._open_loads(context, self._ledger.name)  # Staging tables go beside the ledger.
-        self._compare_with_spark(context, ready)
-        if ready.uses_zone:
-            self._keep_zone(wanted, context)
-        if held is not None and context.batch_run is None and not context.redo:
-            self._loads.sweep(held.log_id, held.window_id)
+        preparer.settle_zone(prepared)
+        if prepared.held is not None and context.batch_run is None and not context.redo:
+            self._loads.sweep(prepared.held.log_id, prepared.held.window_id)
         self._sweeps = True
-
-    def _route(self, frames: Iterable[str]) -> bool:
-        """With a template, name and vet the frames' tables. Return whether any is new."""
-        run, template = self._opened(), self._tables.template
-        if template is None:
-            return False
-        read = partial(self._connections.run, reads=True)
-        read(run.recall_tables)
-        if not (new := self._tables.admit(frames)):
-            return False
-        has_mirror = any(feeds_mirror(one) for one in run.context.inputs.values())
-        deletes = self.mode_of_table(None).name == "overwrite" or (
-            has_mirror and self.applies_changes(None)
-        )
-        taken = self._find_taken_tables(new, deletes=deletes)
-        targets = self._tables.targets
-        try:
-            read(lambda at: template.refuse_shared(at, run.ledger, targets, list(new), taken))
-        except TableShared as shared:
-            refuse_losses(taken.values() if deletes else (), shared.fixes)
-            raise
-        read(partial(refuse_unfit_names, targets=new))
-        filled = []
-        with suppress(KitError):  # An append needs no right to read.
-            filled = read(
-                lambda at: [(n, t) for n, t in new.items() if t.takes_rows(at) and t.has_rows(at)]
-            )
-        warn_of_rows(filled)
-        return True
-
-    def _find_taken_tables(self, frames: Iterable[str], *, deletes: bool) -> dict[str, Ruling]:
-        """Return the new tables of a template at which the guard stops."""
-        run = self._opened()
-        other_rows = self._arguments.get("other_rows")
-        if other_rows == REMOVE and self._ledger.notes.tables:
-            other_rows = None  # The user cannot have meant a table that came later.
-        rulings = {
-            frame: judge_new_table(target, deletes=deletes, other_rows=other_rows)
-            for frame, target in run.owners.survey(frames).items()
-            if target.is_by_template and (deletes or target.rivals())
-        }
-        return {frame: one for frame, one in rulings.items() if one.verdict is Verdict.STOP}
-
-    def _prepare_in_zone(
-        self, connection: Connection, schema: Schema, context: SinkContext
-    ) -> tuple[Ready, str]:
-        """Prepare the tables, and return the job's zone. That of the ledger goes before it."""
-        given = self._time_zone or self._url_zone or context.time_zone or "UTC"
-        if given == SERVER_ZONE:
-            given = self._database.sessions.server_zone(connection)
-        stored, refusal = self._ledger.notes.zone, None
-        try:
-            wanted = checked_zone("time_zone", given)
-        except BadArgument as error:
-            # A zone that is not known matters only to a sink that needs one.
-            wanted, refusal = stored or "UTC", None if stored else error
-        self._tables.use_policy(stored or wanted, own_types=self._ledger.notes.own_types)
-        if not (context.observes or context.starts_over):
-            for name in starting_over.drop_outdated(self._opened(), connection, by_frame(schema)):
-                text = (
-                    f"Table {name} is created again, because the reload has other columns or"
-                    " another key. Restore any grants, indexes and policies that you had given it."
-                )
-                tell(text, logger)
-        ready = self._tables.prepare(connection, schema)
-        if refusal is not None and ready.uses_zone:
-            raise refusal
-        return ready, wanted
-
-    def _compare_with_spark(self, context: SinkContext, ready: Ready) -> None:
-        """Warn of older rows in another zone, before the ledger has noted the sink's."""
-        spark = None if self._time_zone or self._url_zone else context.spark
-        for key, writer in ready.writers.items():
-            if spark is not None and self._ledger.notes.zone is None:
-                warn_if_zone_differs(self._connections, writer, ready.schemas[key], spark)
-            if context.batch_run != "":
-                warn_if_spark_shifted(self._connections, writer, spark)
-
-    def _keep_zone(self, wanted: str, context: SinkContext) -> None:
-        stored = self._ledger.notes.zone
-        # A batch job prepares once for itself and once for the run.
-        if stored not in (None, wanted) and self._ledger.zone is None and context.batch_run != "":
-            text = (
-                f"Sink {context.sink} began with its times in {stored} and keeps that zone, but"
-                f" the job now has {wanted}. Pass {zone_option(stored)} to confirm this. To change"
-                f" the zone, convert the stored times and pass {zone_option(wanted)}."
-            )
-            warn(ZoneKept(text))
-        self._ledger.zone = stored or wanted
 
     def preflight(self, findings: Findings, window: Window, rows: Output | None) -> None:
         """Check the rights, the tables and the rows, by queries alone."""
         run, url = self._opened(), self._url
         if url and self._database.in_file and (file := database_file(url.database)):
             need_file(findings, file)
-        if isinstance(spool := spool_place(self._arguments["spool"], None), Path):
+        if isinstance(spool := spool_place(self._settings.spool, None), Path):
             findings.need_folder(str(spool))
         if url and self._connections.missing:
             # Connecting would create the file. An empty database in memory gives the same answers.
@@ -710,30 +587,16 @@ class JdbcSink(
                 empty.open(run.context)
                 empty.preflight(findings, window, rows)
             return
-        if self._arguments["load"] == "executors":
+        if self._settings.load == "executors":
             findings.add("unchecked", "Loading through the executors needs a write to try.")
         if run.context.starts_over:
-            self._connections.run(partial(starting_over.check_emptying, run), reads=True)
-        self._route(rows if isinstance(rows, Mapping) else ())
+            self._connections.run(run.restarts.check_emptying, reads=True)
+        run.routing.admit_frames(rows if isinstance(rows, Mapping) else ())
         with findings.trying():
             self._connections.run(partial(check_rights, findings, run), reads=True)
         if rows is not None:
-            self._connections.run(partial(self._plan_tables, rows), reads=True)
-            self._compare_with_spark(replace(run.context, batch_run=None), self._tables.ready)
+            Preparer(run, self._given_zone).plan_tables(rows)
             check_rows(findings, run, window, rows)
-
-    def _plan_tables(self, rows: Output, connection: Connection) -> None:
-        context = self._opened().context
-        schema = (
-            {n: e.schema for n, e in rows.items()} if isinstance(rows, Mapping) else rows.schema
-        )
-        renewable = starting_over.find_renewable(self._opened(), connection, by_frame(schema))
-        self._tables.only_plan(absent=renewable)
-        if not all(self._tables.existing(connection).values()):
-            self._ledger.notes = replace(self._ledger.notes, own_types=True)
-        self._tables.ready, wanted = self._prepare_in_zone(connection, schema, context)
-        if self._tables.ready.uses_zone:
-            self._keep_zone(wanted, replace(context, batch_run=None))
 
     def executor_needs(self) -> Sequence[ExecutorNeeds]:
         """Return what tasks need to fill a staging table or a spool."""
@@ -754,13 +617,12 @@ class JdbcSink(
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver, a spool or a staging table, and check their values."""
         with self._staging(window) as early:
-            owners = self._opened().owners
-            owners.judge_whole_tables(frame if isinstance(frame, Mapping) else [ONLY])
-            if sweeper := self._opened().sweeper:
-                frame = sweeper.staged(frame, partial(self._connections.run, reads=True))
+            guard = self._opened().guard
+            guard.judge_whole_tables(frame if isinstance(frame, Mapping) else [ONLY])
+            frame = self._tables.mirrors.note_copies(frame)
             frame = self._tables.net_rows(frame, self._connections.run)
             self._staged = self._tables.fetch(frame, window, self._loads, self._letters, early)
-            owners.judge_groups(self._staged.rows)
+            guard.judge_groups(self._staged.rows)
 
     def stage_batches(self, window: Window, batches: Iterator[pyarrow.RecordBatch]) -> bool:
         """Write a large window to a server batch by batch, in the transaction of `hold`."""
@@ -776,7 +638,7 @@ class JdbcSink(
         if any(writer.target.spared for writer in self._tables.ready.writers.values()):
             return False  # Any of the values may need a wider column.
         with self._staging(window, may_replace=replaces) as early:
-            self._opened().owners.judge_whole_tables([ONLY])
+            self._opened().guard.judge_whole_tables([ONLY])
             self._tables.ignored = 0
             count = early.add_all(self._database, batches)
             # Whether an overwrite may empty its table is decided in the ordinary way.
@@ -829,12 +691,13 @@ class JdbcSink(
 
     def stored_rows(self, window_id: int, table: str | None) -> StoredRows:
         """Count the table's rows with this window id."""
-        context, (name, mode) = self._opened().context, self._tables.mode_of(table)
+        run = self._opened()
+        name, mode = self._tables.mode_of(table)
         assert isinstance(mode, ReplaceWindow), "cannot_replace() comes first"
 
         def read(connection: Connection) -> StoredRows:
             if self._ledger.exists(connection):
-                self._tables.refuse_rivals(connection, self._ledger, context.run_id)
+                refuse_rivals(run, connection)
             return stored_window(connection, self._database, name, mode.column, window_id)
 
         return self._connections.run(read, reads=True)
@@ -850,19 +713,24 @@ class JdbcSink(
                 self._loads.sweep(held.log_id, held.window_id)
 
     def _commit(self, window: Window, *, redo: bool) -> None:
-        committer = self._usable()
-        committer.redo = redo
+        run = self._usable()
         assert self._staged is not None, "stage() comes first"
         assert self._staged.window_id == window.id, "one window in flight"
         is_large = large_bytes(self._staged.rows.values()) > 0
         try:
             with self._turn():
-                committer.hold(window, self._staged, self._early.take() if self._early else None)
+                begun = self._early.take() if self._early else None
+                is_written = begun is not None
+                # No variable keeps the attempt, so that `_unstage` frees its rows.
+                run.committer.commit(
+                    WindowAttempt(run, window, self._staged, is_redo=redo, is_written=is_written),
+                    begun,
+                )
         except NotHeld as error:
             if any(isinstance(rows, ServerRows) for rows in self._staged.rows.values()):
                 self._loads.note_failed_commit(error)
             raise
-        self._counts = committer.counts
+        self._counts = run.counts
         for key in self._staged.rows or self._tables.ready.writers:
             self._tables.ready.writers[key].target.report_changes()
         self._tables.preview_rows({})  # This frees the rows.
@@ -902,6 +770,8 @@ class JdbcSink(
 
     def read_target(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table]:
         """Yield the rows of a table, with those columns of the schema that it has."""
+        from jdbc_sink.mirrors.comparing import all_rows
+
         name, _ = self._tables.mode_of(table)
         zone = self._ledger.notes.zone or "UTC"
         read = partial(all_rows, database=self._database, table=name, schema=schema, zone=zone)
@@ -933,13 +803,36 @@ class JdbcSink(
             self._early.cancel()
         self._staged = self._early = None
 
-    def _usable(self) -> Committer:
-        committer = self._opened()
-        if committer.failure is not None:
-            raise PreviousFailure(what=f"Sink {committer.context.sink}", reason=committer.failure)
-        return committer
+    def _usable(self) -> Run:
+        run = self._opened()
+        if run.committer.failure is not None:
+            raise PreviousFailure(what=f"Sink {run.context.sink}", reason=run.committer.failure)
+        return run
 
-    def _opened(self) -> Committer:
-        if self._committer is None:
+    def _opened(self) -> Run:
+        if self._run is None:
             raise SinkUsedAlone(sink=repr(self))
-        return self._committer
+        return self._run
+
+
+def _build_template(settings: Settings) -> Template | None:
+    if settings.template is None:
+        return None
+    from jdbc_sink.routing.template import Template
+
+    return Template(settings.template, settings.table_names, settings.reserved_tables)
+
+
+def _owners_of(run: Run) -> Owners:
+    """Return the run's guard for an add-on that needs it. Raises ImportError if it is missing."""
+    from jdbc_sink.ownership.owners import Owners
+
+    assert isinstance(run.guard, Owners), "every run gets the guard if it is installed"
+    return run.guard
+
+
+def _add_mirrors(run: Run) -> None:
+    from jdbc_sink.mirrors.add_on import Mirrors
+
+    if not isinstance(run.tables.mirrors, Mirrors):
+        run.tables.mirrors = Mirrors(run, _owners_of(run).shared)

@@ -18,8 +18,11 @@ import sqlalchemy as sql
 
 from jdbc_sink.connections import one_line
 from jdbc_sink.errors import ClearingRefused, DatabaseUnusable, LedgerUnsuitable
-from jdbc_sink.ownership.owners import may_hide_rows
+from jdbc_sink.ledgers.neighbours import tables_of_others
+from jdbc_sink.runs.add_ons import Restarts
+from jdbc_sink.runs.foreign_keys import parents_first
 from jdbc_sink.writing.clearing import Clearing
+from jdbc_sink.writing.row_counts import may_hide_rows
 from jdbc_sink.writing.stored_columns import held_type
 from windowed_addons.ownership.rulings import describe_start_over, judge_start_over, refuse_losses
 from windowed_base.clients.sql.databases.catalog import Origin
@@ -35,110 +38,234 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.transaction import Committer
+    from jdbc_sink.ownership.owners import Owners
+    from jdbc_sink.runs.run import Run
     from jdbc_sink.writing.table import TargetTable
     from windowed_base.clients.sql.databases.catalog import Column
     from windowed_base.contracts import ProposedChange
 
-# ----------------------------------------------------------------------------
-# On request
 
+class StartingOver(Restarts):
+    """Empties or drops the tables of one run."""
 
-def propose_emptying(run: Committer) -> ProposedChange:
-    """Return what `Sink.clearing` does for a start-over."""
-    if run.connections.missing:
-        return [], None
-    lines = run.connections.run(lambda connection: list(_describe(run, connection)), reads=True)
-    return lines, partial(_empty_tables, run)
+    def __init__(self, run: Run, owners: Owners) -> None:
+        self._run = run
+        self._owners = owners
 
+    def propose_clearing(self, *, keeps_rows: bool) -> ProposedChange | None:
+        """Return what `JdbcSink.clearing` does."""
+        if keeps_rows:
+            return self._propose_dropping()
+        if self._run.tables.runs_custom_code:
+            return None
+        return self._propose_emptying()
 
-def _describe(run: Committer, connection: Connection) -> Iterator[str]:
-    tables = _children_first(run, connection)
-    place = partial(run.database.catalog.place_of, connection)
-    own_places = {place(table.name) for table in tables.values()}
-    for frame, target in run.owners.survey_in(connection, tables).items():
-        if (count := target.count_rows()) == 0:
-            continue
-        line = describe_start_over(target, count, f"{target.label} in {run.connections.name}")
-        dependents = run.database.checks.find_dependents(connection, tables[frame].name)
-        if others := [str(name) for name in dependents if place(name) not in own_places]:
-            line += f". A foreign key also deletes or changes rows of {', '.join(others)}"
-        yield line
-    if run.letters and (count := run.letters.count(connection, run.context)):
-        yield f"delete this sink's {count:,} dead letter(s) from {run.letters.name}"
+    # ------------------------------------------------------------------------
+    # On request
 
-
-def check_emptying(run: Committer, connection: Connection) -> None:
-    """Raise what would fail a start-over once its old log is gone. The caller rolls back."""
-    database = run.database
-    place = partial(database.catalog.place_of, connection)
-    tables = _children_first(run, connection)
-    own_places = {place(table.name) for table in tables.values()}
-    for frame in tables.keys() - _find_truncatable(run, connection, tables):
-        table = tables[frame]
-        clearing = Clearing(connection, table, {}, 0)
-        clearing.refuse_hidden_rows()
-        referrers = set(map(place, database.catalog.referrers(connection, table.name)))
-        cascading = set(map(place, database.checks.find_dependents(connection, table.name)))
-        # Only the attempt shows whether a row refers to this table. Own tables are emptied first.
-        if referrers - cascading and referrers.isdisjoint(own_places - {place(table.name)}):
-            with _explaining_references(table):
-                clearing.delete_all()
-
-
-def _empty_tables(run: Committer) -> None:
-    for tables in run.connections.run(partial(_group_into_transactions, run), reads=True):
-        with _explaining_references(next(iter(tables.values()))):
-            run.owners.stored(run.connections.run(partial(_empty_together, run, tables)))
-    if run.letters is not None:
-        run.connections.run(partial(run.letters.delete, context=run.context, window_id=None))
-    run.tables.reset(run.context)
-    run.has_cleared = True
-
-
-def _group_into_transactions(
-    run: Committer, connection: Connection
-) -> list[dict[str, TargetTable]]:
-    """DuckDB lets go of a referenced row only after the commit that deletes the referring one."""
-    groups: list[dict[str, TargetTable]] = []
-    for frame, table in _children_first(run, connection).items():
-        if not groups or run.database.catalog.referrers(connection, table.name):
-            groups.append({})
-        groups[-1][frame] = table
-    return groups
-
-
-def _empty_together(
-    run: Committer, tables: Mapping[str, TargetTable], connection: Connection
-) -> list[Any]:
-    held = run.ledger.read(connection, locked=True)
-    if run.adopted and held and held.run_id != run.adopted.run_id:
-        raise run.fenced(
-            f"it has moved the ledger of {sink_phrase(run.context.sink)} during the start-over"
+    def _propose_emptying(self) -> ProposedChange:
+        """Return what `Sink.clearing` does for a start-over."""
+        if self._run.connections.missing:
+            return [], None
+        lines = self._run.connections.run(
+            lambda connection: list(self._describe(connection)), reads=True
         )
-    before = run.owners.survey_in(connection, tables)
-    refuse_losses(map(judge_start_over, before.values()))
-    truncatable = _find_truncatable(run, connection, tables)
-    for frame, table in tables.items():
-        if frame in truncatable:
-            execute(connection, f"TRUNCATE TABLE {table.name.quoted(connection)}")
-        elif may_hide_rows(connection, table) or table.has_rows(connection):
-            Clearing(connection, table, {}, 0).delete_all()
-    after = run.owners.survey_after_delete(connection, tables)
-    refuse_losses(
-        judge_start_over(replace(target, count_rows=lambda: None))
-        for frame, target in after.items()
-        if target.rivals() != before[frame].rivals()
-    )
-    claims = {frame: target.claim_emptied(before[frame]) for frame, target in after.items()}
-    return run.owners.store(connection, claims)
+        return lines, self._empty_tables
 
+    def _describe(self, connection: Connection) -> Iterator[str]:
+        run = self._run
+        tables = self._children_first(connection)
+        place = partial(run.database.catalog.place_of, connection)
+        own_places = {place(table.name) for table in tables.values()}
+        for frame, target in self._owners.survey_in(connection, tables).items():
+            if (count := target.count_rows()) == 0:
+                continue
+            line = describe_start_over(target, count, f"{target.label} in {run.connections.name}")
+            dependents = run.database.checks.find_dependents(connection, tables[frame].name)
+            if others := [str(name) for name in dependents if place(name) not in own_places]:
+                line += f". A foreign key also deletes or changes rows of {', '.join(others)}"
+            yield line
+        if run.letters and (count := run.letters.count(connection, run.context)):
+            yield f"delete this sink's {count:,} dead letter(s) from {run.letters.name}"
 
-def _find_truncatable(
-    run: Committer, connection: Connection, tables: Mapping[str, TargetTable]
-) -> list[str]:
-    """On a server, TRUNCATE logs no rows, and no policy or key to the table itself hinders it."""
-    return [] if run.database.in_file else _find_droppable(run, connection, tables)
+    def check_emptying(self, connection: Connection) -> None:
+        """Raise what would fail a start-over once its old log is gone. The caller rolls back."""
+        database = self._run.database
+        place = partial(database.catalog.place_of, connection)
+        tables = self._children_first(connection)
+        own_places = {place(table.name) for table in tables.values()}
+        for frame in tables.keys() - self._find_truncatable(connection, tables):
+            table = tables[frame]
+            clearing = Clearing(connection, table, {}, 0)
+            clearing.refuse_hidden_rows()
+            referrers = set(map(place, database.catalog.referrers(connection, table.name)))
+            cascading = set(map(place, database.checks.find_dependents(connection, table.name)))
+            # Only the attempt shows whether a row refers to this table. Own tables go first.
+            if referrers - cascading and referrers.isdisjoint(own_places - {place(table.name)}):
+                with _explaining_references(table):
+                    clearing.delete_all()
+
+    def _empty_tables(self) -> None:
+        run = self._run
+        for tables in run.connections.run(self._group_into_transactions, reads=True):
+            with _explaining_references(next(iter(tables.values()))):
+                self._owners.stored(run.connections.run(partial(self._empty_together, tables)))
+        if run.letters is not None:
+            run.connections.run(partial(run.letters.delete, context=run.context, window_id=None))
+        run.tables.reset(run.context)
+        run.has_cleared = True
+
+    def _group_into_transactions(self, connection: Connection) -> list[dict[str, TargetTable]]:
+        """DuckDB frees a referenced row only after the commit that deletes the referring one."""
+        groups: list[dict[str, TargetTable]] = []
+        for frame, table in self._children_first(connection).items():
+            if not groups or self._run.database.catalog.referrers(connection, table.name):
+                groups.append({})
+            groups[-1][frame] = table
+        return groups
+
+    def _empty_together(
+        self, tables: Mapping[str, TargetTable], connection: Connection
+    ) -> list[Any]:
+        run = self._run
+        held = run.ledger.read(connection, locked=True)
+        if run.adopted and held and held.run_id != run.adopted.run_id:
+            raise run.committer.fenced(
+                f"it has moved the ledger of {sink_phrase(run.context.sink)} during the start-over"
+            )
+        before = self._owners.survey_in(connection, tables)
+        refuse_losses(map(judge_start_over, before.values()))
+        truncatable = self._find_truncatable(connection, tables)
+        for frame, table in tables.items():
+            if frame in truncatable:
+                execute(connection, f"TRUNCATE TABLE {table.name.quoted(connection)}")
+            elif may_hide_rows(connection, table) or table.has_rows(connection):
+                Clearing(connection, table, {}, 0).delete_all()
+        after = self._owners.survey_after_delete(connection, tables)
+        refuse_losses(
+            judge_start_over(replace(target, count_rows=lambda: None))
+            for frame, target in after.items()
+            if target.rivals() != before[frame].rivals()
+        )
+        claims = {frame: target.claim_emptied(before[frame]) for frame, target in after.items()}
+        return self._owners.store(connection, claims)
+
+    def _find_truncatable(
+        self, connection: Connection, tables: Mapping[str, TargetTable]
+    ) -> list[str]:
+        """On a server, TRUNCATE logs no rows, and no policy or self-reference hinders it."""
+        return [] if self._run.database.in_file else self._find_droppable(connection, tables)
+
+    def _children_first(self, connection: Connection) -> dict[str, TargetTable]:
+        """Return the tables that exist, each before those that it refers to."""
+        with suppress(LedgerUnsuitable):
+            self._run.routing.recall_tables(connection)
+        tables = reversed(parents_first(connection, self._run.tables.targets).items())
+        return {frame: table for frame, table in tables if table.takes_rows(connection)}
+
+    # ------------------------------------------------------------------------
+    # Empty tables, which a run drops unasked
+
+    def _propose_dropping(self) -> ProposedChange:
+        """Return what `Sink.clearing` does after a first run that has committed no row."""
+        run = self._run
+        tables: list[TargetTable] = []
+        with suppress(DatabaseUnusable):  # A run can also do without the rights for this.
+            if not run.connections.missing:
+                tables = run.connections.run(self._find_unused, reads=True)
+        lines = [
+            f"Drop the empty table {table.name} in {run.connections.name}." for table in tables
+        ]
+        return lines, partial(self._drop_unused, tables) if tables else None
+
+    def _find_unused(self, connection: Connection) -> list[TargetTable]:
+        tables = self._children_first(connection)
+        targets = self._owners.survey_in(connection, tables)
+        emptied = {frame for frame, one in targets.items() if one.claim and one.claim.is_emptied}
+        unneeded = (tables[f] for f in self._find_droppable(connection, tables) if f not in emptied)
+        return [table for table in unneeded if not table.has_rows(connection)]
+
+    def _drop_unused(self, tables: Iterable[TargetTable]) -> None:
+        run = self._run
+        run.tables.reset(run.context)
+        run.has_cleared = True
+        for table in tables:
+            with suppress(DatabaseUnusable):
+                run.connections.run(partial(_drop_if_empty, table))
+
+    def _find_droppable(
+        self, connection: Connection, tables: Mapping[str, TargetTable]
+    ) -> list[str]:
+        """Return the kit's own tables that no view, foreign key or other job needs."""
+        database = self._run.database
+        place = partial(database.catalog.place_of, connection)
+        names = {fold(table.name.name) for table in tables.values()}
+        # Another pipeline that has written the table would stop if it were missing.
+        needed = {
+            place(name)
+            for name in tables_of_others(self._run.ledger, connection)
+            if fold(name.name) in names
+        }
+
+        def is_droppable(table: TargetTable) -> bool:
+            if not table.takes_rows(connection) or place(table.name) in needed:
+                return False
+            referrers = set(map(place, database.catalog.referrers(connection, table.name)))
+            has_referrers = bool(referrers - {place(table.name)})
+            if has_referrers or database.catalog.has_views(connection, table.name):
+                return False
+            return database.catalog.origin(connection, table.name) is not Origin.OTHER
+
+        return [frame for frame, table in tables.items() if is_droppable(table)]
+
+    def find_renewable(self, connection: Connection, frames: Iterable[str]) -> list[str]:
+        """Return the droppable tables that a start-over has emptied, or is about to empty."""
+        run = self._run
+        is_trial = run.context.starts_over
+        if not is_trial:
+            claims = run.ledger.notes.claims or ()
+            if not any(entry["claim"].get("is_emptied") for entry in claims):
+                return []
+            targets = self._owners.survey_in(connection, frames).items()
+            frames = [
+                frame for frame, target in targets if target.claim and target.claim.is_emptied
+            ]
+        tables = {frame: run.tables.target_of(frame) for frame in frames}
+        droppable = self._find_droppable(connection, tables)
+        return [frame for frame in droppable if is_trial or not tables[frame].has_rows(connection)]
+
+    def drop_outdated(
+        self, connection: Connection, schemas: Mapping[str, pyarrow.Schema]
+    ) -> list[TableName]:
+        """Drop and return the emptied tables whose reload has other columns or another key."""
+        run = self._run
+        dropped = []
+        settled = schemas.keys() - run.tables.mirrors.frames_to_migrate()
+        for frame in self.find_renewable(connection, (f for f in settled if schemas[f].names)):
+            table = run.tables.target_of(frame)
+            planned = run.tables.plan_new_table(connection, frame, schemas[frame])
+            is_outdated = not self.takes_reload(connection, frame, planned)
+            if is_outdated and _drop_if_empty(table, connection):
+                table.stored.clear()
+                dropped.append(table.name)
+        return dropped
+
+    def takes_reload(self, connection: Connection, frame: str, planned: TargetTable) -> bool:
+        """Tell whether the stored table has what a new one would. The user may have added to it."""
+        database = planned.database
+        stored = database.catalog.columns(connection, planned.name)
+        wanted = planned.planned or {}
+        if wanted.keys() - stored.keys() or not all(
+            stored[name].optional for name in stored.keys() - wanted.keys()
+        ):
+            return False
+        if not all(_holds_type(database, stored[name], wanted[name]) for name in wanted):
+            return False
+        key = set(map(fold, planned.mode.key or planned.source_key))
+        if key == set(map(fold, database.catalog.primary_key(connection, planned.name))):
+            return True
+        claim = self._owners.survey_in(connection, [frame])[frame].claim
+        return not key and claim is not None and claim.is_keyless
 
 
 @contextmanager
@@ -150,67 +277,6 @@ def _explaining_references(table: TargetTable) -> Iterator[None]:
         raise ClearingRefused(table=str(table.name), reason=reason) from error
 
 
-def _children_first(run: Committer, connection: Connection) -> dict[str, TargetTable]:
-    """Return the tables that exist, each before those that it refers to."""
-    with suppress(LedgerUnsuitable):
-        run.recall_tables(connection)
-    tables = reversed(run.tables.parents_first(connection).items())
-    return {frame: table for frame, table in tables if table.takes_rows(connection)}
-
-
-# ----------------------------------------------------------------------------
-# Empty tables, which a run drops unasked
-
-
-def propose_dropping(run: Committer) -> ProposedChange:
-    """Return what `Sink.clearing` does after a first run that has committed no row."""
-    tables: list[TargetTable] = []
-    with suppress(DatabaseUnusable):  # A run can also do without the rights for this.
-        if not run.connections.missing:
-            tables = run.connections.run(partial(_find_unused, run), reads=True)
-    lines = [f"Drop the empty table {table.name} in {run.connections.name}." for table in tables]
-    return lines, partial(_drop_unused, run, tables) if tables else None
-
-
-def _find_unused(run: Committer, connection: Connection) -> list[TargetTable]:
-    tables = _children_first(run, connection)
-    targets = run.owners.survey_in(connection, tables)
-    emptied = {frame for frame, one in targets.items() if one.claim and one.claim.is_emptied}
-    unneeded = (tables[f] for f in _find_droppable(run, connection, tables) if f not in emptied)
-    return [table for table in unneeded if not table.has_rows(connection)]
-
-
-def _drop_unused(run: Committer, tables: Iterable[TargetTable]) -> None:
-    run.tables.reset(run.context)
-    run.has_cleared = True
-    for table in tables:
-        with suppress(DatabaseUnusable):
-            run.connections.run(partial(_drop_if_empty, table))
-
-
-def _find_droppable(
-    run: Committer, connection: Connection, tables: Mapping[str, TargetTable]
-) -> list[str]:
-    """Return the tables that the kit has created, and that no view, foreign key or job needs."""
-    database = run.database
-    place = partial(database.catalog.place_of, connection)
-    names = {fold(table.name.name) for table in tables.values()}
-    # Another pipeline that has written the table would stop if it were missing.
-    needed = {
-        place(name) for name in run.ledger.tables_of_others(connection) if fold(name.name) in names
-    }
-
-    def is_droppable(table: TargetTable) -> bool:
-        if not table.takes_rows(connection) or place(table.name) in needed:
-            return False
-        referrers = set(map(place, database.catalog.referrers(connection, table.name)))
-        if referrers - {place(table.name)} or database.catalog.has_views(connection, table.name):
-            return False
-        return database.catalog.origin(connection, table.name) is not Origin.OTHER
-
-    return [frame for frame, table in tables.items() if is_droppable(table)]
-
-
 def _drop_if_empty(table: TargetTable, connection: Connection) -> bool:
     if not table.exists(connection):
         return False
@@ -220,52 +286,6 @@ def _drop_if_empty(table: TargetTable, connection: Connection) -> bool:
         if is_allowed := guard.decide(loss).allows:
             execute(connection, f"DROP TABLE IF EXISTS {table.name.quoted(connection)}")
     return is_allowed
-
-
-def find_renewable(run: Committer, connection: Connection, frames: Iterable[str]) -> list[str]:
-    """Return the tables that a start-over has emptied, or is about to, and that may be dropped."""
-    is_trial = run.context.starts_over
-    if not is_trial:
-        if not run.ledger.has_emptied_tables():
-            return []
-        targets = run.owners.survey_in(connection, frames).items()
-        frames = [frame for frame, target in targets if target.claim and target.claim.is_emptied]
-    tables = {frame: run.tables.target_of(frame) for frame in frames}
-    droppable = _find_droppable(run, connection, tables)
-    return [frame for frame in droppable if is_trial or not tables[frame].has_rows(connection)]
-
-
-def drop_outdated(
-    run: Committer, connection: Connection, schemas: Mapping[str, pyarrow.Schema]
-) -> list[TableName]:
-    """Drop and return the emptied tables whose reload has other columns or another key."""
-    dropped = []
-    settled = schemas.keys() - run.tables.migrations.due.keys()
-    for frame in find_renewable(run, connection, (f for f in settled if schemas[f].names)):
-        table = run.tables.target_of(frame)
-        planned = run.tables.plan_new_table(connection, frame, schemas[frame])
-        if not takes_reload(run, connection, frame, planned) and _drop_if_empty(table, connection):
-            table.stored.clear()
-            dropped.append(table.name)
-    return dropped
-
-
-def takes_reload(run: Committer, connection: Connection, frame: str, planned: TargetTable) -> bool:
-    """Tell whether the stored table has what a new one would. The user may have added to it."""
-    database = planned.database
-    stored = database.catalog.columns(connection, planned.name)
-    wanted = planned.planned or {}
-    if wanted.keys() - stored.keys() or not all(
-        stored[name].optional for name in stored.keys() - wanted.keys()
-    ):
-        return False
-    if not all(_holds_type(database, stored[name], wanted[name]) for name in wanted):
-        return False
-    key = set(map(fold, planned.mode.key or planned.source_key))
-    if key == set(map(fold, database.catalog.primary_key(connection, planned.name))):
-        return True
-    claim = run.owners.survey_in(connection, [frame])[frame].claim
-    return not key and claim is not None and claim.is_keyless
 
 
 def _holds_type(database: Database, stored: Column, wanted: Column) -> bool:

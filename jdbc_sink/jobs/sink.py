@@ -15,8 +15,9 @@ from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.generic.database import Generic
 from jdbc_sink.jobs.samples import Sample, find_sample, sample_driver_rows, sample_server_rows
 from jdbc_sink.ledgers.ledger import Ledger
-from jdbc_sink.ownership.owners import may_hide_rows
+from jdbc_sink.ownership.owners import Owners
 from jdbc_sink.sink import JdbcSink
+from jdbc_sink.writing.row_counts import may_hide_rows
 from jdbc_sink.writing.rows import ONLY, as_table
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.spark_zones import find_jvm_zone
@@ -79,7 +80,9 @@ class OnceSink(JdbcSink, TracesRows):
         catalog = self._database.catalog
         table = catalog.full_name(connection, self._tables.target_of(None).name)
         prefix = _name_prefix(table.name)
-        beside = Ledger(replace(self._ledger_name, schema=table.schema), self._database, "", "")
+        beside = Ledger(
+            replace(self._settings.ledger_table, schema=table.schema), self._database, "", ""
+        )
         is_readable = table.schema in catalog.schemas_with(connection, beside.name.name)
         if is_readable and beside.has_same_columns(connection, beside.name):
             for row in beside.sink_rows(connection, beside.name):
@@ -181,7 +184,9 @@ class OnceSink(JdbcSink, TracesRows):
 
     def _read_mark(self, connection: Connection) -> str:
         """Return a digest that changes when another program replaces the table or its rows."""
-        target = self._opened().owners.survey_in(connection, [ONLY])[ONLY]
+        owners = self._opened().guard
+        assert isinstance(owners, Owners), "every run gets the guard if it is installed"
+        target = owners.survey_in(connection, [ONLY])[ONLY]
         facts = sorted(f"{job.key} {job.progress}" for job in target.others if job.claim.replaces)
         table = self._tables.target_of(None).name
         facts.append(self._database.catalog.creation_mark(connection, table))

@@ -24,7 +24,7 @@ class Notes:
         tables: In a sink with a template, the table of each frame that it has had.
         renamed: For each table that the next window migrates, a mark of its columns' new names.
         written: In the row of a committed run, the fingerprint of each `replace_window` table.
-        claims: The tables that the sink has filled; see ledger_claims.py. None before 0.5.0.
+        claims: The tables that the sink has filled; see ownership/claims.py. None before 0.5.0.
         names: The exact name of each table that was found under another; see table_names.py.
     """
 
@@ -42,6 +42,23 @@ class Notes:
     def tables_of(self, target: str) -> list[str]:
         """Return the exact names of the tables in the target of an identity."""
         return [self.names.get(name, name) for name in target.partition(" ")[2].split(", ")]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NoteChanges:
+    """What `adopt` changes in the notes of the row that it moves.
+
+    Attributes:
+        rows_are_gone: The row moves back, and none of the sink's tables exists.
+        forgets: Drop the notes on how earlier rows were written, since none is left.
+        tables: Replaces the note of that name.
+        claims: Replaces the note of that name, unless it is None.
+    """
+
+    rows_are_gone: bool
+    forgets: bool
+    tables: Mapping[str, str]
+    claims: list[Any] | None
 
 
 _NAMES = [each.name for each in fields(Notes)]

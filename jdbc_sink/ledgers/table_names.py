@@ -10,7 +10,8 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING
 
-from jdbc_sink.ledgers.ledger import Ledger, LedgerRow
+from jdbc_sink.ledgers.ledger import Ledger
+from jdbc_sink.ledgers.rows import LedgerRow
 from windowed_base.clients.sql.databases.names import TableName, fold
 from windowed_base.rows.stored_modes import modes_by_table
 

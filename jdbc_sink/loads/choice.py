@@ -80,7 +80,7 @@ class Loads:
         self._tables = tables
         # When the tasks last failed to stage, unless they have succeeded since.
         self._failed_s: float | None = None
-        self._is_copy = False
+        self._passes_rows_on = False
         self._is_on_cluster = False
         self._has_had_large_window = False
         # Each table's previous window.
@@ -102,7 +102,7 @@ class Loads:
         sink: str,
         *,
         schema: str | None = None,
-        is_copy: bool = False,
+        passes_rows_on: bool = False,
         spark: SparkSession | None = None,
     ) -> None:
         """Begin a run. `owner` identifies the sink within its database.
@@ -114,7 +114,7 @@ class Loads:
         self._folders = SpoolFolders(self._place, names, is_default=not self._is_shared)
         self._remote = None if self._hdfs is None else HdfsSpools(self._hdfs, names)
         self._sink = sink
-        self._is_copy = is_copy
+        self._passes_rows_on = passes_rows_on
         self._is_on_cluster = is_cluster(spark)
         if self._tables is not None:
             cluster = spark if self._is_on_cluster else None
@@ -161,7 +161,7 @@ class Loads:
             return sizes.is_large_locally(frame, window, last)
         self._has_had_large_window |= sizes.planned_bytes(window) >= sizes.CLUSTER_FROM_BYTES
         # A copy's small windows arrive as Arrow tables, so tasks have read this one.
-        return self._is_copy or sizes.is_large_on_cluster(frame, window, last)
+        return self._passes_rows_on or sizes.is_large_on_cluster(frame, window, last)
 
     def _staged_if_possible(self, frame: DataFrame, request: Request) -> Rows | ServerRows:
         try:

@@ -56,26 +56,6 @@ SEE_EXISTING = "See docs/connectors/change_input.md#existing-tables"
 _UNCHANGED_AT_ONCE = 64
 
 
-def check_side_effects(connection: Connection, target: TargetTable, frame: pyarrow.Schema) -> None:
-    """A mirror gets only the net effect of changes, in which cascades and triggers have run."""
-    database = target.database
-    if changes.are_records(frame.empty_table()) or not target.exists(connection):
-        return
-    findings = [
-        f"a foreign key of table {other} has an ON DELETE action, which would also delete or change"
-        " rows that the source still has"
-        for other in database.checks.find_dependents(connection, target.name)
-    ]
-    target.refuse(findings, f"Drop that foreign key in the mirror. {SEE_EXISTING}.")
-    for name in database.checks.find_triggers(connection, target.name):
-        text = (
-            f"{sink_title(target.sink)}: trigger {name} of table {target.name} fires for the"
-            " mirrored changes. If it sets values or writes other mirrored tables, they will"
-            f" differ from the source. Drop or disable it in the mirror. {SEE_EXISTING}."
-        )
-        warn(MirrorHasTrigger(text))
-
-
 class Changes:
     """What `apply_changes` does to one table.
 
@@ -93,7 +73,8 @@ class Changes:
     # The staged window has a truncation, which the guard must allow again at the commit.
     _truncates = False
 
-    def __init__(self, target: TargetTable) -> None:
+    def __init__(self, target: TargetTable, shared: SharedTables) -> None:
+        self._shared = shared
         self._mode, self._sink, self._table = target.mode, target.sink, str(target.name)
         # How `stage` read unchanged values from the table, and each time the digests and keys.
         self._reads: list[Callable[[pyarrow.Table, Connection], pyarrow.Table]] = []
@@ -111,34 +92,54 @@ class Changes:
         key = changes.checked_key(schema, self._mode.key)
         return Upsert("upsert", key, self._mode.order_by, DELETED), changes.net_schema(schema)
 
+    def check_table(
+        self, connection: Connection, target: TargetTable, frame: pyarrow.Schema
+    ) -> None:
+        """A mirror gets the net effect of changes, in which cascades and triggers have run."""
+        database = target.database
+        if self.is_history or changes.are_records(frame.empty_table()):
+            return
+        if not target.exists(connection):
+            return
+        findings = [
+            f"a foreign key of table {other} has an ON DELETE action, which would also delete or"
+            " change rows that the source still has"
+            for other in database.checks.find_dependents(connection, target.name)
+        ]
+        target.refuse(findings, f"Drop that foreign key in the mirror. {SEE_EXISTING}.")
+        for name in database.checks.find_triggers(connection, target.name):
+            text = (
+                f"{sink_title(target.sink)}: trigger {name} of table {target.name} fires for the"
+                " mirrored changes. If it sets values or writes other mirrored tables, they will"
+                f" differ from the source. Drop or disable it in the mirror. {SEE_EXISTING}."
+            )
+            warn(MirrorHasTrigger(text))
+
     def mode_for(self, schema: pyarrow.Schema) -> WriteMode:
         """Return the sink's mode, with the key that it has for a prepared frame."""
         return replace(self._mode, key=changes.checked_key(schema, self._mode.key))
 
-    def stage(
-        self, rows: pyarrow.Table, writer: Writer, transact: Transact, shared: SharedTables
-    ) -> pyarrow.Table:
+    def stage(self, rows: pyarrow.Table, writer: Writer, transact: Transact) -> pyarrow.Table:
         """Return the rows that the writer converts and checks before `write` gets them."""
         changes.warn_of_key(rows, writer.target.mode.key, self._sink, self._table)
         self._reads, self.empties = [], False
         self._seen, self.incomplete = Spill(), Spill()
         self._truncates = changes.has_truncation(rows)
-        if self._truncates and not transact(partial(self._may_truncate, writer.target, shared)):
+        if self._truncates and not transact(partial(self._may_truncate, writer.target)):
             self._truncates = False
             rows = changes.without_truncations(rows)
         if not rows.column_names:
             return rows
         with self.refusing():
-            where = sink_title(self._sink, table=self._table) if writer.target.is_copy else None
+            follows_source = writer.target.follows_source
+            where = sink_title(self._sink, table=self._table) if follows_source else None
             equal = partial(self._equal_rows, writer, transact, rows.schema)
             rows = keyless.numbered(rows, self._mode.key, equal, where)
             return self._completed(rows, writer, transact)
 
-    def _may_truncate(
-        self, target: TargetTable, shared: SharedTables, connection: Connection
-    ) -> bool:
+    def _may_truncate(self, target: TargetTable, connection: Connection) -> bool:
         """Ask the guard before the window's net effect is found. Raises OtherRows."""
-        sharing = shared.read_sharing(connection, target)
+        sharing = self._shared.read_sharing(connection, target)
         # A check has not created the table.
         if sharing.is_routine or not target.exists(connection):
             return True
@@ -148,11 +149,9 @@ class Changes:
             sharing.warn_of_kept(risk)
         return verdict.allows
 
-    def _confirm_truncation(
-        self, connection: Connection, target: TargetTable, shared: SharedTables
-    ) -> None:
+    def _confirm_truncation(self, connection: Connection, target: TargetTable) -> None:
         """Ask the guard again, in the window's transaction. Raises OtherRows."""
-        sharing = shared.read_sharing(connection, target)
+        sharing = self._shared.read_sharing(connection, target)
         if sharing.is_routine:
             refuse_old_snapshot(connection, target)
             if target.has_rows(connection):
@@ -212,12 +211,12 @@ class Changes:
         rows, self.empties = changes.net_effect(rows, mode.key, stored, mode.order_by)
         return rows
 
-    def lock(self, connection: Connection, target: TargetTable, shared: SharedTables) -> None:
+    def lock(self, connection: Connection, target: TargetTable) -> None:
         """Wait for other writers. Fail this attempt if they have changed what `stage` read."""
         if self._reads or self._truncates or not self._are_records:
             target.database.transactions.lock_for_overwrite(connection, target.name)
         if self._truncates:
-            self._confirm_truncation(connection, target, shared)
+            self._confirm_truncation(connection, target)
         with self.refusing():
             for read, seen in zip(self._reads, self._seen.tables(), strict=True):
                 if digests(read(seen.remove_column(0), connection)) != seen[0]:

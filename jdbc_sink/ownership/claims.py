@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any
 
-from jdbc_sink.ledgers.ledger import LedgerRow
+from jdbc_sink.ledgers.rows import LedgerRow
 from windowed_base.clients.sql.databases.names import TableName, fold
 from windowed_base.contracts.claims import Claim, Writer, inherit_claim
 

@@ -7,17 +7,19 @@ again after the DELETE: a job whose rows that statement has seen has committed i
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 import pyarrow
-import sqlalchemy as sql
 
 from jdbc_sink.errors import DatabaseFailed, DatabaseUnusable
 from jdbc_sink.ownership.claims import read_claims, write_claims
+from jdbc_sink.ownership.sharing import SharedTables
+from jdbc_sink.runs.add_ons import Guard
 from jdbc_sink.writing.clearing import Clearing
+from jdbc_sink.writing.row_counts import count_rows
 from jdbc_sink.writing.rows import ONLY
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.writer import Writer
@@ -44,36 +46,30 @@ from windowed_base.messages.errors import TableEmptied, warn
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from jdbc_sink.connections import Connections
-    from jdbc_sink.databases.base import Database
-    from jdbc_sink.ledgers.ledger import Ledger
-    from jdbc_sink.runs.tables import Tables
+    from jdbc_sink.runs.run import Run
     from jdbc_sink.writing.rejects import Staged
     from jdbc_sink.writing.rows import Rows
     from jdbc_sink.writing.table import TargetTable
     from windowed_base.clients.sql.databases.names import TableName
-    from windowed_base.contracts import SinkContext
     from windowed_base.model.location import ResolvedLocation
     from windowed_base.model.window import Window
     from windowed_base.model.wiring import Held
 
 
-class Owners:
-    """The claims on the tables of one open sink. Tables are named by their frames."""
+class Owners(Guard):
+    """The claims on the tables of one open sink. Tables are named by their frames.
 
-    def __init__(
-        self,
-        context: SinkContext,
-        connections: Connections,
-        database: Database,
-        ledger: Ledger,
-        tables: Tables,
-    ) -> None:
-        self._context = context
-        self._connections = connections
-        self._database = database
-        self._ledger = ledger
-        self._tables = tables
+    Attributes:
+        shared: Who else writes the tables of a mirror or a history.
+    """
+
+    def __init__(self, run: Run, other_rows: str | None) -> None:
+        self.shared = SharedTables(self.name_writers, other_rows, run.context.protection)
+        self._context = run.context
+        self._connections = run.connections
+        self._database = run.database
+        self._ledger = run.ledger
+        self._tables = run.tables
         self._known: KnownDatabase | None = None
         # The tables whose claims stay as they are when a window adds rows.
         self._current: set[str] = set()
@@ -131,7 +127,7 @@ class Owners:
                 mode=mode,
                 protection=self._context.protection,
                 is_by_template=template is not None and frame not in template.own_names,
-                other_rows=self._tables.shared.answer_for(str(name)),
+                other_rows=self.shared.answer_for(str(name)),
                 claim=own.get(place),
                 others=others.get(place, ()),
                 find_source=partial(self._context.find_source, frame or None),
@@ -235,7 +231,7 @@ class Owners:
         refuse_losses(ruling for _, ruling in self._judged.values())
 
     def judge_empty_frames(self, connection: Connection, staged: Staged, window: Window) -> None:
-        """Decide which tables follow an empty source table. Raise OverwriteRefused for others."""
+        """Decide which tables follow an empty source table."""
         tables = self._tables
         tables.emptied = set()
         self._drained = []
@@ -247,12 +243,11 @@ class Owners:
                 tables.emptied.add(table.name)
                 if table.may_have_rows(connection):
                     self._drained.append(table.name)
-        tables.refuse_empty(connection, staged, window)
 
     def _find_empty_source_tables(self, staged: Staged, window: Window) -> list[str]:
         """A frame also has no rows after a transform or a skip, or if all rows were rejected."""
         is_full = all(source.is_full for source in self._context.inputs.values())
-        if not (self._context.is_copy and is_full) or window.skips:
+        if not (self._context.policy.passes_rows_on and is_full) or window.skips:
             return []
         rejecting = {reject.table for reject in staged.rejects}
         return [
@@ -261,6 +256,10 @@ class Owners:
             if not (rows.num_rows or self._tables.mode_of(frame)[1].allow_empty)
             if self._tables.name(frame) not in rejecting
         ]
+
+    def confirming(self, connection: Connection, window: Window) -> AbstractContextManager[None]:
+        """Fail the attempt if a mirror has got a new writer while its rows were removed."""
+        return self.shared.confirming(connection, window)
 
     def recount_new_tables(self, connection: Connection) -> None:
         """Just before the DELETE, judge the tables again that were allowed only as empty ones."""
@@ -275,7 +274,7 @@ class Owners:
 
     def claim_window(self, connection: Connection, window: Window, staged: Staged) -> None:
         """As the transaction's last step, store the changed claims, or raise WouldDelete."""
-        swept = [self._frame_of(name) for name in self._tables.shared.swept]
+        swept = [self._frame_of(name) for name in self.shared.swept]
         self._sent = {}
         self._sent_note = None
         counts = {frame: rows.num_rows for frame, rows in staged.rows.items()}
@@ -320,22 +319,6 @@ class Owners:
         drained, self._drained = self._drained, []
         for name in drained:
             warn(TableEmptied(f"Table {name} was emptied, because its source table has no rows."))
-
-
-def may_hide_rows(connection: Connection, table: TargetTable) -> bool:
-    """Tell whether row-level security may hide rows from this user."""
-    security = table.database.checks.row_security(connection, table.name)
-    return security.may_hide_rows
-
-
-def count_rows(connection: Connection, table: TargetTable) -> int | None:
-    """Return the number of a table's rows: 0 if it is missing, and None if some may be hidden."""
-    if not table.exists(connection):
-        return 0
-    if may_hide_rows(connection, table):
-        return None
-    rows = sql.table(table.name.name, schema=table.name.schema)
-    return int(connection.scalar(sql.select(sql.func.count()).select_from(rows)) or 0)
 
 
 def _is_made_by_kit(connection: Connection, table: TargetTable) -> bool:

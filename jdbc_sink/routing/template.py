@@ -12,6 +12,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from jdbc_sink.errors import TableShared
+from jdbc_sink.ledgers.neighbours import tables_beside
 from windowed_addons.ownership.rulings import (
     Ruling,
     rows_text,
@@ -63,7 +64,7 @@ class Template:
         others = [(name, "the sink itself") for name in self.reserved]
         for frame, ruling in taken.items():
             others.append((targets[frame].name, f"{rows_text(ruling.rows)} {ruling.whose}"))
-        for name, user in [*others, *ledger.tables_beside(connection)]:
+        for name, user in [*others, *tables_beside(ledger, connection)]:
             if fold(name.schema or home) == fold(self.name.schema or home):
                 users[fold(name.name)] = user
         users |= {fold(each.name.name): key for key, each in targets.items() if key not in new}

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING
 
-from jdbc_sink.copies.starting_over import takes_reload
 from jdbc_sink.ledgers.ledger import UNFINISHED
-from jdbc_sink.mirrors.changes import DERIVED
+from jdbc_sink.modes import DERIVED_MODES
+from jdbc_sink.runs.rivals import refuse_rivals
 from jdbc_sink.writing.preflight import RowTrial
 from jdbc_sink.writing.rejects import Staged
 from windowed_base.clients.sql.databases.names import fold
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from jdbc_sink.modes import Mode
-    from jdbc_sink.transaction import Committer
+    from jdbc_sink.runs.run import Run
     from windowed_base.contracts import Output
     from windowed_base.model.findings import Findings
     from windowed_base.model.window import Window
 
 
-def check_rights(findings: Findings, run: Committer, connection: Connection) -> None:
+def check_rights(findings: Findings, run: Run, connection: Connection) -> None:
     """Check the rights on the ledger, the tables and the dead letters."""
     held, database = run.ledger.read(connection), run.database
     if held is not None and held.run_id == UNFINISHED:
@@ -62,18 +62,18 @@ def check_rights(findings: Findings, run: Committer, connection: Connection) -> 
     if run.letters is not None and database.catalog.is_table(connection, run.letters.name):
         run.letters.prepare(connection, run.context.sink)
     if run.ledger.exists(connection):
-        run.tables.refuse_rivals(connection, run.ledger, run.context.run_id)
+        refuse_rivals(run, connection)
 
 
 def _rights(mode: Mode, *, starts_over: bool) -> list[str]:
-    merges = bool(mode.key) or mode.name in DERIVED
-    deletes = starts_over or bool(mode.flag) or mode.name in ("overwrite", *DERIVED)
+    merges = bool(mode.key) or mode.name in DERIVED_MODES
+    deletes = starts_over or bool(mode.flag) or mode.name in ("overwrite", *DERIVED_MODES)
     reads = merges or bool(mode.by or mode.added())
     wanted = {"SELECT": reads, "INSERT": True, "UPDATE": merges, "DELETE": deletes}
     return [right for right, is_needed in wanted.items() if is_needed]
 
 
-def check_rows(findings: Findings, run: Committer, window: Window, rows: Output) -> None:
+def check_rows(findings: Findings, run: Run, window: Window, rows: Output) -> None:
     """Try the rows against the tables, after a dry `Tables.prepare`."""
     read = partial(run.connections.run, reads=True)
     frames = run.tables.net_rows(rows, read)
@@ -83,7 +83,7 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
         """Read the ledger again, since a job may be running."""
         if run.context.starts_over:
             return True  # The stored rows will be gone, so their keys are no obstacle.
-        held = run.held()
+        held = run.committer.read_ledger()
         return held is not None and max(held.window_id, run.ledger.notes.reached) >= window.id
 
     most = None if run.letters is None else run.letters.most
@@ -93,10 +93,15 @@ def check_rows(findings: Findings, run: Committer, window: Window, rows: Output)
             read(partial(_check_definition, findings, run, key))
             trial = RowTrial(findings, run.connections, writer, window, most, may_have_window)
             trial.run(frame)
-    read(partial(run.owners.judge_empty_frames, staged=Staged(window.id, frames), window=window))
+    read(partial(_check_empty_frames, run, window, Staged(window.id, frames)))
 
 
-def _check_definition(findings: Findings, run: Committer, key: str, connection: Connection) -> None:
+def _check_empty_frames(run: Run, window: Window, staged: Staged, connection: Connection) -> None:
+    run.guard.judge_empty_frames(connection, staged, window)
+    run.tables.refuse_empty(connection, staged, window)
+
+
+def _check_definition(findings: Findings, run: Run, key: str, connection: Connection) -> None:
     writer = run.tables.ready.writers[key]
     target, name = writer.target, str(writer.target.name)
     planned = ", ".join(f"{each.name} {each.type}" for each in (target.planned or {}).values())
@@ -105,7 +110,7 @@ def _check_definition(findings: Findings, run: Committer, key: str, connection: 
     elif not target.exists(connection) and target.database.catalog.is_table(
         connection, target.name
     ):
-        if not takes_reload(run, connection, key, target):
+        if not run.restarts.takes_reload(connection, key, target):
             text = (
                 f"table {name} is created again as ({planned}), without the grants, indexes and"
                 " policies that it has now"

@@ -14,30 +14,28 @@ import sqlalchemy as sql
 
 from jdbc_sink.casts.values import VALUE_BYTES, is_delete
 from jdbc_sink.connections import one_line
-from jdbc_sink.errors import DeleteInDoubt, OverwriteRefused, TargetUnsuitable
-from jdbc_sink.generic.database import Generic
+from jdbc_sink.errors import OverwriteRefused, TargetUnsuitable
 from jdbc_sink.loads.choice import Loads, Request
-from jdbc_sink.mirrors.changes import DERIVED, Changes, Transact, check_side_effects
-from jdbc_sink.mirrors.migrating import MigratingTable, renew_digests
-from jdbc_sink.mirrors.migrations import Migrations
 from jdbc_sink.modes import Mode, Overwrite, ReplaceWindow
+from jdbc_sink.runs.add_ons import DerivedTable, Mirroring, TableTemplate
+from jdbc_sink.runs.foreign_keys import parents_first, refuse_cascades, warn_of_cascades
+from jdbc_sink.runs.writers import WriterBuilder
 from jdbc_sink.writing.altering import Altering, is_outdated
 from jdbc_sink.writing.clearing import TRUSTED, Clearing, Fingerprint
-from jdbc_sink.writing.conversions import converted_schema, rounded_values
+from jdbc_sink.writing.conversions import rounded_values
 from jdbc_sink.writing.rejects import Reject, Staged, check_count, row_json, sift_values
-from jdbc_sink.writing.renewing import brings_own_columns, may_renew, plan_renewal, renew_table
+from jdbc_sink.writing.renewing import renew_table
 from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.rows import ONLY, as_table
 from jdbc_sink.writing.server_rows import ServerRows
 from jdbc_sink.writing.statement_sizes import StatementSizes
-from jdbc_sink.writing.table import WIDEN, NewTable, TargetTable
+from jdbc_sink.writing.table import NewTable, TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowed_base.clients.sql.databases.names import TableName, execute, fold
 from windowed_base.clients.urls import redacted
-from windowed_base.contracts.news import Migration
 from windowed_base.contracts.previews import Preview
-from windowed_base.messages.errors import warn
 from windowed_base.messages.words import Fix
+from windowed_base.model.policy import WITH_TRANSFORM
 from windowed_base.model.wiring import ROWS_COUNTED_MAX, SinkIdentity
 from windowed_base.rows.declared import declared_key, declared_type
 from windowed_base.rows.pieces import slices
@@ -49,55 +47,13 @@ if TYPE_CHECKING:
 
     from jdbc_sink.casts.policy import ValuePolicy
     from jdbc_sink.databases.base import Database
-    from jdbc_sink.ledgers.ledger import Ledger
     from jdbc_sink.loads.early_append import EarlyAppend
-    from jdbc_sink.ownership.sharing import SharedTables
-    from jdbc_sink.routing.template import Template
+    from jdbc_sink.runs.add_ons import Transact
     from jdbc_sink.writing.rejects import DeadLetters
     from jdbc_sink.writing.rows import Rows
     from windowed_base.contracts import Output, Schema, SinkContext
-    from windowed_base.contracts.news import SinkNews
     from windowed_base.model.window import Window
 
-
-# ----------------------------------------------------------------------------
-# Conflicts between sinks
-#
-# Window ids repeat across sinks. Two sinks that use replace_window on the same table and column
-# would delete each other's rows.
-
-WindowColumn = tuple[str, str, str]
-
-
-def window_columns(
-    modes: Iterable[tuple[TableName, Mode]], home: str
-) -> Mapping[WindowColumn, TableName]:
-    """Return the replace_window tables by lower-case (schema, table, mode description)."""
-    return {
-        _window_column(str(name), mode.describe(), home): name
-        for name, mode in modes
-        if isinstance(mode, ReplaceWindow)
-    }
-
-
-def stored_window_columns(target: str, mode: str, home: str) -> Iterator[WindowColumn]:
-    """Yield the same triples from the target and mode that a ledger row stores."""
-    word, _, name = target.partition(" ")
-    if word == "table":
-        yield _window_column(name, mode, home)
-    else:
-        for each in mode.split("; "):
-            name, _, described = each.partition(": ")
-            yield _window_column(name, described, home)
-
-
-def _window_column(name: str, mode: str, home: str) -> WindowColumn:
-    schema, _, table = name.rpartition(".")
-    return (fold(schema or home), fold(table), fold(mode))
-
-
-# ----------------------------------------------------------------------------
-# All tables of a sink
 
 IN_TABLE = "in table "
 _INCOMPLETE = "the update lacks an unchanged value, and the table has no row to take it from"
@@ -125,22 +81,24 @@ class Ready:
 class Tables:
     """The tables of one sink, by the name of their frame.
 
-    With a template, the tables are those of `recall` and `admit`. A window's work then depends only
-    on its own frames, so that idle tables cost nothing.
+    With a template, the router adds the tables. A window's work then depends only on its own
+    frames, so that idle tables cost nothing.
 
     Attributes:
+        builder: Prepares a single table.
+        derived: The tables of `apply_changes` and `history`.
         emptied: The tables that the guard lets this window empty, without `allow_empty`.
         ignored: How many rows of the window that was last written the tables have left out.
-        migrations: Those of the announced window.
+        mirrors: The add-on for derived tables, which the sink sets before `reset`.
         new_table: How tables are created from the next `reset` on.
-        shared: Who else writes the tables. The sink sets it when it is opened.
+        noted: With a template, the table that the ledger has noted for each frame.
         sizes: The limits on the rows of a statement.
+        targets: The tables.
         template: Names a table after each frame, or is None. `modes` then has it as the only table.
     """
 
     ignored = 0
     new_table = NewTable()
-    shared: SharedTables
 
     def __init__(
         self,
@@ -150,7 +108,7 @@ class Tables:
         evolve: str | None,
         rows_per_statement: int,
         policy: ValuePolicy,
-        template: Template | None = None,
+        template: TableTemplate | None = None,
     ) -> None:
         self._given = modes
         self._modes = modes
@@ -158,8 +116,12 @@ class Tables:
         self._database = database
         self._evolve = evolve
         self._policy = policy
-        self._rows_per_statement = rows_per_statement
-        self._targets: dict[str, TargetTable] = {}
+        self.builder = WriterBuilder(
+            rows_per_statement=rows_per_statement,
+            has_several_tables=len(modes) > 1 or template is not None,
+        )
+        self.mirrors = Mirroring()
+        self.targets: dict[str, TargetTable] = {}
         self.sizes = StatementSizes()
         self.reset(None)
 
@@ -175,55 +137,57 @@ class Tables:
             for key, (name, mode) in self._given.items()
         }
         for key, (name, _) in self._modes.items():
-            if self._targets[key].name != name:
-                self._add(key)
+            if self.targets[key].name != name:
+                self.add(key)
 
     def use_policy(self, zone: str, *, own_types: bool) -> None:
         """Complete the `ValuePolicy` with what the ledger says. Call it before `prepare`."""
         self._policy = policy = replace(self._policy, zone=zone, own_types=own_types)
-        self._targets = {key: replace(each, policy=policy) for key, each in self._targets.items()}
+        self.targets = {key: replace(each, policy=policy) for key, each in self.targets.items()}
 
     def reset(self, context: SinkContext | None) -> None:
         """Begin a new run, in which all tables are checked again."""
-        self._sink, self._is_copy = (context.sink, context.is_copy) if context else ("", False)
+        self._sink = context.sink if context else ""
+        self._run_policy = context.policy if context else WITH_TRANSFORM
         self._is_batch = context is not None and context.batch_run is not None
         self._rounded: dict[str, set[str]] = defaultdict(set)
-        self._targets, self._derived = {}, dict[str, Changes]()
-        self._noted: Mapping[str, str] = {}
+        self.targets = {}
+        self.derived: dict[str, DerivedTable] = {}
+        self.noted: Mapping[str, str] = {}
         self.emptied: set[TableName] = set()
-        self.migrations = Migrations(None, {})
+        self.mirrors.reset()
         self.ready = Ready({}, {}, {})
         self._previews: dict[str, Preview] = {}
         self._outdated: set[str] = set()
         # The connection on which each table was last checked.
         self._seen: dict[str, Connection] = {}
         for key in () if self.template else self._modes:
-            self._add(key)
+            self.add(key)
 
     def _new_target(self, key: str) -> TargetTable:
-        settings = self._sink, self._database, self._evolve, self._policy, self._is_copy
         name, mode = self.mode_of(key)
-        return TargetTable(name, mode, *settings, sizes=self.sizes, new_table=self.new_table)
+        return TargetTable(
+            name=name,
+            mode=mode,
+            sink=self._sink,
+            database=self._database,
+            evolve=self._evolve,
+            policy=self._policy,
+            follows_source=self._run_policy.follows_source_columns,
+            sizes=self.sizes,
+            new_table=self.new_table,
+        )
 
-    def _add(self, key: str) -> None:
-        self._targets[key] = target = self._new_target(key)
-        if target.mode.name in DERIVED:
-            self._derived[key] = DERIVED[target.mode.name](target)
+    def add(self, key: str) -> None:
+        """Add the table of a frame."""
+        target = self._new_target(key)
+        self.targets[key] = target
+        if (derived := self.mirrors.derive(target)) is not None:
+            self.derived[key] = derived
 
     def writer_of(self, frame: str) -> Writer:
         """Return the writer of a frame's table, which must be prepared."""
         return self.ready.writers[frame]
-
-    def follows_migrations(self, table: str | None) -> bool:
-        """Return whether the table of a frame, or for None the only table, can be altered so."""
-        mode = self._modes[ONLY if table is None or self.template else table][1]
-        return mode.name in DERIVED and not isinstance(self._database, Generic)
-
-    def announce(self, window: Window, news: SinkNews) -> None:
-        """Have the next `prepare` follow the window's migrations."""
-        found = {t or ONLY: each for t, each in news.tables.items() if self.follows_migrations(t)}
-        is_mirror = any(mode.name in DERIVED for _, mode in self._modes.values())
-        self.migrations = Migrations(window if is_mirror else None, found)
 
     def preview_rows(self, previews: Mapping[str | None, Preview]) -> bool:
         """Keep these previews for `prepare`, and return whether a table needs it again."""
@@ -235,49 +199,26 @@ class Tables:
         }
         return bool(self._outdated)
 
-    def recall(self, noted: Mapping[str, str]) -> None:
-        """Take the tables of a template from the ledger. Those that are prepared stay."""
-        self._noted = dict(noted)
-        for key in self._targets.keys() - self.ready.writers.keys():
-            del self._targets[key]
-            self._derived.pop(key, None)
-        self.admit(noted)
-
-    def admit(self, frames: Iterable[str]) -> dict[str, TargetTable]:
-        """Give each frame its table by the template. Return the tables that are not noted yet."""
-        for key in frames:
-            if key not in self._targets:
-                self._add(key)
-        found = sorted(self._targets.items())
-        return {key: each for key, each in found if self._noted.get(key) != each.name.name}
-
-    def routed(self, connection: Connection | None = None) -> dict[str, str]:
-        """Return the ledger's note of a template's tables: with a connection, those that exist."""
-        return {
-            key: target.name.name
-            for key, target in self._targets.items()
-            if self.template and (connection is None or target.exists(connection))
-        }
-
-    @property
-    def targets(self) -> Mapping[str, TargetTable]:
-        """The tables by the name of their frame."""
-        return self._targets
+    def forget_unprepared(self) -> None:
+        """Remove the tables that have not been prepared in this run."""
+        for key in self.targets.keys() - self.ready.writers.keys():
+            del self.targets[key]
+            self.derived.pop(key, None)
 
     def only_plan(self, absent: Collection[str] = ()) -> None:
         """Have `prepare` change nothing until the next `reset`, and take some tables as missing."""
-        self._targets = {
+        self.targets = {
             key: _as_absent(target) if key in absent else replace(target, planned={})
-            for key, target in self._targets.items()
+            for key, target in self.targets.items()
         }
 
     def plan_new_table(
         self, connection: Connection, key: str, frame: pyarrow.Schema
     ) -> TargetTable:
         """Return a table with the `planned` columns that it would get if it were missing."""
-        target = _as_absent(self._targets[key])
-        if key in self._derived:
-            upsert, frame = self._derived[key].upsert(frame)
+        target = _as_absent(self.targets[key])
+        if key in self.derived:
+            upsert, frame = self.derived[key].upsert(frame)
             target = replace(target, mode=upsert)
         target = target.resolved(connection, frame)
         target.prepare(connection, frame)
@@ -301,17 +242,7 @@ class Tables:
     @property
     def known(self) -> list[tuple[TableName, Mode]]:
         """Each table with its mode, also those that a template has named."""
-        return list(map(self.mode_of, self._targets))
-
-    @property
-    def derived(self) -> Mapping[str, Changes]:
-        """What `apply_changes` or `history` does to each of their tables, by its frame's name."""
-        return self._derived
-
-    @property
-    def mirrors(self) -> list[str]:
-        """The names of the frames that `apply_changes` writes."""
-        return [key for key in self._derived if self.mode_of(key)[1].name == "apply_changes"]
+        return list(map(self.mode_of, self.targets))
 
     @property
     def appends_early(self) -> bool:
@@ -344,7 +275,7 @@ class Tables:
 
     def existing(self, connection: Connection) -> dict[str, bool]:
         """Return whether each table exists, by its name."""
-        return {str(target.name): target.exists(connection) for target in self._targets.values()}
+        return {str(target.name): target.exists(connection) for target in self.targets.values()}
 
     def count_rows(self, connection: Connection) -> int | None:
         """Return the number of rows in the tables that exist, counting to ROWS_COUNTED_MAX.
@@ -352,7 +283,7 @@ class Tables:
         None replaces 0 if a view or the user's own statements may have put rows elsewhere.
         """
         count, is_all = 0, True
-        for target in self._targets.values():
+        for target in self.targets.values():
             name = target.name
             is_all &= target.mode.makes_table and not self._database.catalog.is_view(
                 connection, name
@@ -371,14 +302,14 @@ class Tables:
         given = by_frame(schema)
         return given | {key: each.upsert(given[key])[1] for key, each in self._derived_of(given)}
 
-    def _derived_of(self, frames: Iterable[str]) -> list[tuple[str, Changes]]:
-        return [(key, self._derived[key]) for key in frames if key in self._derived]
+    def _derived_of(self, frames: Iterable[str]) -> list[tuple[str, DerivedTable]]:
+        return [(key, self.derived[key]) for key in frames if key in self.derived]
 
     def is_prepared(self, schema: Schema) -> bool:
         """Return whether the tables were already prepared for this schema."""
         # The source's key may change while its columns stay the same.
         known, given = self.ready.schemas, self.schemas(schema)
-        if self._outdated or not self.migrations.due.keys().isdisjoint(given):
+        if self._outdated or not given.keys().isdisjoint(self.mirrors.frames_to_migrate()):
             return False
         if not known or any(
             key not in known or known[key] != own or _declared(known[key]) != _declared(own)
@@ -400,19 +331,20 @@ class Tables:
         given = by_frame(schema)
         for key, derived in self._derived_of(given):
             upsert, _ = derived.upsert(given[key])
-            self._targets[key] = replace(self._targets[key], mode=upsert)
+            self.targets[key] = replace(self.targets[key], mode=upsert)
         self._check_distinct(connection)
-        self._check_dependents(connection)
-        for key in filter(given.__contains__, self.mirrors):
-            check_side_effects(connection, self._targets[key], given[key])
+        refuse_cascades(connection, self.targets.values())
+        for key in filter(given.__contains__, self.derived):
+            self.derived[key].check_table(connection, self.targets[key], given[key])
         replaced = [name for name, mode in self.known if isinstance(mode, Overwrite)]
         referred = (self._database.catalog.referrers(connection, name) for name in replaced)
-        order = list(self.parents_first(connection)) if len(replaced) > 1 and any(referred) else ()
+        needs_order = len(replaced) > 1 and any(referred)
+        order = list(parents_first(connection, self.targets)) if needs_order else ()
         ready = Ready(self.schemas(schema), {}, {}, order)
         refused: list[TargetUnsuitable] = []
         for key, columns in ready.schemas.items():
             try:
-                ready.writers[key] = self._migrated(connection, key, columns)
+                ready.writers[key] = self._prepare_table(connection, key, columns)
             except TargetUnsuitable as error:
                 refused.append(error)
                 if isinstance(error.__context__, sql.exc.DBAPIError):
@@ -429,7 +361,7 @@ class Tables:
             ).fixed_by(*(fix for fix in refused[0].fixes if all(fix in e.fixes for e in refused)))
         for key in ready.schemas:
             self._seen[key] = connection
-            if (target := self._targets[key]).planned is None:
+            if (target := self.targets[key]).planned is None:
                 ready.definitions[key] = self._database.catalog.definition(connection, target.name)
         return ready
 
@@ -445,24 +377,8 @@ class Tables:
         )
         for writer in fresh.writers.values():
             target = writer.target
-            if not (target.defers or (target.reload.alters and not target.is_copy)):
+            if not (target.defers or (target.reload.alters and not target.follows_source)):
                 target.report_changes()
-
-    def parents_first(self, connection: Connection) -> dict[str, TargetTable]:
-        """Return the tables, each after those that its foreign keys refer to, apart from cycles."""
-        database, rest, found = self._database, dict(self._targets), {}
-        if len(rest) <= 1:
-            return rest
-        keys = {database.catalog.place_of(connection, each.name): key for key, each in rest.items()}
-        parents: dict[str | None, set[str]] = defaultdict(set)
-        for key, target in rest.items():
-            for child in database.catalog.referrers(connection, target.name):
-                parents[keys.get(database.catalog.place_of(connection, child))].add(key)
-        while rest:
-            free = (key for key in rest if (parents[key] - {key}).isdisjoint(rest))
-            key = next(free, next(iter(rest)))
-            found[key] = rest.pop(key)
-        return found
 
     def clear(self, connection: Connection, window: Window) -> None:
         """Delete the old rows before the first `append`, if the sink `replaces_early`."""
@@ -489,12 +405,12 @@ class Tables:
     def _recheck(self, connection: Connection, key: str) -> None:
         """A dropped table fails on writing."""
         database, ready = self._database, self.ready
-        target = replace(self._targets[key], in_window=True, stored={})
+        target = replace(self.targets[key], in_window=True, stored={})
         if not target.mode.makes_table:
             return
         if database.catalog.definition(connection, target.name) in ("", ready.definitions[key]):
             return
-        writer = self._writer(connection, target, ready.schemas[key], self._previews.get(key))
+        writer = self.builder.build(connection, target, ready.schemas[key], self._previews.get(key))
         if not writer.accepts_rows_of(ready.writers[key]):
             types = [each.finding for each in writer.conversions.values()]
             target.refuse([*types, "it was altered while the rows were computed: start again"])
@@ -504,127 +420,20 @@ class Tables:
     def _check_distinct(self, connection: Connection) -> None:
         """Refuse a table that is named twice, once with its schema and once without."""
         seen: dict[tuple[str, str], TargetTable] = {}
-        for target in self._targets.values() if len(self._modes) > 1 else ():
+        for target in self.targets.values() if len(self._modes) > 1 else ():
             schema = target.name.schema or self._database.catalog.default_schema(connection)
             other = seen.setdefault((fold(schema), fold(target.name.name)), target)
             if other is not target:
                 target.refuse([f"it is table {other.name}, which tables= fills already"])
 
-    def _check_dependents(self, connection: Connection) -> None:
-        """Refuse an overwrite that a foreign key would carry to rows that it does not replace."""
-        replaced = [each for each in self._targets.values() if isinstance(each.mode, Overwrite)]
-        for target in replaced:
-            whole = (each for each in replaced if not each.mode.by)
-            target.refuse(
-                [
-                    f"overwrite() would also delete or change rows of table {other}, whose foreign"
-                    " key has an ON DELETE action: use upsert(…), or overwrite both with tables="
-                    for other in self._dependents(connection, target, whole)
-                ]
-            )
-
-    def _dependents(
-        self, connection: Connection, target: TargetTable, exempt: Iterable[TargetTable]
-    ) -> list[TableName]:
-        database = self._database
-        ours = {
-            replace(e.name, schema=database.catalog.schema_of(connection, e.name)) for e in exempt
-        }
-        return [
-            each
-            for each in database.checks.find_dependents(connection, target.name)
-            if each not in ours
-        ]
-
-    def _warn_of_dependents(self, connection: Connection, target: TargetTable) -> None:
-        others = (each for each in self._targets.values() if each.name != target.name)
-        for other in self._dependents(connection, target, others)[:1]:
-            text = (
-                f"Sink {target.sink} replaces rows of table {target.name}. A foreign key of table"
-                f" {other} also deletes or changes the rows that refer to them. Write those again."
-            )
-            warn(DeleteInDoubt(text))
-
-    def _migrated(self, connection: Connection, key: str, columns: pyarrow.Schema) -> Writer:
-        """Follow the table's migration if it has one, and return its writer."""
-        target, due = self._targets[key], self.migrations.due.get(key)
-        if not (due and columns.names and self._database.catalog.is_table(connection, target.name)):
-            # A mirror reads its stored rows, with the new columns, before its transaction begins.
-            if key in self._previews and key not in self._derived:
-                target = target.deferring()
-            writer = self._writer(connection, target, columns, self._previews.get(key))
-            is_history = self.mode_of(key)[1].name == "history"
-            if is_history and writer.target.printed and target.planned is None:
-                self._database.transactions.end_step(connection)
-                renew_digests(connection, writer, columns)
+    def _prepare_table(self, connection: Connection, key: str, columns: pyarrow.Schema) -> Writer:
+        preview = self._previews.get(key)
+        if (writer := self.mirrors.prepare_table(connection, key, columns, preview)) is not None:
             return writer
-        self._targets[key] = target = replace(target, stored={})
-        mode = self.mode_of(key)[1]
-        table = MigratingTable(
-            connection,
-            target.resolved(connection, columns),
-            columns,
-            due.migration or Migration(),
-            is_copied=due.is_copied_again,
-            is_history=mode.name == "history",
-            follows_key=not mode.key,
-            sharing=self.shared.read_sharing(connection, target),
-        )
-        self.migrations.rename(table)
-        return table.follow(lambda each: self._writer(connection, each, columns))
-
-    def _writer(
-        self,
-        connection: Connection,
-        target: TargetTable,
-        columns: pyarrow.Schema,
-        preview: Preview | None = None,
-    ) -> Writer:
-        target = target.resolved(connection, columns)
-        if sent := target.alterable_schema(connection, columns):
-            target = self._follow(connection, target, sent, preview)
-        kinds, conversions = target.prepare(connection, columns)
-        never_null = target.never_null(connection)
-        checks = target.value_checks(kinds)
-        checked = [target.stored[fold(column)] for column in checks]
-        appends = (
-            type(target.mode) in (Mode, Overwrite)
-            and target.mode.on_conflict == "fail"
-            and target.planned is None
-            and not target.reload.alters
-            and not target.deferred
-        )
-        database, sent = self._database, converted_schema(columns, conversions)
-        casts = bool(target.casts(connection, kinds))
-        direct = (
-            appends and not casts and database.loader.can_append(connection, target.name, kinds)
-        )
-        parses = appends and casts and database.loader.can_parse(connection, target.name, sent)
-        if target.reload.columns and database.loader.task_loader() is not None:
-            direct = kinds == {column.name: column.type for column in target.stored.values()}
-        size = self._rows_per_statement
-        return Writer(target, kinds, size, never_null, conversions, checks, checked, direct, parses)
-
-    def _follow(
-        self,
-        connection: Connection,
-        target: TargetTable,
-        sent: pyarrow.Schema,
-        preview: Preview | None,
-    ) -> TargetTable:
-        """Change an existing table for a frame, or plan that. Return the target to prepare."""
-        # A swap of one table would not be atomic with the rows of the others.
-        is_atomic = self._database.transactions.transactional_ddl or not self._has_several
-        if brings_own_columns(target) and is_atomic and may_renew(connection, target):
-            return plan_renewal(connection, target, sent)
-        is_reloaded = target.has_source_key and target.evolve == WIDEN
-        follower = Replacing if is_reloaded or brings_own_columns(target) else Altering
-        follower(connection, target, preview).follow(sent)
-        return target
-
-    @property
-    def _has_several(self) -> bool:
-        return len(self._modes) > 1 or self.template is not None
+        target = self.targets[key]
+        if preview is not None:
+            target = target.deferring()
+        return self.builder.build(connection, target, columns, preview)
 
     def renews(self, target: TargetTable, rows: Rows, window: Window) -> bool:
         """Return whether the window creates this table again."""
@@ -633,25 +442,23 @@ class Tables:
     def target_of(self, table: str | None) -> TargetTable:
         """Return the table of a frame, or for None the only table."""
         key = ONLY if table is None else table
-        return self._targets.get(key) or self._new_target(key)
+        return self.targets.get(key) or self._new_target(key)
 
     def mode_of(self, table: str | None) -> tuple[TableName, Mode]:
         """Return the table of a frame, or for None the only table, with its mode."""
         if table and self.template:
-            return self.template.table_of(table, self._noted), self._modes[ONLY][1]
+            return self.template.table_of(table, self.noted), self._modes[ONLY][1]
         return self._modes[ONLY if table is None else table]
 
     def name(self, key: str) -> str:
         """Return the table name for a frame name."""
-        return str(self._targets[key].name)
+        return str(self.targets[key].name)
 
     def net_rows(self, output: Output, transact: Transact) -> Output:
         """Replace the frames of `apply_changes` and `history` by the rows that they stage."""
         frames = dict(output) if isinstance(output, Mapping) else {ONLY: output}
         for key, derived in self._derived_of(frames):
-            frames[key] = derived.stage(
-                collected(frames[key]), self.ready.writers[key], transact, self.shared
-            )
+            frames[key] = derived.stage(collected(frames[key]), self.ready.writers[key], transact)
         return frames
 
     def fetch(
@@ -670,7 +477,7 @@ class Tables:
         for key, frame in frames.items():
             writer = self.ready.writers[key]
             most = 0 if letters is None else letters.most
-            for some in self._derived[key].incomplete if key in self._derived else ():
+            for some in self.derived[key].incomplete if key in self.derived else ():
                 texts = (row_json(some.slice(at, 1)) for at in range(min(len(some), most + 1)))
                 rejects += [Reject(self.name(key), _INCOMPLETE, text) for text in texts]
                 check_count(rejects, most, writer.target.sink, window.id)
@@ -709,33 +516,15 @@ class Tables:
         """Order the rows for trial writes. A row may be valid only after a later row's delete."""
         ordered = dict(staged.rows)
         for key, rows in staged.rows.items():
-            flag = self._targets[key].mode.flag
+            flag = self.targets[key].mode.flag
             if flag is not None and rows.num_rows:
                 ordered[key] = _deletes_first(as_table(rows), flag)
         return replace(staged, rows=ordered)
 
-    def refuse_rivals(self, connection: Connection, ledger: Ledger, run_id: str) -> None:
-        """Raise TargetUnsuitable if this sink and another would delete each other's rows."""
-        if not any(isinstance(mode, ReplaceWindow) for _, mode in self._modes.values()):
-            return
-        home = self._database.catalog.default_schema(connection)
-        mine = window_columns(self._modes.values(), home)
-        for pipeline, sink, target, mode in ledger.others_beside(connection, run_id):
-            for place in filter(mine.__contains__, stored_window_columns(target, mode, home)):
-                findings = (
-                    f"sink {sink} of pipeline {pipeline} fills it by {place[2]} as well,"
-                    " and each would delete the other's rows: give one of them a different"
-                    " column="
-                )
-                sink = next(iter(self._targets.values())).sink
-                raise TargetUnsuitable(
-                    table=str(mine[place]), sink=sink, findings=findings, remedy=""
-                )
-
     def refuse_empty(self, connection: Connection, staged: Staged, window: Window) -> None:
         """Raise OverwriteRefused for an empty frame, unless it is allowed or the table is empty."""
         for key, rows in staged.rows.items():
-            target = self._targets[key]
+            target = self.targets[key]
             mode = target.mode
             # In a pipeline or stream, a window without rows is ordinary, and replaces no groups.
             harmless = (mode.by and not self._is_batch) or _had_no_input(window)
@@ -744,7 +533,7 @@ class Tables:
                 continue
             rejects = [each for each in staged.rejects if each.table == str(target.name)]
             if rejects or target.may_have_rows(connection):
-                what = "source" if self._is_copy else "frame"
+                what = "source" if self._run_policy.passes_rows_on else "frame"
                 reason = "all rows were rejected" if rejects else f"the {what} has no rows"
                 effect = "write nothing" if mode.by else "empty the table"
                 remedy = f"Check the source. To {effect} in this case, pass allow_empty=True."
@@ -770,7 +559,7 @@ class Tables:
         writers = {key: self.ready.writers[key] for key in order}
         derived = dict(self._derived_of(staged))
         for key in sorted(derived):
-            derived[key].lock(connection, writers[key].target, self.shared)
+            derived[key].lock(connection, writers[key].target)
         for key, writer in writers.items():
             with self._writing(writer):
                 if self.renews(writer.target, staged[key], window):
@@ -820,11 +609,11 @@ class Tables:
         if isinstance(target.mode, ReplaceWindow):
             earlier = None if own is None else own.get(str(target.name), TRUSTED)
             if earlier is not None:
-                self._warn_of_dependents(connection, target)
+                warn_of_cascades(connection, target, self.targets.values())
             clearing.delete_window(target.mode.column, earlier)
         elif isinstance(target.mode, Overwrite):
             self._overwrite(clearing, rows, window)
-        elif key in self._derived and self._derived[key].empties:
+        elif key in self.derived and self.derived[key].empties:
             clearing.delete_all()
 
     def deletes_rows(self, target: TargetTable, row_count: int, window: Window) -> bool:
@@ -882,8 +671,16 @@ class _AbsentTable(TargetTable):
 
 
 def _as_absent(target: TargetTable) -> TargetTable:
-    settings = target.sink, target.database, target.evolve, target.policy, target.is_copy
-    return _AbsentTable(target.name, target.mode, *settings, planned={})
+    return _AbsentTable(
+        name=target.name,
+        mode=target.mode,
+        sink=target.sink,
+        database=target.database,
+        evolve=target.evolve,
+        policy=target.policy,
+        follows_source=target.follows_source,
+        planned={},
+    )
 
 
 def _deletes_first(rows: pyarrow.Table, flag: str) -> pyarrow.Table:

@@ -40,7 +40,12 @@ _SPARE_TABLES = sql.text(
 def brings_own_columns(target: TargetTable) -> bool:
     """Tell whether the frame decides the table's types. A user's table only ever widens."""
     is_allowed = target.new_table.replaces_any_table or target.origin is Origin.SINK
-    return is_allowed and target.evolve == WIDEN and target.mode.replaces_all and not target.is_copy
+    return (
+        is_allowed
+        and target.evolve == WIDEN
+        and target.mode.replaces_all
+        and not target.follows_source
+    )
 
 
 def may_renew(connection: Connection, target: TargetTable) -> bool:

@@ -53,7 +53,7 @@ class Replacing(Altering):
             target.changes.append(f"its key {change}")
         if has_new_key or not (is_atomic or kinds.keys().isdisjoint(map(fold, new_key))):
             target.reload.key = new_key
-        target.reload.keeps_other_key = target.is_copy and not is_same_key(
+        target.reload.keeps_other_key = target.follows_source and not is_same_key(
             new_key, target.source_key
         )
         self._plan_nulls(schema, set(map(fold, old_key)) - set(map(fold, new_key)))
@@ -83,7 +83,7 @@ class Replacing(Altering):
     def _wanted_key(self, schema: pyarrow.Schema, key: Sequence[str]) -> Sequence[str]:
         """Return the source's key. One that may be the user's stays while the rows suit it."""
         target = self.target
-        if not target.is_copy or is_same_key(key, target.source_key):
+        if not target.follows_source or is_same_key(key, target.source_key):
             return key
         if target.source_key and not target.database.catalog.referrers(
             self.connection, target.name
@@ -113,7 +113,7 @@ class Replacing(Altering):
         for name, column in target.columns(self.connection).items():
             is_lost = name not in given and not column.generated
             # Other jobs leave out the columns that have defaults, and need no right to read.
-            is_told = is_lost and target.is_copy
+            is_told = is_lost and target.follows_source
             if is_told and has_values(self.connection, target.database, target.name, column):
                 target.changes.append(f"column {column.name} is not in the source")
             if name in unkeyed or (is_lost and not column.optional):

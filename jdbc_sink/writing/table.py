@@ -121,7 +121,7 @@ class TargetTable:
 
     Attributes:
         evolve: The sink's argument. `resolved` replaces None.
-        is_copy: The run has no transform.
+        follows_source: The run's decision `follows_source_columns`.
         in_window: The ledger has moved in the current transaction, so nothing may commit it.
         stored: The table's columns by lower-case name, as `prepare` last found them.
         planned: In a check, the columns that a run would create or alter. No DDL is run then.
@@ -146,7 +146,7 @@ class TargetTable:
     database: Database
     evolve: str | None = FAIL
     policy: ValuePolicy = dataclass_field(default_factory=ValuePolicy)
-    is_copy: bool = False
+    follows_source: bool = False
     in_window: bool = False
     stored: dict[str, Column] = dataclass_field(default_factory=dict)
     planned: dict[str, Column] | None = None
@@ -169,10 +169,10 @@ class TargetTable:
         """Return the target for one `prepare`. Without a connection, the table does not exist."""
         database, origin = self.database, Origin.OTHER
         if database.catalog.notes_origin and self.mode.makes_table:
-            origin = Origin.COPY if self.is_copy else Origin.SINK
+            origin = Origin.COPY if self.follows_source else Origin.SINK
             if connection is not None and self.exists(connection):
                 origin = database.catalog.origin(connection, self.name)
-        is_copied = self.is_copy and origin is Origin.COPY
+        is_copied = self.follows_source and origin is Origin.COPY
         own_types = self.policy.own_types or is_copied
         is_foreign = database.catalog.notes_origin and origin is Origin.OTHER
         return replace(
@@ -182,7 +182,9 @@ class TargetTable:
             policy=replace(self.policy, own_types=own_types, is_foreign=is_foreign),
             declared={f.name: each for f in schema if (each := declared_type(f)) is not None},
             # A transform may repeat a key, and so may the groups of `by` over time.
-            source_key=declared_key(schema) if self.is_copy and self.mode.replaces_all else (),
+            source_key=declared_key(schema)
+            if self.follows_source and self.mode.replaces_all
+            else (),
             has_default_evolve=self.has_default_evolve or self.evolve is None,
             reload=Reload(),
             printed=[],
@@ -201,7 +203,7 @@ class TargetTable:
     @property
     def is_copied(self) -> bool:
         """Whether a copy fills a table that a copy has created."""
-        return self.is_copy and self.origin is Origin.COPY
+        return self.follows_source and self.origin is Origin.COPY
 
     @property
     def has_source_key(self) -> bool:

@@ -16,6 +16,7 @@ PROTOCOL = {
     "windowed/recovery/facts.py": _LOOP,
     "jdbc_sink/ledgers/ledger.py": _SQL,
     "jdbc_sink/transaction.py": _SQL,
+    "jdbc_sink/runs/run.py": _SQL,
     "file_sink/manifests.py": _MANIFESTS,
     "windowed_base/model/guard.py": _GUARD,
     "windowed_addons/ownership/rulings.py": _GUARD,

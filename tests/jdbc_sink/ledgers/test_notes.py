@@ -1,12 +1,14 @@
 """What a ledger row says beyond its window: about its own rows, and to the other sinks."""
 
 from dataclasses import replace
+from functools import partial
 from itertools import product
 
 import pytest
 
-from jdbc_sink.ledgers.ledger import LedgerRow
+from jdbc_sink.ledgers.neighbours import tables_beside, tables_of_others
 from jdbc_sink.ledgers.notes import Notes
+from jdbc_sink.ledgers.rows import LedgerRow
 from tests.jdbc_sink.windows import Bench, sink_on
 from windowed_base.contracts import SinkContext
 
@@ -86,7 +88,7 @@ def test_only_other_targets_of_the_same_log_are_beside_a_sink(bench):
     logs = {"own": bench.story.beginning.log_id, "other": OTHER_LOG}
     for log, table in product(logs, ["words", "totals"]):
         add_sink(bench, f"{log}_{table}", table, logs[log])
-    beside = bench.sink._connections.run(bench.sink._ledger.tables_beside, reads=True)
+    beside = bench.sink._connections.run(partial(tables_beside, bench.sink._ledger), reads=True)
     assert [(table.name, user) for table, user in beside] == [("totals", "sink own_totals")]
 
 
@@ -96,7 +98,7 @@ def test_a_sink_whose_row_is_damaged_is_taken_to_have_filled_its_table(bench):
     add_sink(bench, "new", "prices", OTHER_LOG)
     bench.ask("UPDATE window_ledger SET positions = 'no JSON' WHERE sink = 'damaged'")
     bench.story.open(bench.sink)
-    tables = bench.sink._connections.run(bench.sink._ledger.tables_of_others, reads=True)
+    tables = bench.sink._connections.run(partial(tables_of_others, bench.sink._ledger), reads=True)
     assert [table.name for table in tables] == ["totals"]
 
 

@@ -1,0 +1,266 @@
+"""What a window writes inside its transaction, and what follows a failure or the commit."""
+
+from __future__ import annotations
+
+import logging
+from contextlib import ExitStack
+from dataclasses import replace
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+import sqlalchemy as sql
+
+from jdbc_sink.connections import one_line
+from jdbc_sink.databases.parts.errors import NeedsSmallerStatements
+from jdbc_sink.databases.parts.sessions import NeedsMemory
+from jdbc_sink.errors import DatabaseUnavailable, NotFollowed, OverwriteRefused, RedoOfOlderRun
+from jdbc_sink.ledgers.neighbours import count_later_runs
+from jdbc_sink.modes import Overwrite, ReplaceWindow
+from jdbc_sink.runs.failures import explain_not_held, is_data_error
+from jdbc_sink.runs.rivals import refuse_rivals
+from jdbc_sink.writing.rejects import Staged, sift_window
+from jdbc_sink.writing.renewing import SpareTable, brings_own_columns
+from jdbc_sink.writing.replacing import Replacing
+from jdbc_sink.writing.row_counts import count_rows
+from jdbc_sink.writing.rows import large_bytes
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, KitWarning, NotHeld, warn
+from windowed_base.model.wiring import RowCounts
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from sqlalchemy import Connection
+
+    from jdbc_sink.runs.run import Run
+    from jdbc_sink.writing.rows import Rows
+    from jdbc_sink.writing.table import TargetTable
+    from windowed_base.model.window import Window
+
+logger = logging.getLogger("jdbc_sink.transaction")
+
+
+class WindowAttempt:
+    """The `Attempt` that `Committer.commit` takes.
+
+    `is_written` says that the transaction is open already, and has the rows that were appended
+    while they arrived.
+    """
+
+    def __init__(
+        self, run: Run, window: Window, staged: Staged, *, is_redo: bool, is_written: bool = False
+    ) -> None:
+        self.window = window
+        self.row_count = staged.appended + sum(rows.num_rows for rows in staged.rows.values())
+        self.is_redo = is_redo
+        # The user's own code may commit in between, and a run notes what `replace_window` wrote.
+        replaces = any(isinstance(mode, ReplaceWindow) for _, mode in run.tables.modes)
+        notes_rows = replaces and bool(run.context.batch_run)
+        self.moves_ledger_last = run.tables.runs_custom_code or notes_rows
+        self._run = run
+        self._staged = staged
+        self._is_written = is_written
+        self._spare: SpareTable | None = None
+
+    # ------------------------------------------------------------------------
+    # Inside the transaction
+
+    def write_rows(self, connection: Connection) -> None:
+        """Check the tables once more, and write the rows and the dead letters."""
+        run = self._run
+        window = self.window
+        staged = self._staged
+        if staged.appended and not self._is_written:
+            raise RuntimeError("the transaction that had its rows was rolled back")
+        run.tables.recheck(connection, staged.rows)
+        refuse_rivals(run, connection)
+        run.guard.judge_empty_frames(connection, staged, window)
+        run.tables.refuse_empty(connection, staged, window)
+        self._check_order(connection)
+        self._spare = self._fill_spare_table(connection, staged.rows)
+        with run.guard.confirming(connection, window):
+            if not (self._is_written or self._spare):
+                run.guard.recount_new_tables(connection)
+                self._write_tables(connection, staged.rows)
+            run.tables.mirrors.finish_copies(connection, window)
+        if run.letters is not None:
+            if self.is_redo:
+                run.letters.delete(connection, run.context, window.id)
+            run.letters.insert(connection, staged.rejects, run.context, window.id)
+            run.database.transactions.check_deferred(connection)
+
+    def describe_rows(self, connection: Connection) -> Mapping[str, Any]:
+        """Return the fingerprints of what a batch run has written by `replace_window`."""
+        if not self._run.context.batch_run:
+            return {}
+        return self._run.tables.fingerprints(connection, self._staged.rows, self.window)
+
+    def finish_writing(self, connection: Connection) -> None:
+        """Store the guard's claims, and put a spare table in the place of its target."""
+        self._run.guard.claim_window(connection, self.window, self._staged)
+        if self._spare is not None:
+            self._spare.swap_in()
+
+    def _check_order(self, connection: Connection) -> None:
+        """Keep a run from replacing, without a word, what runs that began later have written."""
+        run = self._run
+        modes = run.tables.modes if run.context.batch_run else []
+        whole = [name for name, mode in modes if isinstance(mode, Overwrite) and not mode.by]
+        keyed = [name for name, mode in modes if self.is_redo and mode.key and not mode.order_by]
+        later = count_later_runs(run.ledger, connection, self.window.id) if whole or keyed else 0
+        sink = run.context.sink
+        if later and whole:
+            reason = f"it has the rows of a run that began after this one ({later} in all)"
+            remedy = "Skip this run. To replace the newer rows anyway, pass a new value as run=."
+            raise OverwriteRefused(sink=sink, table=str(whole[0]), reason=reason, remedy=remedy)
+        if later:
+            warn(RedoOfOlderRun.of(sink, f"table {keyed[0]}", later))
+
+    def _fill_spare_table(
+        self, connection: Connection, frames: Mapping[str, Rows]
+    ) -> SpareTable | None:
+        """Write the rows elsewhere, if this transaction cannot create their table again."""
+        run = self._run
+        if not run.database.ddl.swaps_tables:
+            return None
+        for frame, rows in frames.items():
+            writer = run.tables.writer_of(frame)
+            if brings_own_columns(writer.target):
+                spare = SpareTable(run.connections, writer)
+                spare.drop_leftovers(connection)
+                if run.tables.renews(writer.target, rows, self.window):
+                    spare.fill(rows, self.window)
+                    run.tables.ignored = 0
+                    return spare
+        return None
+
+    def _write_tables(self, connection: Connection, frames: Mapping[str, Rows]) -> None:
+        tables = self._run.tables
+        with ExitStack() as stack:
+            if not tables.runs_custom_code and (size_bytes := large_bytes(frames.values())):
+                row_bytes = size_bytes // max(1, sum(rows.num_rows for rows in frames.values()))
+                targets = (tables.writer_of(frame).target for frame in frames)
+                keyed = [target.name for target in targets if target.mode.key]
+                sessions = self._run.database.sessions
+                stack.enter_context(sessions.large_window(connection, row_bytes, keyed))
+            tables.write(connection, frames, self.window, self._find_own_rows())
+
+    def _find_own_rows(self) -> Mapping[str, Any] | None:
+        """Return what is known of the rows that this ledger wrote for the window, if it did."""
+        ledger = self._run.ledger
+        if self.is_redo:
+            return ledger.written or {}
+        return {} if self.window.id <= ledger.notes.reached else None
+
+    # ------------------------------------------------------------------------
+    # After a failure
+
+    def plan_retry(self, error: Exception) -> WindowAttempt:
+        """Return an attempt without the rejected rows, or with other limits. Otherwise raise."""
+        run = self._run
+        if isinstance(error.__cause__, KeyboardInterrupt):  # DuckDB wraps it in a RuntimeError.
+            raise KeyboardInterrupt from error
+        if is_data_error(run, error) and run.letters is not None and not self._staged.sifted:
+            try:
+                sifted = self._sift_rows(run.letters.most)
+            except (
+                sql.exc.DBAPIError,
+                DatabaseUnavailable,
+                NeedsMemory,
+                NeedsSmallerStatements,
+            ) as failure:
+                run.connections.drop()
+                error = failure
+            else:
+                return WindowAttempt(run, self.window, sifted, is_redo=self.is_redo)
+        if isinstance(error, NeedsMemory | NeedsSmallerStatements):
+            named = words().numbered(self.window.id, run.context.sink)
+            means = "more memory" if isinstance(error, NeedsMemory) else "smaller statements"
+            logger.info("Sink %s: writing %s with %s.", run.context.sink, named, means)
+            return WindowAttempt(run, self.window, self._staged, is_redo=self.is_redo)
+        is_permanent = isinstance(error, KitError) and not error.passing
+        if is_permanent or isinstance(error, KitWarning | NotHeld):
+            raise error
+        trouble = run.connections.trouble(error)
+        if trouble is not None and not trouble.transient:
+            run.connections.raise_if_known(error)
+        raise self.explain_failure(error) from error
+
+    def explain_failure(self, error: Exception | None) -> NotHeld:
+        """Return the error which says that the window is not committed, and what to do."""
+        return explain_not_held(self._run, self.window, error)
+
+    def _sift_rows(self, max_rejects: int) -> Staged:
+        """Separate accepted from rejected rows by trial writes that are rolled back."""
+        tables = self._run.tables
+        staged = tables.deletes_first(self._staged)
+        return sift_window(staged, self._try_rows, tables.name, max_rejects, self._run.context.sink)
+
+    def _try_rows(self, frames: Mapping[str, Rows], deferred: bool) -> str | None:
+        """Write rows and roll back. Return the reason if the database refuses them."""
+        connection, transaction = self._run.connections.begin()
+        try:
+            if not self._fill_spare_table(connection, frames):
+                self._write_tables(connection, frames)
+            if deferred:
+                self._run.database.transactions.check_deferred(connection)
+        except sql.exc.DBAPIError as error:
+            if is_data_error(self._run, error):
+                return one_line(redacted(error.orig))
+            raise
+        finally:
+            transaction.rollback()
+        return None
+
+    # ------------------------------------------------------------------------
+    # After the commit
+
+    def note_commit(self) -> None:
+        """Report the window, and complete the changes to its tables."""
+        self._run.guard.window_held()
+        self._run.tables.sizes.note_commit()
+        self._report_counts()
+        self._finish_reloads()
+
+    def _report_counts(self) -> None:
+        run = self._run
+        sink = run.context.sink
+        applied = self.row_count - run.tables.ignored
+        rejected = len(self._staged.rejects)
+        run.counts = RowCounts(applied, rejected, run.tables.ignored)
+        named = words().numbered(self.window.id, sink)
+        logger.info("Sink %s: committed %s with %d row(s).", sink, named, applied)
+        if rejected:
+            message = "Sink %s: %d row(s) of %s went to the dead-letter table."
+            logger.warning(message, sink, rejected, named)
+            run.tables.mirrors.tell_of_dead_letters()
+
+    def _finish_reloads(self) -> None:
+        """Make the changes of a full load that its transaction could not include."""
+        run = self._run
+        for frame, rows in self._staged.rows.items():
+            target = run.tables.writer_of(frame).target
+            is_done = run.database.transactions.transactional_ddl or target.reload.columns
+            if is_done or not target.reload.has_begun:
+                continue
+            try:
+                run.connections.run(partial(self._tighten, target, rows.num_rows))
+            except KitError as error:
+                reason = error.values.get("findings") or error.values.get("reason") or error.code
+                text = (
+                    f"Sink {target.sink}: table {target.name} has the new rows, but not yet their"
+                    f" types or key: {reason}. The next load tries again."
+                )
+                warn(NotFollowed(text))
+
+    def _tighten(self, target: TargetTable, row_count: int, connection: Connection) -> None:
+        transactions = self._run.database.transactions
+        with transactions.sole_use(connection, target.name):
+            with transactions.newest_view(connection) as newest:
+                held = self._run.ledger.read(newest)
+            # The new types might round the values of any other rows.
+            is_newest = held is not None and held.run_id == self._run.context.run_id
+            if not is_newest or count_rows(connection, target) != row_count:
+                target.refuse(["another run has written it meanwhile"])
+            Replacing(connection, replace(target, in_window=False)).tighten()

@@ -1,0 +1,96 @@
+"""Explains why a window was not committed, and what the user can do about it."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+import sqlalchemy as sql
+
+from jdbc_sink.connections import one_line
+from jdbc_sink.errors import DatabaseUnavailable
+from jdbc_sink.runs.tables import IN_TABLE
+from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
+from windowed_base.clients.urls import redacted
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, NotHeld
+from windowed_base.messages.words import Fix
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from jdbc_sink.runs.run import Run
+    from windowed_base.model.window import Window
+
+_DUPLICATE = re.compile("(?i)unique|duplicate (key|entry)")
+
+
+def explain_not_held(run: Run, window: Window, error: Exception | None) -> NotHeld:
+    """Return the error for a window that is not committed, with the user's choices."""
+    reason = redacted(getattr(error, "orig", None) or error or "the ledger did not move")
+    sink = run.context.sink
+    refuses_rows = is_data_error(run, error)
+    mirror_advice = run.tables.mirrors.advise_on_refused_rows()
+    choices = []
+    if isinstance(error, DatabaseUnavailable):
+        reason = f"{run.connections.name} is unavailable: {error.values['reason']}"
+        choices.append((str(error.values["remedy"]).rstrip("."), ""))
+    elif error is not None and (trouble := run.connections.trouble(error)):
+        choices.append((trouble.remedy.rstrip("."), ""))
+    if refuses_rows and mirror_advice:
+        choices.append((mirror_advice, ""))
+    elif refuses_rows and not run.tables.runs_custom_code:
+        choices.append((f"Correct or filter the rows {words().in_transform}", ""))
+        if run.letters is None:
+            choices.append(('Or set rejected rows aside with dead_letters="rejected"', ""))
+        if _DUPLICATE.search(reason):
+            advice = f"Or keep the newest row of each key with {words().upsert}"
+            choices.append(change_of_mode(advice, sink, window))
+            if all(mode.name == "append" for _, mode in run.tables.modes):
+                choices.append((f"Or leave them out with {words().ignore_conflicts}", ""))
+    where = [note for note in getattr(error, "__notes__", ()) if note.startswith(IN_TABLE)]
+    shown = ": ".join([*where, one_line(reason)])
+    values = {"sink": sink, "window_id": window.id, "reason": shown}
+    writers = run.tables.ready.writers.values()
+    if refuses_rows and any(each.target.has_source_key for each in writers):
+        values["outgrown"] = True
+    if run.tables.runs_custom_code and not _is_trouble(run, error):
+        values["in_own_code"] = True
+    refusal = NotHeld(choices=choices, refuses_rows=refuses_rows, **values)
+    return refusal.fixed_by(*_find_fixes(run, reason) if refusal.refuses_rows else ())
+
+
+def _is_trouble(run: Run, error: Exception | None) -> bool:
+    """Tell whether the database is away, busy or full, whatever statement it was given."""
+    if error is None or isinstance(error, KitError):
+        return True
+    return run.connections.trouble(error) is not None
+
+
+def _find_fixes(run: Run, reason: str) -> Iterator[Fix]:
+    """Yield the arguments with which the rows that the database has refused do not stop."""
+    if run.tables.mirrors.advise_on_refused_rows() or run.tables.runs_custom_code:
+        return
+    writers = list(run.tables.ready.writers.values())
+    if _DUPLICATE.search(reason) and not (run.tables.names or run.tables.template):
+        [writer] = writers
+        if writer.target.mode.name == "append":
+            keys = []
+            with suppress(KitError):
+                find = partial(writer.target.keys_among, columns=writer.kinds)
+                keys = run.connections.run(find, reads=True)
+            if len(keys) == 1:
+                upsert = {"mode": "upsert", "key": keys[0]}
+                yield Fix("replace the stored row of each key", target=upsert)
+            yield Fix("leave out the rows of known keys", target={"on_conflict": "ignore"})
+    if run.letters is None:
+        yield SET_ASIDE
+
+
+def is_data_error(run: Run, error: Exception | None) -> bool:
+    """Tell whether the database has refused the values of some rows."""
+    if not isinstance(error, sql.exc.DBAPIError) or run.connections.trouble(error):
+        return False
+    return run.database.errors.is_data_error(error)
