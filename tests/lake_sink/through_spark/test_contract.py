@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.lake_sink.mirrors.test_changes import *  # noqa: F403 (the same tests, on this folder's tables)
+from tests.lake_sink.mirrors.test_changes import *  # noqa: F403 (on this folder's tables)
 from windowed.testing import SinkContract
 
 
