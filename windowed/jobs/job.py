@@ -110,10 +110,6 @@ class Job:
     def __reduce__(self) -> tuple[object, ...]:
         return Job, self._arguments
 
-    def reword(self, text: str) -> str:
-        """Return a message as this job's user should read it."""
-        return text
-
     def make_outputs(self, frame: Frame, window: Window) -> dict[str, Output]:
         """Apply the transform, if there is one, and return each sink's output."""
 
@@ -147,7 +143,6 @@ class Job:
             self.words = job_words(
                 batch_or_run, has_transform=self.transform is not None, once_target=self.once_target
             )
-            self.words.reword = self.reword
             try:
                 with calling(words=self.words), explaining_worker_errors():
                     yield listener

@@ -178,7 +178,7 @@ class KitError(Exception):
 
 def _adapt_to_caller(remedy: Remedy) -> Remedy:
     """Hide a remedy's passwords, and drop a command that the caller has no pipeline for."""
-    explanation = words().reword(str(in_message(remedy.explanation)))
+    explanation = str(in_message(remedy.explanation))
     command = str(in_message(remedy.command))
     if PIPELINE in command and not words().has_commands:
         command = ""
@@ -553,8 +553,6 @@ def warn(warning: KitWarning, *, logged: str | None = None) -> None:
         logged: The text for log files, if the warning quotes rows.
     """
     called, frame = caller(), sys._getframe(1)
-    if (reworded := words().reword(str(warning))) != str(warning):
-        warning.args = (reworded,)
     if called.locator and PIPELINE in (text := str(warning)):
         warning.args = (fill_in_pipeline(text, redacted(called.locator())),)
     if called.warned:
@@ -613,7 +611,6 @@ def tell(
         level: Its level in the log.
         logged: The text for log files, if the line quotes rows.
     """
-    text = words().reword(text)
     if logger is not None:
         _log(logger, level, text, logged)
         if is_on_terminal(logger, level):

@@ -38,8 +38,6 @@ class Words:
 
     has_commands = True
     has_flags = False
-    # The last step of each message, for what a template cannot foresee.
-    reword: Callable[[str], str] = str
 
     window = "window"
     windows = "windows"
@@ -109,8 +107,7 @@ class Words:
 
     def fill(self, template: str, values: Mapping[str, object]) -> str:
         """Fill a template with these terms and with values, which are inserted as they are."""
-        text = _Filler(self, values.get("sink")).vformat(template, (), {"words": self, **values})
-        return self.reword(text)
+        return _Filler(self, values.get("sink")).vformat(template, (), {"words": self, **values})
 
 
 class _Speller:

@@ -110,7 +110,6 @@ class BatchCommit:
         self._label = label
         self._run = run
         self._words = _OnceWords(run, label)
-        self._words.reword = job.reword
         self._timing = Timing(spark=session_of(frame), subject=f"{job.name}, {self._words}")
         self._caches = ExitStack()
         self._call_id = uuid.uuid4().hex

@@ -223,14 +223,14 @@ class _Rules(Rules):
         is_whole_run = self._key is not None and write.completes is None
         return replace(write, needs_fingerprints=is_whole_run and self._settings.on_retry != "skip")
 
-    def _is_copy_a_risk(self, history: History) -> bool:
+    def _may_repeat_own_rows(self, history: History) -> bool:
         """Rows that come from the target matter only if a retry could add them a second time."""
         return bool(history.runs) or self._overwrite_key in history.overwrites
 
     def _may_write_rows_back(self, ledger: TargetLedger) -> bool:
         """A job may copy its target, empty it, and write the rows of earlier runs back."""
         history = ledger.history
-        if not self._is_copy_a_risk(history) or self._key in history.runs:
+        if not self._may_repeat_own_rows(history) or self._key in history.runs:
             return False
         return self._reads_target() or self._hides_source(ledger)
 
@@ -315,7 +315,7 @@ class _Rules(Rules):
         may_have_rows = ledger.sink.target().may_have_rows
         may_have_rows &= not self._refills_target
         self._is_rewrite = may_have_rows and self._reads_target()
-        is_at_risk = may_have_rows and self._is_copy_a_risk(history)
+        is_at_risk = may_have_rows and self._may_repeat_own_rows(history)
         self._may_be_rewrite = is_at_risk and self._hides_source(ledger)
         if self._settings.on_retry == "write":
             return Write(self._rows, self._schema, history)

@@ -1,12 +1,52 @@
-"""The messages of `once` name the target instead of the sink."""
+"""The messages of `once` name the target instead of the sink, and advise what `once` takes."""
+
+import re
+import string
+
+import pytest
 
 from jdbc_sink.errors import AmbiguousKey
+from tests.windowed.jobs.test_words import KINDS
 from windowed.jobs.writers.job import OnceJob
 from windowed.jobs.writers.settings import OnceSettings
 from windowed.testing import ListSink
+from windowed_base.messages.caller import for_sink, sink_phrase, sink_title, words
+from windowed_base.messages.errors import BadArgument, NotHeld
+from windowed_base.messages.words import Fix
 
 
-def test_a_message_names_its_table_once():
+@pytest.fixture
+def working():
     job = OnceJob("eu", {"out": ListSink()}, OnceSettings(), "table t")
-    error = AmbiguousKey(sink="out", table="t", key="id=1", window_id=4)
-    assert job.reword(str(error)).startswith("The write to table t: window 4 has")
+    return job.work_on("monday")
+
+
+def test_a_message_names_its_table_once(working):
+    with working:
+        error = AmbiguousKey(sink="out", table="t", key="id=1", window_id=4)
+    assert str(error).startswith("The write to table t: window 4 has")
+
+
+def test_the_parts_of_a_message_have_the_terms_of_once(working):
+    with working:
+        assert sink_phrase("out") == "the write to table t"
+        assert sink_title("out", table="other") == "The write to table t, table other"
+        assert for_sink("spool=") == "sink_arguments={'spool': …}"
+        assert words().passing(Fix("", target={"exact": True})) == "sink_arguments={'exact': True}"
+        error = BadArgument(argument="spool", value="/a", allowed="Pass a shared folder")
+    assert str(error).startswith("sink_arguments={'spool': '/a'} cannot be used.")
+
+
+def test_a_value_is_never_reworded(working):
+    reason = "Sink out has load=3"
+    with working:
+        error = NotHeld(sink="out", window_id=4, reason=reason)
+    assert f"could not hold window 4: {reason}." in str(error)
+
+
+@pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
+def test_no_error_of_a_sink_names_it_or_advises_its_arguments(working, kind):
+    fields = {field for _, field, _, _ in string.Formatter().parse(kind.__doc__) if field}
+    with working:
+        error = kind(**dict.fromkeys(fields, "x"))
+    assert not re.search(r"[Ss]ink x|\b(dead_letters|ledger_table|load|spool)=", str(error))
