@@ -18,15 +18,15 @@ import pyarrow
 import sqlalchemy as sql
 
 from jdbc_sink.errors import NotFollowed
-from jdbc_sink.mirrors.stored_rows import StoredRows
+from jdbc_sink.mirrors.stored_rows import StoredRows, cast_fetched
 from jdbc_sink.writing.altering import Altering
 from jdbc_sink.writing.conversions import converted_schema, for_database
 from jdbc_sink.writing.replacing import IN_THE_WAY, is_same_key
-from jdbc_sink.writing.stored_columns import has_values, has_wider_sizes, held_type, is_exact_number
+from jdbc_sink.writing.stored_columns import has_wider_sizes, held_type, is_exact_number
 from jdbc_sink.writing.table import ADD_COLUMNS, FAIL, WIDEN
 from jdbc_sink.writing.widening import wider_type
 from windowed_addons.mirrors.changes import BadChanges
-from windowed_addons.mirrors.migrations import confirmed, kept_name
+from windowed_addons.mirrors.migrations import confirmed, kept_name, must_keep_values, plan_names
 from windowed_addons.ownership.sharing import Risk, Sharing
 from windowed_base.clients.sql.databases.catalog import Origin
 from windowed_base.clients.sql.databases.names import execute, fold, quote
@@ -89,52 +89,56 @@ class MigratingTable:
     # ------------------------------------------------------------------------
     # Names
 
-    def new_names(self) -> dict[str, str]:
-        """Return the columns to rename: as in the source, and those whose name is used again."""
-        stored, migration = self.columns(), self.migration
-        names = {stored[fold(a)].name: b for a, b in migration.renamed.items() if fold(a) in stored}
-        for old, new in names.items():
+    def choose_names(self) -> dict[str, str]:
+        """Return the columns to rename, as far as `evolve` and the guard allow it."""
+        plan = plan_names(
+            self.migration,
+            stored=[column.name for column in self.columns().values()],
+            given=self.schema.names,
+            key=self.target.mode.key,
+            may_add_columns=self.target.evolve != FAIL,
+            fold=fold,
+            has_values=self._has_values,
+            has_only=self._has_only,
+        )
+        for old, new in plan.renamed.items():
             self._require(WIDEN, f"column {old} must be renamed to {new}")
-        taken = {*stored, *map(fold, self.schema.names)}
-        for name in [*names.values(), *migration.added]:
-            there = stored.get(fold(name))
-            if there and there.name not in names and not self._can_be_used(there, name):
-                self._require(ADD_COLUMNS, f"the source has a new column with the old name {name}")
-                names[there.name] = kept = kept_name(there.name, taken)
-                taken.add(fold(kept))
-        return names
+        for name in plan.set_aside:
+            self._require(ADD_COLUMNS, f"the source has a new column with the old name {name}")
+        if self._may_rename(list(plan.new_names)):
+            return plan.new_names
+        for old, new in plan.copied_if_kept.items():
+            self._copy_column(old, new)
+        return plan.renamed_if_kept
 
-    def _can_be_used(self, there: Column, name: str) -> bool:
-        """Tell whether the user may have added this column ahead of the source."""
-        database, table, added = self.target.database, self.target.name, self.migration.added
-        if name not in added or name in self.migration.dropped:
+    def _has_values(self, name: str) -> bool:
+        return self._has_rows(f"{self._quoted(name)} IS NOT NULL")
+
+    def _has_only(self, name: str, value: pyarrow.Scalar) -> bool:
+        """Tell whether a column has this value and no other. `_fill` sees to its NULLs."""
+        database = self.target.database
+        quoted = self._quoted(name)
+        kind = self.columns()[fold(name)].type
+        distinct = database.statements.distinct_sql(quoted, kind)
+        query = f"SELECT count(DISTINCT {distinct}) FROM {self._table}"
+        if execute(self.connection, query).scalar() != 1:
             return False
-        if not has_values(self.connection, database, table, there):
-            return True
-        if self.target.evolve != FAIL:
+        readable = database.statements.read_sql(quoted, value.type, kind)
+        query = f"SELECT {readable} FROM {self._table} WHERE {quoted} IS NOT NULL"
+        query = database.statements.first_row_sql(query)
+        pieces = list(database.loader.read_pieces(self.connection, query, 1))
+        try:
+            stored = cast_fetched(pieces[0][0], pyarrow.field(name, value.type))
+        except BadChanges:
             return False
-        values = database.statements.distinct_sql(self._quoted(there.name), there.type)
-        query = f"SELECT count(DISTINCT {values}) FROM {self._table}"
-        is_default = added[name] is not None and execute(self.connection, query).scalar() == 1
-        return self.is_copied or is_default
+        return bool(stored[0].equals(value))
 
-    def guard_names(self, names: Mapping[str, str]) -> Mapping[str, str]:
-        """Return the `new_names` that the guard allows. The other columns are copied instead.
-
-        A renaming loses values only for another job, which looks for them under the old name.
-        """
+    def _may_rename(self, names: Sequence[str]) -> bool:
+        """Ask the guard. Only another job loses values, since it looks under the old names."""
         if not (names and self.sharing.writers):
-            return names
-        has_value = " OR ".join(f"{self._quoted(old)} IS NOT NULL" for old in names)
-        if self.sharing.allows(Risk.of_renaming(self._count(has_value), list(names))):
-            return names
-        stored, allowed = self.columns(), {}
-        for old, new in names.items():
-            if new in self.target.mode.key and fold(new) not in stored:
-                allowed[old] = new
-            elif new in self.schema.names:
-                self._copy_column(old, new)
-        return allowed
+            return True
+        has_value = " OR ".join(f"{self._quoted(name)} IS NOT NULL" for name in names)
+        return self.sharing.allows(Risk.of_renaming(self._count(has_value), names))
 
     def _copy_column(self, old: str, new: str) -> None:
         """Copy a column's values, unless the other column has some already."""
@@ -142,7 +146,7 @@ class MigratingTable:
         failure = f"column {old} cannot be copied to {new}"
         if fold(new) not in self.columns():
             self._run(failure, [add, fill])
-        elif not self._has_rows(f"{self._quoted(new)} IS NOT NULL"):
+        elif not self._has_values(new):
             self._run(failure, [fill])
 
     def _copying_statements(self, old: str, new: str) -> list[str]:
@@ -154,7 +158,7 @@ class MigratingTable:
         ]
 
     def rename(self, names: Mapping[str, str]) -> None:
-        """Give columns their `new_names`."""
+        """Give columns the names from `choose_names`."""
         if not names:
             return
         database, table = self.target.database, self.target.name
@@ -232,7 +236,7 @@ class MigratingTable:
     def _may_fill(self, name: str, value: str) -> bool:
         """Ask the guard. A column without any value has nothing to lose."""
         quoted = self._quoted(name)
-        if self.sharing.is_routine or not self._has_rows(f"{quoted} IS NOT NULL"):
+        if self.sharing.is_routine or not self._has_values(name):
             return True
         kind = self.columns()[fold(name)].type
         stored = self.target.database.statements.distinct_sql(quoted, kind)
@@ -404,7 +408,9 @@ class MigratingTable:
             self._drop_key(key)
         self._relax(name)
         statements = [f"UPDATE {self._table} SET {quoted} = NULL WHERE {condition}"]
-        if self.is_history or not (self.is_copied and may_lose):
+        if must_keep_values(
+            is_history=self.is_history, is_copied=self.is_copied, may_lose=may_lose
+        ):
             kept = kept_name(name, {*stored, *map(fold, self.schema.names)})
             statements[:0] = self._copying_statements(name, kept)
             self._tell_of_kept(name, kept)

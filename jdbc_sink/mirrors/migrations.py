@@ -73,7 +73,7 @@ class Migrations:
         before = [column.name for column in table.columns().values()]
         count, mark = marks.get(name, (0, ""))
         if mark != self._mark(before[:count]):
-            names = table.guard_names(table.new_names())
+            names = table.choose_names()
             after = len(before), self._mark(names.get(each, each) for each in before)
             self._ledger.note(table.connection, renamed={**marks, name: after})
             table.rename(names)

@@ -1,4 +1,4 @@
-"""Gives a table's rows the columns that their source has got, by the rules of JdbcSink."""
+"""Gives a table's rows the columns that their source has got."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pyarrow import types
 from lake_sink.rows.columns import conform, find_field, stored_type
 from lake_sink.rows.evolving import Permits, new_field, widened
 from lake_sink.rows.text_lengths import has_lengths
-from windowed_addons.mirrors.migrations import kept_name
+from windowed_addons.mirrors.migrations import NamePlan, kept_name, must_keep_values, plan_names
 from windowed_addons.ownership.sharing import Risk, Sharing
 from windowed_base.model.guard import Verdict
 from windowed_base.rows.change_columns import CONFIRMED_AT, VALID_FROM, VALID_TO
@@ -107,41 +107,42 @@ class Rewrite:
         for risk in self._removals:
             self._sharing.report_removal(risk)
 
-    def follow_names(self, migration: Migration, key: Sequence[str]) -> None:
+    def follow_names(
+        self, migration: Migration, key: Sequence[str], *, may_add_columns: bool
+    ) -> NamePlan:
         """Rename and add columns, and set aside those whose name is used again."""
-        places = ((self._place(old), new) for old, new in migration.renamed.items())
-        names = {at: new for at, new in places if at is not None}
-        for name in [*names.values(), *migration.added]:
-            at = self._place(name)
-            is_new = name in migration.added and name not in migration.dropped
-            if at is not None and at not in names and (not is_new or self._has_values(at)):
-                names[at] = self._kept_name(name)
-        for at, new in self._guard_names(names, key).items():
-            evolve = "add_columns" if new in self.kept.values() else "widen"
-            finding = f"column {self._fields[at].name!r} must be renamed to {new!r}"
+        plan = plan_names(
+            migration,
+            stored=self._table.names,
+            given=self._frame.names,
+            key=key,
+            may_add_columns=may_add_columns,
+            fold=str.lower,
+            has_values=lambda name: self._has_values(self._table.names.index(name)),
+            has_only=self._has_only,
+        )
+        if self._may_rename(list(plan.new_names)):
+            names = plan.new_names
+            self.kept |= plan.set_aside
+        else:
+            names = plan.renamed_if_kept
+            for old, new in plan.copied_if_kept.items():
+                self._copy_column(self._table.field(old), new)
+        for old, new in names.items():
+            evolve = "add_columns" if old in plan.set_aside else "widen"
+            finding = f"column {old!r} must be renamed to {new!r}"
             self.steps.append(Step(finding, evolve, copy_does_it=new not in key))
+            at = self._table.names.index(old)
             self._fields[at] = self._fields[at].with_name(new)
         for name, value in migration.added.items():
             self._fill(name, value)
+        return plan
 
-    def _guard_names(self, names: dict[int, str], key: Sequence[str]) -> dict[int, str]:
-        """Return the new names that the guard allows. The other columns are copied instead.
-
-        A renaming loses values only for another job, which looks for them under the old name.
-        """
+    def _may_rename(self, names: Sequence[str]) -> bool:
+        """Ask the guard. Only another job loses values, since it looks under the old names."""
         if not (names and self._sharing.writers):
-            return names
-        old = [self._fields[at].name for at in names]
-        if self._allows(Risk.of_renaming(self._count_filled(old), old)):
-            return names
-        self.kept.clear()
-        allowed = {}
-        for at, new in names.items():
-            if new in key and self._place(new) is None:
-                allowed[at] = new
-            elif new in self._frame.names:
-                self._copy_column(self._table.field(at), new)
-        return allowed
+            return True
+        return self._allows(Risk.of_renaming(self._count_filled(names), names))
 
     def _copy_column(self, old: pyarrow.Field, new: str) -> None:
         """Copy a column's values, unless the other column has some already."""
@@ -155,7 +156,7 @@ class Rewrite:
         self.steps.append(Step(f"column {old.name!r} must be copied to {new!r}", copy_does_it=True))
 
     def _fill(self, name: str, value: pyarrow.Scalar | None) -> None:
-        """Give a new column its constant. One that still has values was kept by the guard."""
+        """Give a new column its constant. One with values has it, or the guard keeps them."""
         if (at := self._place(name)) is None:
             self._add(name, value)
         elif value is None or self._has_values(at):
@@ -179,6 +180,15 @@ class Rewrite:
     def _has_values(self, at: int) -> bool:
         pieces = self._read(pyarrow.schema([self._table.field(at)]))
         return any(rows[0].null_count < len(rows) for rows in pieces)
+
+    def _has_only(self, name: str, value: pyarrow.Scalar) -> bool:
+        """Tell whether every row has this value, since `_fill` skips a column that has values."""
+        pieces = self._read(pyarrow.schema([self._table.field(name)]))
+        columns = (converted(rows[0], value.type) for rows in pieces)
+        return all(
+            values.equals(pyarrow.chunked_array([pyarrow.repeat(value, len(values))]))
+            for values in columns
+        )
 
     def relax(self, nullable: Sequence[str]) -> None:
         """Let these columns take NULL, and those that the frame lacks."""
@@ -210,7 +220,10 @@ class Rewrite:
             count = self._count_changed(at, kind)
             may_lose = self._allows(Risk.of_retyping(count, field.name, kind, can_stay=False))
         self.steps.append(Step(f"column {field.name!r} must become {kind}"))
-        if (self._is_history or not (is_copied and may_lose)) and any(self._unfit_counts(at, kind)):
+        must_keep = must_keep_values(
+            is_history=self._is_history, is_copied=is_copied, may_lose=may_lose
+        )
+        if must_keep and any(self._unfit_counts(at, kind)):
             self._keep(at)
         self._fields[at] = pyarrow.field(field.name, kind)
 

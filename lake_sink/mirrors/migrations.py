@@ -55,11 +55,13 @@ class Due:
         is_history, bits = table.mode.name == "history", table.smallest_integer_bits
         sharing = owners.read_sharing(table)
         rewrite = Rewrite(table.columns, frame, table.pieces, bits, sharing, is_history=is_history)
-        rewrite.follow_names(migration, key)
+        plan = rewrite.follow_names(migration, key, may_add_columns=evolve != "fail")
         # Without the right to widen, the run can go on until such a value arrives.
         widens = evolve == "widen" and can_rewrite(table)
         rewrite.relax(migration.nullable if widens else ())
-        names = [*migration.rewritten, *(migration.widened if widens else ())]
+        names = list(migration.rewritten)
+        if widens:
+            names += [*migration.widened, *plan.reused]
         if self.is_copied and widens and table.by_copy:
             names = frame.names
         rewrite.retype(names, table.can_alter, is_copied=self.is_copied)

@@ -11,7 +11,7 @@ import sqlalchemy as sql
 
 from jdbc_sink.errors import DatabaseLocked, NotFollowed, TargetUnsuitable
 from tests.jdbc_sink.windows import Bench, ask, everywhere, sink_on
-from tests.migrating import Follower
+from tests.migrating import TYPES, Follower
 from windowed_base.messages.errors import Fenced
 
 AB = {"id": "integer", "a": "text", "b": "text"}
@@ -262,6 +262,27 @@ def test_without_evolve_a_table_that_was_altered_by_hand_goes_on(tmp_path):
     with pytest.warns(NotFollowed, match="column a now allows NULL"):
         table.write(columns, (2, "a2", "c2", "de"), **news)
     assert table.rows("*") == [(1, "a1", "b1", "en"), (2, "a2", "c2", "de")]
+
+
+@everywhere
+def test_without_evolve_only_a_column_with_the_sources_default_is_used(tmp_path, database):
+    defaults = {
+        "text": "en",
+        "bigint": 7,
+        "boolean": True,
+        "numeric(8,2)": Decimal("1.50"),
+        "timestamp without time zone": NOON,
+        "timestamp with time zone": NOON.replace(tzinfo=UTC),
+    }
+    kinds = {f"c{number}": kind for number, kind in enumerate(defaults)}
+    added = {name: pyarrow.scalar(defaults[kind], TYPES.get(kind)) for name, kind in kinds.items()}
+    columns = {"id": "integer"} | kinds
+    table = Table(tmp_path, database, evolve="fail")
+    table.write(columns, (1, *defaults.values()))
+    table.write(columns, added=added)
+    with pytest.raises(TargetUnsuitable, match="new column with the old name c1"):
+        table.write(columns, added={"c1": pyarrow.scalar(8)})
+    assert table.rows("c0, c1") == [("en", 7)]
 
 
 def test_after_a_transform_values_move_only_where_the_frame_shows_it(tmp_path):
