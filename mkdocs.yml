@@ -103,7 +103,7 @@ nav:
           - Other databases: connectors/other_databases.md
       - Delta Lake and Iceberg:
           - Reading lake tables: connectors/lake_input.md
-          - Writing lake tables: connectors/lakes.md
+          - Writing lake tables: connectors/lake.md
       - State:
           - Totals and seen ids: connectors/state.md
   - Operating:

@@ -5,6 +5,9 @@ from typing import TYPE_CHECKING
 
 from windowed_base.packages import offer_on_demand
 
+# If this finds a user's own `windowlog`, Python's error names that file.
+from windowlog import KitError as _KitError  # noqa: F401
+
 if TYPE_CHECKING:
     from connectors.files import FileInput
     from connectors.kafka import KafkaInput, KafkaSink

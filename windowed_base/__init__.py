@@ -4,5 +4,7 @@ import logging
 
 from windowed_base import _numpy_check  # noqa: F401
 
+__all__: list[str] = []
+
 # The shared modules log under this name, which the manual gives.
 logging.getLogger("windowlog").addHandler(logging.NullHandler())

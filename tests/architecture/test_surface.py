@@ -63,7 +63,7 @@ def test_all_is_sorted_and_complete(source: Source) -> None:
         for node in source.nodes
         if isinstance(node, ast.ImportFrom) and node.module not in NOT_OFFERED
         for alias in node.names
-        if not alias.name.startswith("_")
+        if not (alias.asname or alias.name).startswith("_")
     }
     assert list(module.__all__) == sorted(imported)
     assert [name for name in module.__all__ if not hasattr(module, name)] == []

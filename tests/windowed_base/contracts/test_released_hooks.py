@@ -147,8 +147,16 @@ every_form = pytest.mark.parametrize(
 
 
 def abilities_of(interface):
-    module = f"windowed_base.contracts.{interface.__name__.lower()}_abilities"
-    return [ability for ability in Ability.__subclasses__() if ability.__module__ == module]
+    """Return the core's abilities for the interface, and those of add-ons with a released hook."""
+    offered = [getattr(contracts, name) for name in contracts.__all__]
+    abilities = [ability for ability in Ability.__subclasses__() if ability in offered]
+    hooks = set(HOOKS[interface])
+    return [
+        ability
+        for ability in abilities
+        if ability.__module__.endswith(f"{interface.__name__.lower()}_abilities")
+        or (ability.__module__.startswith("windowed_addons") and hooks & {*vars(ability)})
+    ]
 
 
 def ask_as_the_kit_does(interface, connector, hook):
