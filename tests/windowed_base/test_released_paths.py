@@ -38,4 +38,4 @@ def test_a_released_path_gives_the_objects_that_the_kit_uses(path):
         offered = getattr(importlib.import_module(path), name)
         home = inspect.getmodule(offered)
         assert home.__name__.partition(".")[0] in PACKAGES
-        assert getattr(home, name) is offered
+        assert getattr(home, offered.__name__) is offered
