@@ -217,8 +217,8 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     session = requests.Session()
     # Otherwise Content-Length would count compressed bytes.
     session.headers["Accept-Encoding"] = "identity"
-    for adapter in session.adapters.values():
-        adapter.poolmanager.connection_pool_kw["socket_options"] = _socket_options()  # type: ignore[attr-defined]
+    for scheme in ("http://", "https://"):
+        session.mount(scheme, _make_adapter())
     timeout_s = timeout_of(place)
     common = {
         "url": place.base(number),
@@ -232,6 +232,22 @@ def log_in(place: HdfsPlace, number: int) -> Any:
     if place.token is not None:
         return hdfs.TokenClient(token=place.token, **common)
     return hdfs.InsecureClient(user=user_of(place), **common)
+
+
+def _make_adapter() -> Any:
+    """Return a transport in which the short limit on connecting does not end a slow upload."""
+    from requests.adapters import HTTPAdapter
+
+    class Adapter(HTTPAdapter):
+        def send(self, request: Any, *arguments: Any, **options: Any) -> Any:
+            # urllib3 sends the body under the timeout for connecting.
+            if request.body is not None and isinstance(options.get("timeout"), tuple):
+                _, options["timeout"] = options["timeout"]
+            return super().send(request, *arguments, **options)
+
+    adapter = Adapter()
+    adapter.poolmanager.connection_pool_kw["socket_options"] = _socket_options()
+    return adapter
 
 
 def _socket_options() -> list[tuple[int, int, int]]:

@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 import sys
+import threading
 import traceback
 from collections.abc import Callable, Iterator
 from http.server import BaseHTTPRequestHandler
@@ -34,6 +35,7 @@ from windowed_base.clients.hdfs.webhdfs import (
     Unavailable,
     WebHdfs,
     _addresses,
+    log_in,
     outcome_of_response,
     tls_reason,
 )
@@ -446,3 +448,22 @@ def test_httpfs_is_refused_at_once(url: str, work: Callable[[HdfsStorage], objec
     """Before anything is written; not taken for a cluster without data nodes."""
     with pytest.raises(StorageUnsuitable, match=r"HttpFS.*Connect to the name nodes directly"):
         work(HdfsStorage(f"{url}/x"))
+
+
+def test_an_upload_may_stand_still_for_longer_than_connecting_may_take(monkeypatch) -> None:
+    monkeypatch.setattr("windowed_base.clients.hdfs.webhdfs.CONNECT_S_MAX", 0.2)
+    data = bytes(32 * 2**20)  # More than the system's buffers take.
+    received = []
+
+    class Hesitant(BaseHTTPRequestHandler):
+        def do_PUT(self) -> None:
+            threading.Event().wait(0.6)
+            received.append(self.rfile.read(len(data)))
+            self.send_response(201)
+            self.end_headers()
+
+    with Served(Hesitant) as server:
+        client = log_in(parse_place(f"webhdfs://{server.authority}/x", {}), 0)
+        response = client._request("PUT", f"http://{server.authority}/x", data=io.BytesIO(data))
+    assert response.status_code == 201
+    assert received == [data]
