@@ -85,7 +85,10 @@ class Overlap:
 
     def _find_other_driver(self, log: WindowLog) -> Fenced | None:
         known_id = log.newest
-        newest_id = log.scan().newest
+        try:
+            newest_id = log.scan().newest
+        except Fenced as fenced:
+            return fenced  # The other driver has purged a window while the log was read.
         if newest_id <= known_id:
             return None
         return Fenced(pipeline=self._pipeline, evidence=f"it has logged window {newest_id}")

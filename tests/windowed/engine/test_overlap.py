@@ -1,12 +1,14 @@
 """A new service outlasts the instance that it replaces, but no other driver."""
 
 import math
+from types import SimpleNamespace
 
 import pytest
 
 from tests.windowed.engine.test_restarts import Recovered, failing, follow
 from tests.windowed.made import SCHEMA, On, pipeline, rows, words
 from windowed import Fenced, RetryPolicy, drained, every, forever, windows
+from windowed.engine.restarts import DEFAULT_POLICY, Overlap
 from windowed.testing import ListSink, ManualClock, RowsInput
 from windowed_base.messages.errors import BadArgument
 from windowed_base.model.values import Bounds
@@ -97,3 +99,13 @@ def test_data_that_the_old_instance_has_released_is_no_loss(tmp_path):
 def test_the_same_error_is_final_without_another_driver(tmp_path):
     with pytest.raises(BadArgument):
         beside_other_driver(tmp_path, other_s=math.inf, arrives_s=120, interval_s=60, error=FINAL)
+
+
+def test_a_purge_during_the_look_at_the_log_shows_the_other_driver():
+    def scan():
+        raise Fenced(pipeline="orders", evidence="it has purged window 1")
+
+    overlap = Overlap("orders", is_service=True)
+    overlap.note_attempt(ManualClock(), DEFAULT_POLICY)
+    with pytest.raises(Fenced), overlap.blaming_other_driver(SimpleNamespace(newest=1, scan=scan)):
+        raise FINAL
