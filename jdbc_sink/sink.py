@@ -60,6 +60,7 @@ from windowed_base.contracts import (
 from windowed_base.contracts.claims import Claim
 from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import (
     BadArgument,
     NotHeld,
@@ -806,7 +807,7 @@ class JdbcSink(
     def _usable(self) -> Run:
         run = self._opened()
         if run.committer.failure is not None:
-            raise PreviousFailure(what=f"Sink {run.context.sink}", reason=run.committer.failure)
+            raise PreviousFailure(what=sink_title(run.context.sink), reason=run.committer.failure)
         return run
 
     def _opened(self) -> Run:

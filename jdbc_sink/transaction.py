@@ -28,7 +28,7 @@ import sqlalchemy as sql
 from jdbc_sink.errors import CommitsLost, TransactionEnded
 from jdbc_sink.ledgers.ledger import UNFINISHED, Verdict, judge_commit
 from windowed_base.clients.urls import redacted
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_phrase, words
 from windowed_base.messages.errors import CommitUnknown, Fenced, KitError, NotHeld
 
 if TYPE_CHECKING:
@@ -295,7 +295,8 @@ class Committer:
             return self._give_up(attempt.window, error)
         stored_number = self._connections.run(self._ledger.redo_number, reads=True)
         if stored_number > self._context.redo:
-            return self.fenced(f"its redo {stored_number} has reached sink {self._context.sink}")
+            sink = sink_phrase(self._context.sink)
+            return self.fenced(f"its redo {stored_number} has reached {sink}")
         held = self.read_ledger()
         if not attempt.window.is_in(held, self._identity):
             return self.fenced(self._describe_ledger(held))
@@ -321,4 +322,4 @@ class Committer:
             window = words().numbered(held.window_id, sink)
             identity = f"{held.identity.target}, {held.identity.mode}"
             position = f"{window} of {words().driver} {held.run_id} ({identity})"
-        return f"the ledger of sink {sink} is at {position}"
+        return f"the ledger of {sink_phrase(sink)} is at {position}"

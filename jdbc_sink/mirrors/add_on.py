@@ -15,6 +15,7 @@ from jdbc_sink.mirrors.sweeping import Sweeper
 from jdbc_sink.runs.add_ons import Mirroring
 from jdbc_sink.writing.rows import ONLY
 from windowed_base.contracts.news import Migration
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import tell
 
 if TYPE_CHECKING:
@@ -177,8 +178,8 @@ class Mirrors(Mirroring):
             return
         self._has_told_of_stale_rows = True
         text = (
-            f"Sink {self._run.context.sink}: a mirror keeps the earlier row of a dead letter's key,"
-            " and later updates that leave out a large value keep that row's value. Copy the table"
-            " again once the cause is gone."
+            f"{sink_title(self._run.context.sink)}: a mirror keeps the earlier row of a dead"
+            " letter's key, and later updates that leave out a large value keep that row's value."
+            " Copy the table again once the cause is gone."
         )
         tell(text, logger)

@@ -31,7 +31,7 @@ from windowed_addons.ownership.sharing import Risk, Sharing
 from windowed_base.clients.sql.databases.catalog import Origin
 from windowed_base.clients.sql.databases.names import execute, fold, quote
 from windowed_base.clients.urls import redacted
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import HistoryInDoubt, tell, warn
 from windowed_base.messages.words import Fix
 from windowed_base.rows.canonical import digests
@@ -558,7 +558,7 @@ class MigratingTable:
         return self.target.evolve == WIDEN
 
     def _warn(self, text: str) -> None:
-        warn(NotFollowed(f"Sink {self.target.sink}: table {self.target.name} {text}"))
+        warn(NotFollowed(f"{sink_title(self.target.sink)}: table {self.target.name} {text}"))
 
 
 def renew_digests(connection: Connection, writer: Writer, frame: pyarrow.Schema) -> None:
@@ -573,7 +573,7 @@ def renew_digests(connection: Connection, writer: Writer, frame: pyarrow.Schema)
             _, rows = table.find(None, wanted, pyarrow.scalar(None, schema.field(VALID_TO).type))
     except BadChanges as error:
         text = f"{error}. The next row of each key begins a new version, even if it is the same."
-        warn(HistoryInDoubt(f"Sink {writer.target.sink}, table {writer.target.name}: {text}"))
+        warn(HistoryInDoubt(f"{sink_title(writer.target.sink, table=writer.target.name)}: {text}"))
         return
     table.set_digests(rows.select(key).append_column(DIGEST, digests(rows.select(values))))
 

@@ -24,7 +24,7 @@ from jdbc_sink.writing.replacing import Replacing
 from jdbc_sink.writing.row_counts import count_rows
 from jdbc_sink.writing.rows import large_bytes
 from windowed_base.clients.urls import redacted
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import KitError, KitWarning, NotHeld, warn
 from windowed_base.model.wiring import RowCounts
 
@@ -249,8 +249,8 @@ class WindowAttempt:
             except KitError as error:
                 reason = error.values.get("findings") or error.values.get("reason") or error.code
                 text = (
-                    f"Sink {target.sink}: table {target.name} has the new rows, but not yet their"
-                    f" types or key: {reason}. The next load tries again."
+                    f"{sink_title(target.sink)}: table {target.name} has the new rows, but not yet"
+                    f" their types or key: {reason}. The next load tries again."
                 )
                 warn(NotFollowed(text))
 

@@ -14,7 +14,7 @@ from jdbc_sink.errors import DatabaseUnavailable
 from jdbc_sink.runs.tables import IN_TABLE
 from jdbc_sink.writing.writer import SET_ASIDE, change_of_mode
 from windowed_base.clients.urls import redacted
-from windowed_base.messages.caller import words
+from windowed_base.messages.caller import for_sink, words
 from windowed_base.messages.errors import KitError, NotHeld
 from windowed_base.messages.words import Fix
 
@@ -44,7 +44,8 @@ def explain_not_held(run: Run, window: Window, error: Exception | None) -> NotHe
     elif refuses_rows and not run.tables.runs_custom_code:
         choices.append((f"Correct or filter the rows {words().in_transform}", ""))
         if run.letters is None:
-            choices.append(('Or set rejected rows aside with dead_letters="rejected"', ""))
+            dead_letters = for_sink('dead_letters="rejected"')
+            choices.append((f"Or set rejected rows aside with {dead_letters}", ""))
         if _DUPLICATE.search(reason):
             advice = f"Or keep the newest row of each key with {words().upsert}"
             choices.append(change_of_mode(advice, sink, window))

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from jdbc_sink.errors import DeleteInDoubt
 from jdbc_sink.modes import Overwrite
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import warn
 
 if TYPE_CHECKING:
@@ -61,8 +62,9 @@ def warn_of_cascades(
     others = (other for other in targets if other.name != target.name)
     for other in _find_dependents(connection, target, others)[:1]:
         text = (
-            f"Sink {target.sink} replaces rows of table {target.name}. A foreign key of table"
-            f" {other} also deletes or changes the rows that refer to them. Write those again."
+            f"{sink_title(target.sink)} replaces rows of table {target.name}. A foreign key of"
+            f" table {other} also deletes or changes the rows that refer to them. Write those"
+            " again."
         )
         warn(DeleteInDoubt(text))
 

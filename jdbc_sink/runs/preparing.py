@@ -13,6 +13,7 @@ from jdbc_sink.errors import ZoneKept
 from jdbc_sink.runs.tables import Ready, by_frame
 from jdbc_sink.writing.spark_zones import warn_if_spark_shifted, warn_if_zone_differs, zone_option
 from windowed_base.clients.sql.server_urls import SERVER_ZONE
+from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import BadArgument, tell, warn
 
 if TYPE_CHECKING:
@@ -140,9 +141,9 @@ class Preparer:
         stored = ledger.notes.zone
         if warns and stored not in (None, wanted) and ledger.zone is None:
             text = (
-                f"Sink {ledger.sink} began with its times in {stored} and keeps that zone, but"
-                f" the job now has {wanted}. Pass {zone_option(stored)} to confirm this. To change"
-                f" the zone, convert the stored times and pass {zone_option(wanted)}."
+                f"{sink_title(ledger.sink)} began with its times in {stored} and keeps that zone,"
+                f" but the job now has {wanted}. Pass {zone_option(stored)} to confirm this. To"
+                f" change the zone, convert the stored times and pass {zone_option(wanted)}."
             )
             warn(ZoneKept(text))
         ledger.zone = stored or wanted

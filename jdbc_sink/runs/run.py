@@ -11,6 +11,7 @@ import sqlalchemy as sql
 from jdbc_sink.errors import DatabaseUnusable
 from jdbc_sink.ledgers.notes import NoteChanges
 from jdbc_sink.runs.add_ons import Guard, Restarts, Routing
+from windowed_base.messages.caller import for_sink, sink_phrase
 from windowed_base.messages.errors import KitError
 from windowed_base.model.wiring import TargetState
 
@@ -79,7 +80,7 @@ class Run:
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Create the ledger table if needed, and insert or move the sink's row."""
-        evidence = f"the ledger of sink {self.context.sink} is not at {before}"
+        evidence = f"the ledger of {sink_phrase(self.context.sink)} is not at {before}"
         has_tried = False
         forgets = self._begins_anew(before, after)
 
@@ -134,7 +135,7 @@ class Run:
             remedy = (
                 f"{error.values['remedy']} The sink needs the table {self.ledger.name}. It can also"
                 " be created by hand (see docs/connectors/connecting.md), or put elsewhere with"
-                " ledger_table=."
+                f" {for_sink('ledger_table=')}."
             )
             database, reason = error.values["database"], error.values["reason"]
             explained = DatabaseUnusable(database=database, reason=reason, remedy=remedy)

@@ -127,6 +127,7 @@ class KitError(Exception):
 
     @choices.setter
     def choices(self, choices: Sequence[Choice]) -> None:
+        """Replace the choices. The message stays as it is."""
         others = [remedy for remedy in self.all_remedies if not remedy.is_listed]
         self.all_remedies = (*others, *map(Remedy.from_choice, choices))
 
@@ -137,6 +138,7 @@ class KitError(Exception):
 
     @fixes.setter
     def fixes(self, fixes: Sequence[Fix]) -> None:
+        """Replace the fixes."""
         others = [remedy for remedy in self.all_remedies if remedy.fix is None]
         self.all_remedies = (*others, *map(Remedy.from_fix, fixes))
 
