@@ -15,18 +15,20 @@ from uuid import uuid4
 import pyarrow
 
 from windowed.checks import validation
+from windowed.checks.arguments import PipelineArguments, RunArguments
 from windowed.checks.checking import PipelineCheck
-from windowed.copies import starting_over
+from windowed.checks.dry_run import DryRun
 from windowed.engine import lifecycle
+from windowed.engine.add_ons import Monitor, Starter
 from windowed.engine.background import start_in_place_of_earlier
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Trigger
+from windowed.engine.reporting import Gauges
 from windowed.engine.run import OwnRun, Run, Until, drained
-from windowed.model.components import Parts, close_quietly
+from windowed.model.accounts import Account
+from windowed.model.components import Guard, Mirrors, Parts, close_quietly, missing_add_on
 from windowed.model.stopping import Clock, SystemClock
-from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Listener, Listeners, Summary, reporter
-from windowed.recovery.table import decide
 from windowed.spark.frames import (
     explaining_input_errors,
     frame_names,
@@ -38,16 +40,17 @@ from windowed.spark.frames import (
 from windowed.spark.workers import explaining_worker_errors
 from windowed.state import Made, NextState, State, split_result
 from windowed.wiring.copying import Copy
-from windowed.wiring.whole_sources import warn_of_whole_sources
-from windowed_addons.routing.sink import route_template
 from windowed_base.arguments import check_flag, known_arguments
 from windowed_base.clients.urls import naming_argument
-from windowed_base.contracts import STATE, Sink
+from windowed_base.contracts import STATE, Sink, with_ability
 from windowed_base.contracts.protection import Protection
 from windowed_base.messages.errors import PIPELINE, BadArgument, RecordNotFound
 from windowed_base.messages.suggestions import IN_THIS_PROCESS
+from windowed_base.messages.waits import Waits
 from windowed_base.model.findings import Findings
+from windowed_base.model.policy import WITH_TRANSFORM, choose_policy
 from windowed_base.model.window import Window
+from windowed_base.packages import has_module
 from windowed_base.retries.retry import DEFAULT_POLICY, RetryPolicy
 from windowlog.log import WindowLog
 
@@ -150,30 +153,83 @@ def _kept_window(parts: Parts, window_id: int) -> Window:
         raise RecordNotFound(choices=[(choose, ""), (keep, "")], **error.values) from None
 
 
-def _peek(loop: Loop) -> Window:
-    """Open the loop read-only and return the window that a run would process next."""
-    parts = loop.parts
-    facts = lifecycle.open_and_read(parts, loop.run_id, loop.spark)
-    loop.parts, facts = starting_over.as_it_would_start(parts, facts, loop.spark)
-    parts, decision = loop.parts, lifecycle.accepted(loop.parts, facts, decide(facts))
-    lifecycle.open_inputs(parts, loop.spark, read_only=True)
-    warn_of_whole_sources(parts)
-    loop.open_state(facts)
-    if decision.replay:
-        return parts.log.read(decision.replay[0])
-    loop.start_at(facts.positions())
-    draft = loop.draft(loop.plan(loop.bounds()))
-    return Window(
-        id=draft.window_id,
-        planned_at=draft.planned_at,
-        plans=draft.plans,
-        inputs=draft.inputs,
-        sinks=draft.sinks,
-        run_id=draft.run_id,
-        log_id=parts.log.header.log_id,
-        previous="",
-        digest="",
+# ----------------------------------------------------------------------------
+# Add-ons. Only this module gives them to the core, and it imports each when it is first needed.
+
+# An add-on is there only if those that it builds on are there too.
+_BUILDS_ON = {
+    "mirrors": (),
+    "ownership": ("mirrors",),
+    "copies": ("mirrors", "ownership"),
+}
+
+
+def _has_add_on(name: str) -> bool:
+    return all(
+        has_module(f"{package}.{folder}")
+        for folder in (name, *_BUILDS_ON[name])
+        for package in ("windowed", "windowed_addons")
     )
+
+
+def _build_guard() -> Guard:
+    if not _has_add_on("ownership"):
+        return Guard()
+    from windowed.ownership.guard import OwnershipGuard
+
+    return OwnershipGuard()
+
+
+def _build_mirrors(inputs: Mapping[str, Input]) -> Mirrors:
+    if _has_add_on("mirrors"):
+        from windowed.mirrors.add_on import AnnouncingMirrors
+
+        return AnnouncingMirrors()
+    if has_module("windowed_addons.mirrors"):
+        from windowed_addons.mirrors.abilities import ReportsNews
+
+        # Without the add-on, no sink would hear of these inputs' copies and migrations.
+        if names := list(with_ability(inputs, ReportsNews)):
+            raise missing_add_on("mirrors", argument="inputs", value=names[0])
+    return Mirrors()
+
+
+def _build_starter() -> Starter:
+    if not _has_add_on("copies"):
+        return Starter()
+    from windowed.copies.starter import RenewingStarter
+
+    return RenewingStarter()
+
+
+def _find_monitor(pipeline: str, listeners: Sequence[Listener]) -> Monitor:
+    """Return the monitor that a command has put among the listeners, or else a new one."""
+    for listener in listeners:
+        if isinstance(listener, Monitor):
+            return listener
+    if not has_module("windowed.monitoring"):
+        return Monitor(Waits())
+    from windowed.monitoring.monitor import HealthMonitor
+
+    return HealthMonitor(pipeline, Waits())
+
+
+def _route_template(sink: Sink) -> Sink:
+    """Return the router of a sink whose target is a template. No sink has one without routing."""
+    if not has_module("windowed_addons.routing"):
+        return sink
+    from windowed_addons.routing.sink import route_template
+
+    return route_template(sink)
+
+
+def _commits_apart(sinks: Mapping[str, Sink]) -> bool:
+    """Tell whether a router is among the sinks. It commits each of its tables by itself."""
+    if not has_module("windowed_addons.routing"):
+        return False
+    from windowed_addons.routing.sink import RoutingSink
+
+    return any(isinstance(sink, RoutingSink) for sink in sinks.values())
 
 
 # ----------------------------------------------------------------------------
@@ -265,31 +321,36 @@ class Pipeline:
         protection: Protection | None = None,
         wide_windows: bool | None = None,
     ) -> None:
-        validation.check_name(name)
-        validation.check_inputs(inputs, is_copy=transform is None)
-        validation.check_sinks(sinks)
-        validation.check_keep(keep)
-        validation.check_retry(retry)
-        validation.check_state(state, checkpoint_every)
-        check_flag("deterministic", deterministic)
-        validation.check_protection(protection)
-        validation.check_wide_windows(wide_windows)
-        self.name = name
-        self.inputs = dict(inputs)
-        self.sinks = {name: route_template(sink) for name, sink in sorted(sinks.items())}
-        self.transform = transform
+        checked = PipelineArguments(
+            name=name,
+            inputs=inputs,
+            sinks=sinks,
+            transform=transform,
+            state=state,
+            checkpoint_every=checkpoint_every,
+            keep=keep,
+            retry=retry,
+            deterministic=deterministic,
+            protection=protection,
+            wide_windows=wide_windows,
+        )
+        self.name = checked.name
+        self.inputs = dict(checked.inputs)
+        self.sinks = {key: _route_template(sink) for key, sink in sorted(checked.sinks.items())}
+        self.transform: Transform | None = checked.transform
         with naming_argument(where="log"):
             self.log = (log if isinstance(log, WindowLog) else WindowLog(log)).for_pipeline(name)
-        self.state = state
-        self.checkpoint_every = checkpoint_every or CHECKPOINT_EVERY
-        self.keep = keep
-        self.retry = retry or DEFAULT_POLICY
-        self.deterministic = deterministic
-        self.protection = protection
-        self.wide_windows = wide_windows
+        self.state = checked.state
+        self.checkpoint_every = checked.checkpoint_every or CHECKPOINT_EVERY
+        self.keep = checked.keep
+        self.retry = checked.retry or DEFAULT_POLICY
+        self.deterministic = checked.deterministic
+        self.protection = checked.protection
+        self.wide_windows = checked.wide_windows
         self._in_use = threading.Lock()
         self._locator = locator
-        parts, has_state = self.parts, state is not None
+        parts = self.parts
+        has_state = state is not None
         self._call = validation.Call({name: name for name in frame_names(parts.inputs)})
         if transform is not None:
             self._call = validation.check_transform(transform, parts.inputs, state=has_state)
@@ -315,8 +376,12 @@ class Pipeline:
             locator_note=locator_note(self._locator) if self._locator else "",
             find_locator=lambda: _find_locator(self),
             deterministic=self.deterministic,
+            policy=choose_policy(is_copy=self.transform is None),
             protection=self.protection,
             wide_windows=self.wide_windows,
+            commits_apart=_commits_apart(self.sinks),
+            guard=_build_guard(),
+            mirrors=_build_mirrors(self.inputs),
         )
 
     @known_arguments
@@ -351,7 +416,15 @@ class Pipeline:
             Fenced: Another driver is running this pipeline.
             WrongOutputs: The transform did not return what the sinks or the state need.
         """
-        return self._run(spark, until, trigger, listeners, progress, clock).execute()
+        arguments = RunArguments(
+            spark=spark,
+            until=until,
+            trigger=trigger,
+            listeners=listeners,
+            progress=progress,
+            clock=clock,
+        )
+        return self._run(arguments).execute()
 
     @known_arguments
     def start(
@@ -372,34 +445,44 @@ class Pipeline:
         If this process has started a run on the same log before, as when a notebook's cell runs
         again, that run is stopped first. The call then waits for the end of its current window.
         """
-        run = self._run(spark, until, trigger, listeners, progress, clock)
+        arguments = RunArguments(
+            spark=spark,
+            until=until,
+            trigger=trigger,
+            listeners=listeners,
+            progress=progress,
+            clock=clock,
+        )
+        run = self._run(arguments)
         start_in_place_of_earlier(run, self.name, self.log)
         return run
 
-    def _run(
-        self,
-        spark: SparkSession | None,
-        until: Until | None,
-        trigger: Trigger | None,
-        listeners: Sequence[Listener],
-        progress: bool | None,
-        clock: Clock | None,
-    ) -> Run:
+    def _run(self, arguments: RunArguments) -> Run:
         make = self._maker()
         validation.check_may_run(self.name)
-        validation.check_spark(spark)
-        validation.check_listeners(listeners)
-        until = until if until is not None else drained()
-        reporters = reporter(self.name, progress)
-        all_listeners = [*listeners, *reporters]
-        monitors = [listener for listener in listeners if isinstance(listener, HealthMonitor)]
+        arguments.check()
+        reporters = reporter(self.name, arguments.progress)
+        listeners = Listeners([*arguments.listeners, *reporters])
+        starter = _build_starter()
+
+        def make_loop(gauges: Gauges) -> Loop:
+            return Loop(
+                parts=self.parts,
+                spark=arguments.spark,
+                run_id=str(uuid4()),
+                clock=arguments.clock or SystemClock(),
+                listener=listeners,
+                starter=starter,
+                gauges=gauges,
+            )
+
         return Run(
-            lambda: self._loop(spark, clock, all_listeners),
+            make_loop,
             make,
-            until=validation.check_until(until),
-            trigger=None if trigger is None else validation.check_trigger(trigger),
+            until=arguments.until or drained(),
+            trigger=arguments.trigger,
             pipeline=self.name,
-            monitor=monitors[0] if monitors else None,
+            monitor=_find_monitor(self.name, arguments.listeners),
             signalled=reporters[0].stopping if reporters else None,
         )
 
@@ -435,7 +518,17 @@ class Pipeline:
         """
         validation.check_may_run(self.name)
         validation.check_spark(spark)
-        with opened_loop(self._loop(spark, clock, [], is_own=True)) as loop:
+        loop = Loop(
+            # In a loop of the user's own, the user's code is the transform.
+            parts=replace(self.parts, policy=WITH_TRANSFORM),
+            spark=spark,
+            run_id=str(uuid4()),
+            clock=clock or SystemClock(),
+            listener=Listeners([]),
+            starter=_build_starter(),
+            gauges=Gauges(monitor=_find_monitor(self.name, []), account=Account(self.name)),
+        )
+        with opened_loop(loop):
             yield OwnRun(loop)
 
     @known_arguments
@@ -450,18 +543,19 @@ class Pipeline:
         """
         make = self._maker()
         validation.check_spark(spark)
-        loop = self._loop(spark, None, [])
-        with _inspecting(loop.parts):
-            window = _peek(loop)
-            phases = loop.phases(window)
-            if phases and phases.decided is not None and not phases.unnamed(loop.parts.sinks):
-                return dict(phases.frames(spark, loop.parts.sinks))
+        dry_run = self._dry_run(spark)
+        with _inspecting(dry_run.parts):
+            window = dry_run.open_next_window()
+            phases = dry_run.look_up_decision(window)
+            if phases and phases.decided is not None and not phases.unnamed(dry_run.parts.sinks):
+                return dict(phases.frames(spark, dry_run.parts.sinks))
             with (
                 explaining_worker_errors(),
                 naming_window(self.name, window),
-                explaining_input_errors(loop.parts.inputs),
+                explaining_input_errors(dry_run.parts.inputs),
             ):
-                return dict(make(loop.entering(window), loop.read(window), loop.state).outputs)
+                made = make(dry_run.enter(window), dry_run.read(window), dry_run.state)
+                return dict(made.outputs)
 
     @known_arguments
     def check(self, spark: SparkSession | None = None) -> Findings:
@@ -473,7 +567,7 @@ class Pipeline:
             spark: The session. Default: none, and frames are pyarrow tables.
         """
         validation.check_spark(spark)
-        return PipelineCheck(self._loop(spark, None, []), self._maker, self.transform).run()
+        return PipelineCheck(self._dry_run(spark), self._maker, self.transform).run()
 
     @known_arguments
     def start_over(
@@ -500,9 +594,9 @@ class Pipeline:
         check_flag("allow_empty", allow_empty)
         if apply:
             validation.check_may_run(self.name)
-        parts = replace(self.parts, is_copy=self.transform is None)
+        parts = self.parts
         with _inspecting(parts):
-            return starting_over.start_over(
+            return _build_starter().start_over(
                 parts, str(uuid4()), spark, apply=apply, allow_empty=allow_empty
             )
 
@@ -520,7 +614,8 @@ class Pipeline:
             RecordNotFound: The log has no plan of this window. `keep=` keeps more plans.
         """
         validation.check_spark(spark)
-        parts = self.parts
+        # The frames go to the caller's code, and not to a sink.
+        parts = replace(self.parts, policy=WITH_TRANSFORM)
         with _inspecting(parts):
             parts.log.open(parts.pipeline, str(uuid4()))
             window = _kept_window(parts, window_id)
@@ -544,24 +639,15 @@ class Pipeline:
             allowed = "There is no state to read. Pass state= to the Pipeline"
             raise BadArgument(argument="state", value=None, allowed=allowed)
         validation.check_spark(spark)
-        loop = self._loop(spark, None, [])
-        with _inspecting(loop.parts):
-            facts, _ = lifecycle.decide_start(loop.parts, loop.run_id, spark)
-            loop.open_state(facts)
-            assert loop.state is not None, "the pipeline has a state store"
-            return loop.state.frame
+        dry_run = self._dry_run(spark)
+        with _inspecting(dry_run.parts):
+            facts, _ = lifecycle.decide_start(dry_run.parts, dry_run.run_id, spark)
+            dry_run.open_state(facts)
+            assert dry_run.state is not None, "the pipeline has a state store"
+            return dry_run.state.frame
 
-    def _loop(
-        self,
-        spark: SparkSession | None,
-        clock: Clock | None,
-        listeners: Sequence[Listener],
-        *,
-        is_own: bool = False,
-    ) -> Loop:
-        # In a loop of the user's own, the user's code is the transform.
-        parts = replace(self.parts, is_copy=self.transform is None and not is_own)
-        return Loop(parts, spark, str(uuid4()), clock or SystemClock(), Listeners(listeners))
+    def _dry_run(self, spark: SparkSession | None) -> DryRun:
+        return DryRun(self.parts, spark, _build_starter())
 
     def _maker(self) -> Callable[[Window, Mapping[str, Any], State | None], Made]:
         if self.transform is not None:

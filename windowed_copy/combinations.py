@@ -18,13 +18,9 @@ from windowed_addons.copies.declarations.command_line import (
     INPUT_ARGUMENT_FIELDS,
     flag_of,
 )
-from windowed_addons.copies.declarations.names import (
-    EACH_TOPIC,
-    has_pattern,
-    is_pattern,
-    make_identifier,
-)
+from windowed_addons.copies.declarations.names import EACH_TOPIC, has_pattern, make_identifier
 from windowed_base.messages.words import Fix
+from windowed_base.model.table_names import is_pattern
 from windowed_base.model.templates import is_template
 from windowed_copy.corrections import apply_fix
 from windowed_copy.job_file import check_call_options

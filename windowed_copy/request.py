@@ -15,14 +15,14 @@ from windowed_addons.copies.declarations import (
     WritesManyTables,
 )
 from windowed_addons.copies.declarations.abilities import FillsTemplate
-from windowed_addons.copies.declarations.names import (
-    EACH_TABLE,
-    EACH_TOPIC,
-    has_pattern,
-    is_pattern,
-)
+from windowed_addons.copies.declarations.names import EACH_TABLE, EACH_TOPIC, has_pattern
 from windowed_addons.copies.declarations.places import DATA_FILE_SUFFIX
-from windowed_base.model.table_names import schema_of, strip_default_schema, strip_schema
+from windowed_base.model.table_names import (
+    is_pattern,
+    schema_of,
+    strip_default_schema,
+    strip_schema,
+)
 from windowed_base.model.templates import is_template
 from windowed_copy.paths import is_same_place
 from windowed_copy.schemes import SOURCES, TARGETS, find_connector

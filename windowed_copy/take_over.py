@@ -16,6 +16,7 @@ from windowed_addons.copies.declarations import CommandLine
 from windowed_addons.ownership.rulings import Ruling, refuse_losses, rows_text
 from windowed_base.contracts.targets import Target
 from windowed_base.model.findings import Findings
+from windowed_base.model.policy import WITHOUT_TRANSFORM
 from windowed_copy.job import build_job
 
 
@@ -39,7 +40,7 @@ def list_deletions(line: CommandLine, confirmed: Pipeline) -> list[str]:
 
 def _describe_known_targets(confirmed: Pipeline) -> dict[str, str]:
     """Return what each target loses, by its name. A template knows only tables that it wrote."""
-    parts = replace(confirmed.parts, is_copy=True)
+    parts = replace(confirmed.parts, policy=WITHOUT_TRANSFORM)
     try:
         with collecting(Findings(parts.pipeline), parts.retry):
             facts = lifecycle.open_and_read(parts, str(uuid4()), observes=True)

@@ -12,6 +12,8 @@ PROTOCOL = {
     "windowlog/records.py": _LOG,
     "windowlog/storage/local.py": _LOG,
     "windowed/engine/loop.py": _LOOP,
+    "windowed/engine/planning.py": _LOOP,
+    "windowed/engine/reading.py": _LOOP,
     "windowed/recovery/table.py": _LOOP,
     "windowed/recovery/facts.py": _LOOP,
     "jdbc_sink/ledgers/ledger.py": _SQL,

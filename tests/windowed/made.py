@@ -7,6 +7,8 @@ from typing import Any
 
 import pyarrow
 
+from windowed.checks.arguments import RunArguments
+from windowed.engine.run import Run, forever
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener
 from windowed.testing.fakes import ListSink, RowsInput
@@ -176,3 +178,11 @@ class On(Listener):
 
 def _nothing() -> None:
     return
+
+
+def unstarted_service(made: Pipeline, listeners: list[Any], clock: Any) -> Run:
+    """A run without an end, which the test can stop before or while it calls `execute`."""
+    arguments = RunArguments(
+        spark=None, until=forever(), trigger=None, listeners=listeners, progress=False, clock=clock
+    )
+    return made._run(arguments)

@@ -14,12 +14,8 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.copies import starting_over
-from windowed.copies.rejects import late_entries
-from windowed.copies.surveys import Survey
 from windowed.engine import lifecycle
 from windowed.engine.staging import previews_of
-from windowed.mirrors.dropped import DroppedChanges
 from windowed.model.components import Parts, close_quietly
 from windowed.progress import count_text
 from windowed.recovery.facts import Facts, read_facts
@@ -55,8 +51,8 @@ from windowed_base.spark.batches import collected
 from windowlog.log import WindowLog
 
 if TYPE_CHECKING:
+    from windowed.checks.dry_run import DryRun
     from windowed.engine.decisions import TwoPhases
-    from windowed.engine.loop import Loop
     from windowed.state import Made, State
     from windowed_base.contracts import Frame, Output
 
@@ -175,9 +171,11 @@ def _without_input(window: Window) -> Window:
 class PipelineCheck:
     """One check. A component that fails is left out of the later steps, and the others go on."""
 
-    def __init__(self, loop: Loop, maker: Callable[[], Make], transform: object) -> None:
-        self._loop, self._maker, self._transform = loop, maker, transform
-        self._all = loop.parts = loop.parts.located()
+    def __init__(self, dry_run: DryRun, maker: Callable[[], Make], transform: object) -> None:
+        self._dry_run = dry_run
+        self._maker = maker
+        self._transform = transform
+        self._all = dry_run.parts = dry_run.parts.located()
         self._findings = Findings(self._all.pipeline)
         # None if it is not known where a run would continue.
         self._facts: Facts | None = None
@@ -186,7 +184,7 @@ class PipelineCheck:
 
     @property
     def _parts(self) -> Parts:
-        return self._loop.parts
+        return self._dry_run.parts
 
     def run(self) -> Findings:
         """Take all steps, and close the components."""
@@ -200,7 +198,7 @@ class PipelineCheck:
                 for name, sink in self._parts.sinks.items():
                     with self._about(f"sink {name}"):
                         self._try_sink(name, sink, window, outputs.get(name))
-                        try_executors(self._findings, self._loop.spark, sink)
+                        try_executors(self._findings, self._dry_run.spark, sink)
             finally:
                 close_quietly(self._all)
         return self._findings
@@ -219,7 +217,7 @@ class PipelineCheck:
         has_log = False
         with self._about("log"):
             log = self._parts.log
-            log.open(self._parts.pipeline, self._loop.run_id)
+            log.open(self._parts.pipeline, self._dry_run.run_id)
             log.scan()
             has_log = True
             log.storage.preflight(self._findings)
@@ -236,34 +234,34 @@ class PipelineCheck:
             self._forget_log()
 
     def _forget_log(self) -> None:
-        self._loop.parts = replace(self._parts, log=WindowLog.in_memory())
-        self._parts.log.open(self._parts.pipeline, self._loop.run_id)
+        self._dry_run.parts = replace(self._parts, log=WindowLog.in_memory())
+        self._parts.log.open(self._parts.pipeline, self._dry_run.run_id)
         self._parts.log.scan()
 
     def _open_sinks(self) -> None:
-        parts, spark, reached = self._parts, self._loop.spark, {}
+        parts, spark, reached = self._parts, self._dry_run.spark, {}
         for name, sink in parts.sinks.items():
             with self._about(f"sink {name}"):
                 alone = replace(parts, sinks={name: sink})
-                lifecycle.open_sinks(alone, self._loop.run_id, spark, observes=True)
+                lifecycle.open_sinks(alone, self._dry_run.run_id, spark, observes=True)
                 sink.held()
                 sink.target()
                 sink.idle()
                 reached[name] = sink
-        self._loop.parts = replace(parts, sinks=reached)
+        self._dry_run.parts = replace(parts, sinks=reached)
 
     def _open_state(self) -> None:
-        parts, loop = self._parts, self._loop
+        parts, dry_run = self._parts, self._dry_run
         if (store := parts.store) is None:
             return
-        loop.parts = replace(parts, store=None)
+        dry_run.parts = replace(parts, store=None)
         with self._about("state"):
             for folder in store.folders():
                 self._findings.need_folder(folder)
             log_id = parts.log.header.log_id
-            store.open(StateContext(loop.spark, parts.pipeline, log_id, loop.run_id))
+            store.open(StateContext(dry_run.spark, parts.pipeline, log_id, dry_run.run_id))
             store.present()
-            loop.parts = parts
+            dry_run.parts = parts
 
     def _read_facts(self) -> Facts:
         parts = self._parts
@@ -285,9 +283,13 @@ class PipelineCheck:
         facts = self._found = self._read_facts()
         if len(parts.sinks) == len(self._all.sinks):
             with self._using_sinks():
-                parts, facts = starting_over.as_it_would_start(parts, facts, self._loop.spark)
-            self._loop.parts = parts
-        if facts is not self._found and not late_entries(parts, self._found):
+                parts, facts = self._dry_run.starter.as_it_would_start(
+                    parts, facts, self._dry_run.spark
+                )
+            self._dry_run.parts = parts
+        if facts is not self._found and not self._dry_run.starter.admits_late_sinks(
+            parts, self._found
+        ):
             self._findings.add(
                 "ok", "A run begins anew, since no committed row depends on the log."
             )
@@ -296,8 +298,8 @@ class PipelineCheck:
             lifecycle.warn_of_existing_rows(parts, facts)
             with self._using_sinks():
                 lifecycle.warn_of_redos(parts)
-            self._loop.open_state(facts)
-            for problem in self._loop.keeper.problems if self._loop.keeper else ():
+            self._dry_run.open_state(facts)
+            for problem in self._dry_run.keeper.problems if self._dry_run.keeper else ():
                 self._findings.add("warning", f"In the state, {problem}")
             return facts
         if len(parts.sinks) < len(self._all.sinks):
@@ -311,7 +313,8 @@ class PipelineCheck:
                 if is_due and (names := row.condition(facts)):
                     with self._about("start"):
                         refusal = Decision(row, names, decision.replay)
-                        raise refusal_error(parts, facts, refusal, Survey(parts, facts))
+                        evidence = self._dry_run.starter.gather_evidence(parts, facts)
+                        raise refusal_error(parts, facts, refusal, evidence)
         return None
 
     def _next_window(self) -> Window:
@@ -320,9 +323,7 @@ class PipelineCheck:
         if facts is not None and facts.start < facts.log.newest:
             with self._about("log"), self._beside_a_run():
                 return log.read(facts.start + 1)
-        draft = self._loop.draft({})
-        wiring = draft.inputs, draft.sinks, draft.run_id, log.header.log_id
-        return Window(draft.window_id, draft.planned_at, {}, *wiring, previous="", digest="")
+        return self._dry_run.new_window({})
 
     @contextmanager
     def _beside_a_run(self) -> Iterator[None]:
@@ -346,10 +347,10 @@ class PipelineCheck:
         frames, unread = dict[str, "Frame"](), set(parts.inputs)
         for name, source in parts.inputs.items():
             with self._about(f"input {name}"), self._beside_a_run(), explaining_worker_errors():
-                lifecycle.open_inputs(parts, self._loop.spark, only=name, read_only=True)
+                lifecycle.open_inputs(parts, self._dry_run.spark, only=name, read_only=True)
                 bounds = source.bounds()
                 may_plan = source.preflight(self._findings, positions.get(name), bounds)
-                try_executors(self._findings, self._loop.spark, source)
+                try_executors(self._findings, self._dry_run.spark, source)
                 if not window.digest:
                     after = positions.get(name)
                     plan = source.plan(after, bounds) if may_plan else Plan((), after)
@@ -369,31 +370,32 @@ class PipelineCheck:
 
     def _recorded(self, window: Window) -> TwoPhases | None:
         """Return the decision that a replay would use in place of inputs and transform."""
-        phases = self._loop.phases(window) if window.digest else None
+        phases = self._dry_run.look_up_decision(window) if window.digest else None
         if phases is None or phases.decided is None or self._facts is None:
             return None
         behind = {name: self._parts.sinks[name] for name in self._facts.sinks_behind(window.id)}
         return None if phases.unnamed(behind) else phases
 
     def _outputs(self, window: Window, frames: dict[str, Frame] | None) -> dict[str, Output]:
-        loop, parts, findings, make = self._loop, self._all, self._findings, self._maker()
+        dry_run, parts, findings, make = self._dry_run, self._all, self._findings, self._maker()
         warn_of_whole_sources(parts)
         if (phases := self._recorded(window)) is not None:
             findings.add("unchecked", f"It was not called, because window {window.id} is recorded.")
             sinks = {n: s for n, s in self._parts.sinks.items() if not phases.unnamed({n: s})}
-            return in_driver(findings, phases.frames(loop.spark, sinks))
-        if frames is None or (parts.store is not None and loop.state is None):
+            return in_driver(findings, phases.frames(dry_run.spark, sinks))
+        if frames is None or (parts.store is not None and dry_run.state is None):
             if self._transform is not None:
                 findings.add("unchecked", "It was not called, for lack of an input or the state.")
             return {}
         if self._facts is not None:
             check_overwrites(parts, window.plans, self._facts.sinks_behind(window.id))
         with naming_line(self._transform), explaining_input_errors(parts.inputs):
-            made = make(loop.entering(window), frames, loop.state)
+            made = make(dry_run.enter(window), frames, dry_run.state)
             if parts.deterministic and (len(parts.sinks) > 1 or parts.store is not None):
                 plans = plans_of(frames_of(made.frames())), plans_of(frames_of(frames))
                 warn_if_not_deterministic(parts.pipeline, *plans)
-            DroppedChanges(parts.sinks).check(frames, made.outputs, {})
+            check_changes = parts.mirrors.watch_changes(parts.sinks)
+            check_changes(frames, made.outputs, {})
             outputs = in_driver(findings, made.outputs)
         if self._transform is not None:
             findings.add("ok", f"window {window.id}{' (a replay)' if window.digest else ''}")

@@ -102,7 +102,7 @@ def check_state(state: Any, every: Any) -> None:
         raise BadArgument(argument="checkpoint_every", value=every, allowed=allowed)
 
 
-def check_inputs(inputs: Any, *, is_copy: bool = False) -> None:
+def check_inputs(inputs: Any, *, has_transform: bool = True) -> None:
     """Require compatible inputs, whose names can be keyword arguments and folders of the log."""
     _check_named("inputs", inputs, Input, "connectors.FileInput(…)")
     for name in inputs:
@@ -113,7 +113,7 @@ def check_inputs(inputs: Any, *, is_copy: bool = False) -> None:
             allowed = f"The rejects of input {name!r} already have this name. Rename this input"
             raise BadArgument(argument="inputs", value=rejects_of(name), allowed=allowed)
     frames = frame_names({name: Input.adapt(one) for name, one in inputs.items()})
-    frames += () if is_copy else RESERVED
+    frames += RESERVED if has_transform else ()
     for name in (name for name in frames if frames.count(name) > 1):
         allowed = "Another frame or argument of the transform has this name. Rename the input"
         raise BadArgument(argument="inputs", value=name, allowed=allowed)

@@ -391,10 +391,7 @@ class Opened:
 def exclusive_parts(locator: str, loaded: Pipeline | None = None) -> Iterator[Parts]:
     """Load a pipeline, reserve its parts for this command, and close them at the end."""
     pipeline = loaded or locate(locator)
-    is_copy = pipeline.transform is None
-    parts = replace(
-        pipeline.parts, locator=locator, locator_note=locator_note(locator), is_copy=is_copy
-    )
+    parts = replace(pipeline.parts, locator=locator, locator_note=locator_note(locator))
     with parts.exclusively():
         try:
             yield parts

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import Enum, auto
+from functools import partial
 from itertools import takewhile
 from operator import eq
 from typing import TYPE_CHECKING, Annotated
@@ -26,7 +27,6 @@ from windowed.commands._common import (
 from windowed.commands._health import place_of, reported_health
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
-from windowed.spark.chosen_columns import chosen_original
 from windowed_addons.mirrors.abilities import FeedsMirror, MirrorsChanges
 from windowed_base.contracts import has_ability, with_ability
 from windowed_base.messages.errors import KitError
@@ -35,6 +35,7 @@ from windowed_base.rows.change_columns import ROW_KEY
 if TYPE_CHECKING:
     from windowed.mirrors.comparison import Comparison, Difference
     from windowed_addons.mirrors.abilities import Original
+    from windowed_base.contracts import Input
 
 _VALUE_LENGTH_MAX = 60
 _EXIT_INCOMPLETE = 3
@@ -98,7 +99,7 @@ def compare(
             raise refuse(words, "the pipeline has no mirror", remedy)
         for name in sorted(set(table or ()) - set(names)):
             raise refuse(words, f"{name} is no mirror", f"Pass one of: {', '.join(names)}.")
-        if not opened.parts.is_copy:
+        if not opened.parts.policy.passes_rows_on:
             typer.echo(_TRANSFORMED)
         results = [_check(opened, each, rows) for each in mirrors if each.name in (table or names)]
         health = reported_health(place_of(opened.parts.log, opened.parts.pipeline, pipeline))
@@ -147,7 +148,7 @@ def _check(opened: Opened, mirror: _Mirror, examples_max: int) -> _Result:
                     mirror,
                     "its copy is not finished, or a migration is under way. Let the job run.",
                 )
-            return _compare(opened, mirror, chosen_original(source, frame, original), examples_max)
+            return _compare(opened, mirror, _chosen_original(source, frame, original), examples_max)
     except KitError as error:
         error.call_pipeline(opened.parts.locator, opened.parts.locator_note)
         return _not_compared(mirror, str(error))
@@ -168,7 +169,7 @@ def _compare(opened: Opened, mirror: _Mirror, original: Original, examples_max: 
         yield from sink.mirrored(mirror.table, schema) or ()
 
     lacking = []
-    if not opened.parts.is_copy and (first := next(pieces(), None)) is not None:
+    if not opened.parts.policy.passes_rows_on and (first := next(pieces(), None)) is not None:
         lacking = [name for name in schema.names if name not in first.column_names]
         if keys := [name for name in original.key if name in lacking]:
             return _not_compared(mirror, f"it has no column {keys[0]}, which is the source's key.")
@@ -232,3 +233,19 @@ def _shown(text: str | None, start: int = 0) -> str:
         return "NULL"
     end = start + _VALUE_LENGTH_MAX
     return f"{'…' if start else ''}{text[start:end]!r}{'…' if text[end:] else ''}"
+
+
+def _chosen_original(source: Input, name: str, original: Original) -> Original:
+    """Return a source's table as `compare` should find it in the mirror."""
+    if not (choice := source.column_choice) or (read_rows := original.rows) is None:
+        return original
+    table = choice.table_of(name)
+    names = choice.names_for(table, original.schema.names, original.key)
+    apply = partial(choice.apply, table)
+    return replace(
+        original,
+        schema=apply(original.schema.empty_table()).schema,
+        key=[names[column] for column in original.key],
+        rows=lambda: map(apply, read_rows()),
+        changed=lambda: map(apply, original.changed()),
+    )

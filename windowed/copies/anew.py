@@ -108,7 +108,7 @@ def way_after_failure(parts: Parts, facts: Facts) -> Way | None:
     is_pending = window is not None and facts.held_min < window.id
     unbound = find_unbound_log(parts, facts)
     if unbound is not None:
-        if unbound.may_drop_plans and parts.is_copy and is_pending:
+        if unbound.may_drop_plans and parts.policy.may_reload and is_pending:
             return Way.NEW_LOG
         if any(_has_empty_target(parts, name) for name in parts.sinks):
             return Way.NEW_LOG if unbound.may_drop_plans else Way.SAME_LOG
@@ -160,7 +160,7 @@ def _has_written_no_rows(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     if sink.held.window_id < facts.header.first:
         # Before the first window, positions stand for the rows of an earlier log.
         return False
-    if parts.is_copy:
+    if parts.policy.passes_rows_on:
         return True
     # A transform may make rows from an empty window, so only the target can tell.
     has_same_target = sink.held.identity.target == sink.identity.target

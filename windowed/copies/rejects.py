@@ -68,11 +68,13 @@ def is_late_sink(parts: Parts, facts: Facts, refusal: type[Refused], name: str) 
     if sink is None or facts.log.window is None:
         return False
     if refusal is TargetChanged and sink.held is not None:
-        adds_rejects = parts.is_copy and adds_only_rejects(parts, sink.held.identity, sink.identity)
+        adds_rejects = parts.policy.routes_by_name and adds_only_rejects(
+            parts, sink.held.identity, sink.identity
+        )
         return adds_rejects or follows_its_input(parts, facts, sink)
     if refusal is TargetLost:
         return lacks_only_former_tables(parts, facts, sink)
-    if refusal not in (NewSink, PlansPurged) or not parts.is_copy:
+    if refusal not in (NewSink, PlansPurged) or not parts.policy.routes_by_name:
         return False
     if name in facts.log.window.sinks:
         # The sink is behind although it took part, so it was restored and lacks records.

@@ -112,7 +112,7 @@ def _try_reload(parts: Parts, findings: Findings) -> FirstWindow | None:
 def _try_sinks(parts: Parts, first: FirstWindow, findings: Findings) -> None:
     # Without parts, an overwrite may have no rows. Its target will be empty by then.
     window = replace(first.window, plans=dict.fromkeys(parts.inputs, Plan((), None)))
-    for name in owners.locate_sinks(parts):
+    for name in parts.locate_sinks():
         sink = parts.sinks[name]
         rows = first.outputs.get(name) if has_fitting_preflight(sink) else None
         if rows is not None and has_ability(sink, PreviewsRows):
@@ -139,7 +139,7 @@ def _stays_empty(parts: Parts, first: FirstWindow, target: Target) -> bool:
         if rows is None or len(rows) or target.mode.allow_empty:
             return False
         return not may_follow_empty_table(target, source_has_rows=any(first.expected_rows.values()))
-    if not (parts.is_copy and parts.sinks[target.sink].routes):
+    if not (parts.policy.routes_by_name and parts.sinks[target.sink].routes):
         return False
     # A mirror keeps the rows of a table that was dropped or excluded.
     followed = [

@@ -356,7 +356,7 @@ def _is_worth_planning(parts: Parts, name: str, window: Window) -> bool:
     source, plan = parts.inputs[name], window.plans.get(name)
     if plan is None or plan.empty or source.is_recorded or not source.plans_afresh:
         return False
-    return parts.is_copy or inferred_schema(source, plan.end) is not None
+    return parts.policy.may_reload or inferred_schema(source, plan.end) is not None
 
 
 def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSession | None) -> bool:
@@ -372,7 +372,7 @@ def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSess
             has_other_schema = inferred_schema(source, plan.end) != inferred_schema(
                 source, logged.end
             )
-            return has_other_schema or (fresh.is_copy and bool(is_left_out))
+            return has_other_schema or (fresh.policy.may_reload and bool(is_left_out))
     except KitError:
         return False  # The replay or the next plan reports it.
     finally:
@@ -386,7 +386,7 @@ def _take(
     if way is Way.SAME_LOG:
         _keep_log(parts, run_id, facts)
     elif way is Way.MOVED:
-        record_new_places(parts, facts, run_id, owners.locate_sinks(parts))
+        record_new_places(parts, facts, run_id, parts.locate_sinks())
     elif way in (Way.REJECTS, Way.TABLES):
         for name, entry in late_entries(parts, facts, run_id).items():
             parts.sinks[name].adopt(held[name], entry)

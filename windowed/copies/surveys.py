@@ -16,7 +16,6 @@ from windowed.model.components import NO_SESSION
 from windowed.recovery.evidence import Evidence, StartOver
 from windowed.recovery.facts import REMOVED_INPUTS, ReadOnlyMemory
 from windowed.recovery.naming import sink_location
-from windowed.recovery.places import locate_sink
 from windowed.wiring.copying import overwrites_all
 from windowed_addons.copies.abilities import StartsOver, propose_clearing
 from windowed_addons.ownership.abilities import KnowsOwners
@@ -80,7 +79,7 @@ class Survey(Evidence):
         )
         position = self._facts.positions().get(name)
         # Another format would count other records.
-        counts_records = parts.is_copy and recorded.kind == source.identity().kind
+        counts_records = parts.policy.passes_rows_on and recorded.kind == source.identity().kind
         with calling(warned=None, collects=True), IMPATIENT.applied(), closing(source):
             source.open(context)
             return source.find_past_data(position, counts_records=counts_records)
@@ -164,9 +163,9 @@ class Survey(Evidence):
     def _serves_other_target(self) -> bool:
         parts = self._parts
         targets = [target for name in parts.sinks for target in self._survey_sink(name) or ()]
-        is_copy = parts.protection is not None
+        is_protected = parts.protection is not None
         return bool(
-            find_other_target(parts, self._facts.log.window, targets, counts_tables=is_copy)
+            find_other_target(parts, self._facts.log.window, targets, counts_tables=is_protected)
         )
 
     def _describe_deleted_rows(self) -> str:
@@ -228,7 +227,7 @@ class Survey(Evidence):
         """A copy makes at most one row of a record, so any further rows are another program's."""
         found = [self.find_past_data(name) for name in self._parts.inputs]
         counts = [past_data.records if past_data else None for past_data in found]
-        if not self._parts.is_copy or None in counts:
+        if not self._parts.policy.passes_rows_on or None in counts:
             return
         records = sum(count or 0 for count in counts)
         for sink in self._facts.sinks:
@@ -255,7 +254,7 @@ def find_other_target(
         return None
     others = []
     for name, sink in parts.sinks.items():
-        if (location := locate_sink(parts, name)) is None:
+        if (location := parts.guard.locate_sink(parts.sinks[name])) is None:
             continue
         logged = window.locations.get(name)
         present = sink.identity()

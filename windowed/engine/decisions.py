@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass
 from functools import cache
 from operator import ne
@@ -33,6 +33,7 @@ from windowed_base.messages.errors import (
     KitWarning,
     NotHeld,
     RecordingLost,
+    pipeline_command,
 )
 from windowed_base.spark.batches import collected
 from windowed_base.spark.casts import convertible
@@ -41,7 +42,10 @@ from windowed_base.spark.frames import as_frame
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
+    from windowed.engine.timing import Timing
+    from windowed.model.components import Parts
     from windowed_base.contracts import Frame, Output, Sink
+    from windowed_base.model.window import Window
     from windowlog.recordings import Decided, Recordings
 
 _CHANGES = ("replacement", "put", "delete")
@@ -336,3 +340,29 @@ def _update(
     if recorded is None:
         raise _Unfit("They were recorded when the pipeline had no state.")
     return state.repeat({part: frame(number) for part, number in recorded.items()})
+
+
+def look_up_decision(parts: Parts, window: Window, run_id: str, timing: Timing) -> TwoPhases | None:
+    """Return the phases of a pipeline's window, or None if the pipeline is deterministic."""
+    if parts.deterministic:
+        return None
+    with timing.step("log"):
+        phases = TwoPhases(parts.log.recordings, window.id, window.digest, run_id)
+    if phases.unnamed(parts.sinks):
+        other_sinks = {name: sink.target().other_sinks for name, sink in parts.sinks.items()}
+        phases.follow_renames(other_sinks)
+    return phases
+
+
+def explaining_decision(
+    phases: TwoPhases | None, window: Window, held: Mapping[str, int]
+) -> AbstractContextManager[None]:
+    """Add the way out to an error after a pipeline's decision. `held` is read at that moment."""
+    if phases is None:
+        return nullcontext()
+    command = pipeline_command("discard", str(window.id))
+    return phases.explaining(
+        f"Window {window.id}",
+        lambda: [name for name in held if held[name] >= window.id],
+        lambda _: ("discard the decision, so that they are computed again", command),
+    )

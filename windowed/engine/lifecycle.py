@@ -7,13 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from windowed.engine.width import Width
-from windowed.mirrors.announcing import (
-    follows_migrations,
-    keeps_history,
-    last_window_wins,
-    only_appends,
-    only_upserts,
-)
 from windowed.model.components import Parts
 from windowed.model.dimensions import check_still_dimension
 from windowed.model.run_errors import RedoUnfinished, TargetNotEmpty
@@ -23,12 +16,12 @@ from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
 from windowed.recovery.naming import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.wiring.copying import (
-    Sources,
     needs_idle_frames,
     overwrites_all,
     takes_only_rejects,
     target_columns,
 )
+from windowed.wiring.modes import keeps_history, last_window_wins, only_appends, only_upserts
 from windowed_base.clients.folders import check_folders
 from windowed_base.contracts import (
     InputContext,
@@ -40,6 +33,7 @@ from windowed_base.contracts import (
 from windowed_base.contracts.sink import modes_of
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import Fenced, warn
+from windowed_base.model.policy import WITHOUT_TRANSFORM
 from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
 from windowed_base.model.width import keep_usual
 from windowed_base.model.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
@@ -102,7 +96,7 @@ def open_sinks(
 ) -> None:
     """Open each sink for the open log."""
     zone, is_sole = session_zone(spark), len(parts.sinks) == 1
-    sources = Sources(parts)
+    find_source = parts.guard.source_finder(parts)
     for name, sink in parts.sinks.items():
         names = parts.pipeline, name, parts.log.header.log_id, run_id
         sink.open(
@@ -112,12 +106,12 @@ def open_sinks(
                 inputs=parts.inputs,
                 time_zone=zone,
                 is_sole=is_sole,
-                is_copy=parts.is_copy,
+                is_copy=parts.policy == WITHOUT_TRANSFORM,
                 spark=spark,
                 redo=redo,
                 log_storage=parts.log.storage,
                 protection=parts.protection,
-                find_source=partial(sources.find, name),
+                find_source=partial(find_source, name),
                 starts_over=starts_over,
             )
         )
@@ -250,7 +244,7 @@ def _lacks(parts: Parts, name: str) -> Special:
         elif not takes_only_rejects(parts, sink_name):
             found |= sink.lacks
     # A transform may deal with a float's NaN itself. It must get each column in its own type.
-    return found if parts.is_copy else found & NOT_IN_PYTHON | Special.UNFIT
+    return found if parts.policy.passes_rows_on else found & NOT_IN_PYTHON | Special.UNFIT
 
 
 def open_inputs(
@@ -288,10 +282,10 @@ def open_inputs(
                 recorder=recorder or parts.log.recorder(),
                 pipeline=parts.pipeline,
                 log_id=parts.log.header.log_id,
-                is_copy=parts.is_copy,
+                is_copy=parts.policy == WITHOUT_TRANSFORM,
                 target=partial(target, name),
                 target_of=partial(target, name),
-                follows_migrations=partial(follows_migrations, parts, name),
+                follows_migrations=partial(parts.mirrors.follows_migrations, parts, name),
                 keeps_history=keeps_history(parts),
                 only_appends=only_appends(parts),
                 last_window_wins=last_window_wins(parts),

@@ -15,18 +15,18 @@ from datetime import datetime
 from types import FrameType
 from typing import TYPE_CHECKING, Any
 
+from windowed.engine.add_ons import Monitor
 from windowed.engine.folders import blaming_folders, watch_folders
 from windowed.engine.loop import Loop, opened_loop
 from windowed.engine.pace import Pace, Trigger
 from windowed.engine.polling import FIRST_PAUSE_S, SHORT_PAUSE_S, CpuMeter, Pauses
+from windowed.engine.reporting import Gauges
 from windowed.engine.restarts import Restarts
-from windowed.engine.timing import Timing
 from windowed.model.accounts import Account
 from windowed.model.components import error_name
 from windowed.model.health import Health
 from windowed.model.run_errors import OutOfTurn, TimedOut
 from windowed.model.stopping import CutShort, StopFlag, SystemClock, interrupting, spark_is_gone
-from windowed.monitoring.monitor import HealthMonitor
 from windowed.progress import Summary
 from windowed.spark.frames import outputs_by_sink
 from windowed.state import Made, NextState, State, check_next
@@ -149,13 +149,13 @@ class Run:
 
     def __init__(
         self,
-        make_loop: Callable[[], Loop],
+        make_loop: Callable[[Gauges], Loop],
         make: Callable[[Window, Mapping[str, Any], State | None], Made],
         *,
         until: Until,
         trigger: Trigger | None,
         pipeline: str,
-        monitor: HealthMonitor | None = None,
+        monitor: Monitor | None = None,
         signalled: Callable[[str], None] | None = None,
     ) -> None:
         self._make_loop = make_loop
@@ -164,7 +164,7 @@ class Run:
         # Only a run without an end leaves its pace to the sinks.
         self._trigger = trigger or (None if until.retry else Trigger())
         self._stop = _WakingStop()
-        self._monitor = monitor or HealthMonitor(pipeline, Waits())
+        self._monitor = monitor or Monitor(Waits())
         self._waits = self._monitor.waits
         self._waits.stop = self._stop
         self._waits.is_service = until.retry
@@ -177,14 +177,13 @@ class Run:
         self._duplicates_before = 0
         self._restarts = Restarts(pipeline, is_service=until.retry)
         self._in_flight: int | None = None
-        self._timing = Timing()
-        self._account = Account(pipeline)
+        self._gauges = Gauges(monitor=self._monitor, account=Account(pipeline))
         self.progress = Summary(pipeline, range(0), 0, 0, 0, 0)
 
     @property
     def health(self) -> Health:
         """Whether the run is well now, how far behind it is, and what to do."""
-        return self._monitor.tracker.health()
+        return self._monitor.health()
 
     def start(self) -> None:
         """Run in a daemon thread. The process need not wait: unfinished work is replayed."""
@@ -255,12 +254,10 @@ class Run:
 
     def _run_with_retries(self) -> None:
         while True:
-            loop = self._make_loop()
-            loop.stop, loop.timing, loop.account = self._stop, self._timing, self._account
-            loop.waits = self._waits
+            loop = self._make_loop(self._gauges)
+            loop.stop = self._stop
             self._restarts.overlap.note_attempt(loop.clock, loop.parts.retry)
             self._duplicates_before = self.progress.duplicates
-            loop.monitor = self._monitor
             try:
                 with opened_loop(loop), loop.working(), blaming_folders(), self._cut_short(loop):
                     self._run_or_correct(loop)
@@ -292,7 +289,7 @@ class Run:
             return
         message = "%s: restarting in %g s after %s (failure %d in a row)"
         logger.warning(message, pipeline, pause_s, cause, self._restarts.failures)
-        loop.listener.retrying(error, pause_s)
+        loop.report.listener.retrying(error, pause_s)
         loop.clock.wait(pause_s, self._stop)
 
     @contextmanager
@@ -331,14 +328,16 @@ class Run:
         woken = self._stop.woken if watches else None
         idle = _IdlePeriod(loop, woken)
         while not self._stop.is_set():
-            replayed = loop.replayed
+            replayed = loop.report.replayed
             idle.begin_poll()
             watch_folders(loop.parts)
             self._restarts.overlap.close_if_due(loop.parts.log)
             window = loop.next(cache.bounds)
             self._restarts.has_worked = True
             if window is None:
-                if (count := self._duplicates_before + loop.duplicates) > self.progress.duplicates:
+                if (
+                    count := self._duplicates_before + loop.report.duplicates
+                ) > self.progress.duplicates:
                     self.progress = replace(self.progress, duplicates=count)
                 if not cache.reused and self._wait_for_more(loop, cache, idle, pace):
                     return
@@ -347,7 +346,7 @@ class Run:
             else:
                 idle = idle.after_window(window)
                 self._in_flight = window.id
-                self._run_window(loop, window, fresh=loop.replayed == replayed)
+                self._run_window(loop, window, fresh=loop.report.replayed == replayed)
                 if self._until.count is not None and self._new_windows >= self._until.count:
                     return
                 pause_s = pace.after_window()
@@ -369,9 +368,9 @@ class Run:
         self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod, pace: Pace
     ) -> bool:
         """Return True if the run is drained. Otherwise wait for new data and return False."""
-        names = loop.waiting(cache.bounds())
+        names = loop.planner.waiting(cache.bounds())
         if self._until.drain and not names:
-            loop.listener.polled(loop.lag())
+            loop.report.listener.polled(loop.planner.lag())
             return True
         expects_data = names or pace.interval_s or self._until.timeout_s
         idle.wait(names, SHORT_PAUSE_S if expects_data else math.inf)
@@ -382,7 +381,7 @@ class Run:
     def _pause(self, loop: Loop, cache: _BoundsCache, pause_s: float) -> None:
         if pause_s:
             loop.idle()
-            with self._monitor.tracker.pausing(pause_s):
+            with self._monitor.pausing(pause_s):
                 loop.clock.wait(pause_s, self._stop)
             cache.expire()
 
@@ -415,14 +414,14 @@ class Run:
             before.windows_run + 1,
             # An empty window that a command logged does not count as a replay.
             before.windows_replayed + (not fresh and any(plan.parts for plan in plans)),
-            before.records + loop.records,
+            before.records + loop.report.records,
             before.bytes + sum(plan.bytes or 0 for plan in plans),
             dict(loop.timing.seconds),
             elapsed_s=loop.timing.elapsed_s(),
-            set_aside=before.set_aside + sum(loop.aside.values()),
-            counts=dict(self._account.totals),
-            left_out=before.left_out + loop.left_out,
-            duplicates=self._duplicates_before + loop.duplicates,
+            set_aside=before.set_aside + sum(loop.report.aside.values()),
+            counts=dict(self._gauges.account.totals),
+            left_out=before.left_out + loop.report.left_out,
+            duplicates=self._duplicates_before + loop.report.duplicates,
         )
 
     @contextmanager
@@ -503,8 +502,8 @@ class _IdlePeriod:
         cpu_s = min(self._cpu.end(), elapsed_s)
         if names != self._names or now_s - self._announced_s >= STILL_IDLE_S:
             self._names, self._announced_s = names, now_s
-            loop.listener.polled(loop.lag())
-            loop.listener.waiting(names)
+            loop.report.listener.polled(loop.planner.lag())
+            loop.report.listener.waiting(names)
             # Even before the shortest pause: until then, no other process can read a DuckDB file.
             loop.idle()
         # Data that is not ready may become so by time alone, which no input reports.
@@ -562,7 +561,7 @@ class _BoundsCache:
             self.reused = not self._fixed
             if is_kept or now_s < self._expires_s:
                 return self._bounds
-        self._bounds, self.reused = self._loop.bounds(), False
+        self._bounds, self.reused = self._loop.planner.bounds(), False
         took_s = self._loop.clock.monotonic_s() - now_s
         self._expires_s = now_s + max(BOUNDS_AGE_S, BOUNDS_AGE_FACTOR * took_s)
         return self._bounds
@@ -620,11 +619,11 @@ class OwnRun:
         if self._current is not None:
             raise OutOfTurn(what=f"next() was called before hold() for window {self._current.id}")
         with self._loop.working():
-            window = self._loop.next(self._loop.bounds)
+            window = self._loop.next(self._loop.planner.bounds)
             while window is not None and self._finish_if_decided(window):
-                window = self._loop.next(self._loop.bounds)
+                window = self._loop.next(self._loop.planner.bounds)
             if window is None:
-                self._loop.listener.polled(self._loop.lag())
+                self._loop.report.listener.polled(self._loop.planner.lag())
                 self._loop.idle()
                 return None
             self._current = OpenWindow(window, self._loop.read(window))

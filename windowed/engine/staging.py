@@ -18,21 +18,16 @@ from typing import TYPE_CHECKING
 import pyarrow
 
 from windowed.engine.decisions import TwoPhases
-from windowed.mirrors.announcing import news_for, with_passed_on
-from windowed.mirrors.dropped import DroppedChanges
 from windowed.spark.chosen_columns import chosen_batches, take_chosen_rows
 from windowed.spark.frames import Stager, computed_once, frames_of, own_frames
 from windowed.spark.plans import plans_of, warn_if_not_deterministic
 from windowed.stateful.keeper import Keeper
-from windowed_addons.mirrors.abilities import FollowsSource
-from windowed_addons.routing.sink import RoutingSink
 from windowed_base.contracts import (
     InfersColumns,
     NeedsWhole,
     PreviewsRows,
     ReadsBatches,
     has_ability,
-    stages_as_given,
     with_ability,
 )
 from windowed_base.contracts.previews import Preview
@@ -85,9 +80,8 @@ class Staging:
         self._keeper = keeper
         self._timing = timing
         self._stager = Stager(parts.pipeline)
-        self._dropped = DroppedChanges(parts.sinks)
-        commits_apart = any(isinstance(sink, RoutingSink) for sink in parts.sinks.values())
-        may_disagree = commits_apart or len(parts.sinks) > 1 or parts.store is not None
+        self._check_changes = parts.mirrors.watch_changes(parts.sinks)
+        may_disagree = parts.commits_apart or len(parts.sinks) > 1 or parts.store is not None
         # Spark's plans are checked only in the run's first window.
         self._checks_plans = may_disagree and parts.deterministic
 
@@ -106,21 +100,11 @@ class Staging:
 
     def _announce(self, window: Window, sinks: Mapping[str, Sink], compute: Compute) -> Compute:
         """Tell the sinks the news. The result also tells them what the transform has left alone."""
-        told = dict(news_for(self._parts, window, sinks))
-        followers = with_ability(sinks, FollowsSource)
-        for name, news in told.items():
-            if name in followers:
-                followers[name].announce(window, news)
-            if any(each.migration for each in news.tables.values()):
-                self._stager.forget(name)
+        note_outputs = self._parts.mirrors.announce(self._parts, window, sinks, self._stager.forget)
 
         def compute_and_tell() -> tuple[Mapping[str, Frame], Made]:
             frames, made = compute()
-            for name, follower in followers.items():
-                news = told[name]
-                begins = any(copy.begins and copy.cause == "source" for copy in news.copies)
-                if begins and not news.is_exact and stages_as_given(sinks[name]):
-                    follower.announce(window, with_passed_on(news, frames, made.outputs[name]))
+            note_outputs(frames, made.outputs)
             return frames, made
 
         return compute_and_tell
@@ -149,7 +133,7 @@ class Staging:
         """Let the sole sink of a copy without Spark write the rows while the input fetches them."""
         inputs, sinks = self._parts.inputs, self._parts.sinks
         is_simple = len(inputs) == len(sinks) == 1 and window.plans.keys() == inputs.keys()
-        if not (self._parts.is_copy and self._spark is None and is_simple):
+        if not (self._parts.policy.passes_rows_on and self._spark is None and is_simple):
             return False
         [(input_name, source)], [(name, sink)] = inputs.items(), sinks.items()
         if source.sets_aside or source.named_frames or sink.tables or sink.routes:
@@ -189,7 +173,7 @@ class Staging:
             for frame in own_frames(name, source, frames).values()
         }
         known = {key: rows for key, rows in taken.items() if rows is not None}
-        self._dropped.check(frames, made.outputs, known)
+        self._check_changes(frames, made.outputs, known)
         return replace(made, known_rows={key: known[key] for key in passed_on & known.keys()})
 
     def _stage_made(self, window: Window, sinks: Mapping[str, Sink], made: Made) -> None:

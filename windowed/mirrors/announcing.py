@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -12,19 +12,16 @@ from windowed_addons.mirrors.abilities import FollowsSource, ReportsNews
 from windowed_addons.mirrors.seen_keys import find_skipped_copy, record_skipped_copy
 from windowed_base.contracts import has_ability, stages_as_given, with_ability
 from windowed_base.contracts.news import FrameNews, SinkNews
-from windowed_base.contracts.sink import modes_of
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
-    from windowed_base.contracts import Input, Output, Sink, Storage
+    from windowed.model.components import OutputsNote, Parts
+    from windowed_base.contracts import Frame, Input, Output, Sink, Storage
     from windowed_base.model.window import Window
-
-_UPSERTS = {"upsert", "apply_changes"}
 
 
 def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
     """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
-    return parts.is_copy and all(
+    return parts.policy.follows_source_columns and all(
         stages_as_given(sink)
         and has_ability(sink, FollowsSource)
         and sink.follows_migrations(table)
@@ -33,31 +30,26 @@ def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
     )
 
 
-def keeps_history(parts: Parts) -> bool:
-    """Tell whether some sink keeps every version of its rows."""
-    return any(mode.name == "history" for sink in parts.sinks.values() for mode in modes_of(sink))
+def announce(
+    parts: Parts, window: Window, sinks: Mapping[str, Sink], forget_schema: Callable[[str], None]
+) -> OutputsNote:
+    """Tell the sinks the news. The result also tells them what the transform has left alone."""
+    told = dict(news_for(parts, window, sinks))
+    followers = with_ability(sinks, FollowsSource)
+    for name, news in told.items():
+        if name in followers:
+            followers[name].announce(window, news)
+        if any(each.migration for each in news.tables.values()):
+            forget_schema(name)
 
+    def tell_passed_on(frames: Mapping[str, Frame], outputs: Mapping[str, Output]) -> None:
+        for name, follower in followers.items():
+            news = told[name]
+            begins = any(copy.begins and copy.cause == "source" for copy in news.copies)
+            if begins and not news.is_exact and stages_as_given(sinks[name]):
+                follower.announce(window, with_passed_on(news, frames, outputs[name]))
 
-def only_appends(parts: Parts) -> bool:
-    """Tell whether no sink ever replaces a row."""
-    return {mode.name for sink in parts.sinks.values() for mode in modes_of(sink)} == {"append"}
-
-
-def last_window_wins(parts: Parts) -> bool:
-    """Tell whether some sink may replace a key's row with an older one that is read later."""
-    return any(
-        # A deleted key has no version left to compare with.
-        (mode.name in _UPSERTS or "last" in dict(mode.combine).values())
-        and (mode.order_by is None or mode.delete is not None)
-        for sink in parts.sinks.values()
-        for mode in modes_of(sink)
-    )
-
-
-def only_upserts(parts: Parts) -> bool:
-    """Tell whether no row counts twice if it is read again."""
-    names = {mode.name for sink in parts.sinks.values() for mode in modes_of(sink)}
-    return parts.store is None and names <= _UPSERTS
+    return tell_passed_on
 
 
 def news_for(
@@ -72,7 +64,7 @@ def news_for(
     ]
     origins = {news.copy: (name, frame) for name, frame, news in frames if news.copy is not None}
     for sink_name, sink in sinks.items():
-        is_exact = parts.is_copy and stages_as_given(sink)
+        is_exact = parts.policy.passes_rows_on and stages_as_given(sink)
         tables = {
             table: news if is_exact else _as_hint(news)
             for name, frame, news in frames

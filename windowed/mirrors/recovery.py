@@ -47,7 +47,11 @@ def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     if not removed_tables:
         return bool(added_tables)
     # Only a copy may lose tables. With a transform, it is unknown which frames filled them.
-    return parts.is_copy and bool(kept_tables) and removed_tables.isdisjoint(configured_frames)
+    return (
+        parts.policy.routes_by_name
+        and bool(kept_tables)
+        and removed_tables.isdisjoint(configured_frames)
+    )
 
 
 def lacks_only_former_tables(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
@@ -56,7 +60,7 @@ def lacks_only_former_tables(parts: Parts, facts: Facts, sink: SinkFacts) -> boo
     connector = parts.sinks[sink.name]
     followed_frames = _read_followed_frames(parts, facts, sink.held.window_id)
     are_mirrors = all(feeds_mirror(source) for source in parts.inputs.values())
-    if not (followed_frames and connector.routes and parts.is_copy and are_mirrors):
+    if not (followed_frames and connector.routes and parts.policy.routes_by_name and are_mirrors):
         return False
     return all(columns_of_target(connector, frame).types for frame in followed_frames)
 

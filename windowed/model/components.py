@@ -1,10 +1,10 @@
-"""The components of a pipeline, and how they are closed."""
+"""The components of a pipeline, the add-ons that they carry, and how they are closed."""
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
@@ -14,14 +14,28 @@ from windowed.model.run_errors import InUse
 from windowed_base.contracts import Input, Sink
 from windowed_base.contracts.protection import Protection
 from windowed_base.messages.caller import calling, words
-from windowed_base.messages.errors import PIPELINE, KitError
+from windowed_base.messages.errors import PIPELINE, BadArgument, KitError
 from windowed_base.messages.words import Words
+from windowed_base.model.location import NO_DATABASE, ResolvedLocation
+from windowed_base.model.policy import WITH_TRANSFORM, RunPolicy
 from windowed_base.retries.retry import RetryPolicy
+from windowlog.recordings import find_lasting
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
-    from windowed_base.contracts import StateStore
+    import pyarrow
+
+    from windowed_base.contracts import Frame, Output, StateStore
+    from windowed_base.model.values import Json
+    from windowed_base.model.window import Window
     from windowlog.log import WindowLog
+
+    # Each takes the frames that were read, and the transform's outputs.
+    OutputsNote = Callable[[Mapping[str, Frame], Mapping[str, Output]], None]
+    # This one also takes the rows that are in the driver already, by their frame's `id`.
+    ChangeCheck = Callable[
+        [Mapping[str, Frame], Mapping[str, Output], dict[int, pyarrow.Table]], None
+    ]
 
 logger = logging.getLogger("windowed.components")
 
@@ -38,6 +52,80 @@ class _NoSession:
 NO_SESSION: Any = _NoSession()
 
 
+def missing_add_on(name: str, *, argument: str, value: object) -> BadArgument:
+    """Return the error for a job that asks for an add-on that is not there."""
+    allowed = (
+        f"It needs the add-on {name}, which this installation lacks in whole or in part. Nothing"
+        " was changed. Install windowed-connectors again, with all of its folders"
+    )
+    return BadArgument(argument=argument, value=value, allowed=allowed)
+
+
+class Guard:
+    """The points at which the add-on `ownership` joins a run. This class stands for its absence.
+
+    Attributes:
+        input_abilities: The add-on's abilities that a dimension must pass on from its source.
+    """
+
+    input_abilities: Sequence[type] = ()
+
+    def accept(self, protection: Protection) -> None:
+        """Raise unless this guard can give the protection. A job never runs unguarded."""
+        raise missing_add_on("ownership", argument="protection", value=protection)
+
+    def reads_tables(self, source: Input) -> bool:
+        """Tell whether an input reads tables of a database."""
+        return False
+
+    def locate_sink(self, sink: Sink) -> ResolvedLocation | None:
+        """Return the database, folder or lake table of an open sink, if it can tell."""
+        return None
+
+    def read_target(
+        self, sink: Sink, table: str | None, schema: pyarrow.Schema
+    ) -> Iterable[pyarrow.Table]:
+        """Return these columns of a target's rows, if the sink can read them."""
+        return ()
+
+    def source_finder(self, parts: Parts) -> Callable[[str, str | None], ResolvedLocation]:
+        """Return a function that finds the source of a sink's table."""
+        return lambda _sink, _table: NO_DATABASE
+
+    def look_for_deletions(self, parts: Parts) -> None:
+        """Raise RowsDeleted if another job has deleted rows since the run's start."""
+
+
+class Mirrors:
+    """The points at which the add-on `mirrors` joins a run. This class stands for its absence."""
+
+    def mirrored_frames(self, source: Input, position: Json) -> Sequence[str] | None:
+        """Name the frames that an input follows at this position. None if it feeds no mirror."""
+        return None
+
+    def follows_migrations(self, parts: Parts, name: str, frame: str) -> bool:
+        """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
+        return False
+
+    def announce(
+        self,
+        parts: Parts,
+        window: Window,
+        sinks: Mapping[str, Sink],
+        forget_schema: Callable[[str], None],
+    ) -> OutputsNote:
+        """Tell the sinks of a window's copies and migrations. Call the result after step 4."""
+        return lambda _frames, _outputs: None
+
+    def watch_changes(self, sinks: Mapping[str, Sink]) -> ChangeCheck:
+        """Return a check that warns if the transform drops changes that these sinks need."""
+        return lambda _frames, _outputs, _known: None
+
+    def still_needed(self, names: Sequence[str], mark: int) -> set[str]:
+        """Choose the recordings that a purge must keep although their windows are gone."""
+        return find_lasting(names, mark)
+
+
 @dataclass(frozen=True)
 class Parts:
     """The components and settings of a pipeline, for the loop and the commands.
@@ -50,7 +138,8 @@ class Parts:
         locator_note: A hint that error messages print below their commands.
         store: The state store, or None.
         deterministic: False if the transform's outputs are recorded before a sink commits them.
-        is_copy: True in a run without a transform.
+        policy: What the run may do by itself.
+        commits_apart: Whether some sink commits each of its tables by itself.
     """
 
     pipeline: str
@@ -66,13 +155,19 @@ class Parts:
     locator_note: str = ""
     find_locator: Callable[[], tuple[str, str]] | None = field(default=None, compare=False)
     deterministic: bool = True
-    is_copy: bool = False
+    policy: RunPolicy = WITH_TRANSFORM
     protection: Protection | None = None
     wide_windows: bool | None = None
+    commits_apart: bool = False
+    guard: Guard = field(default_factory=Guard, compare=False)
+    mirrors: Mirrors = field(default_factory=Mirrors, compare=False)
 
     def __post_init__(self) -> None:
+        if self.protection is not None:
+            self.guard.accept(self.protection)
         inputs = {name: Input.adapt(source) for name, source in self.inputs.items()}
-        object.__setattr__(self, "inputs", with_dimensions(inputs, self.log))
+        inputs = with_dimensions(inputs, self.log, self.guard.input_abilities)
+        object.__setattr__(self, "inputs", inputs)
         object.__setattr__(self, "sinks", {n: Sink.adapt(s) for n, s in self.sinks.items()})
 
     @property
@@ -89,6 +184,11 @@ class Parts:
             return self
         locator, note = self.find_locator()
         return replace(self, locator=locator, locator_note=note)
+
+    def locate_sinks(self) -> dict[str, ResolvedLocation]:
+        """Return where the targets of the open sinks are, as far as they know."""
+        locations = {name: self.guard.locate_sink(sink) for name, sink in self.sinks.items()}
+        return {name: location for name, location in locations.items() if location}
 
     def begin(self) -> None:
         """Pair a mirrored log's sides and synchronize them, after recovery and before any hold."""

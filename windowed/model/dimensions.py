@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, cast
 import pyarrow
 
 from windowed.model.run_errors import DimensionNotReady
-from windowed_addons.ownership.abilities import ReadsTables
 from windowed_base.arguments import MAY_BE_EMPTY
 from windowed_base.contracts import (
     REJECTS,
@@ -80,10 +79,12 @@ _POLL_S = 0.5
 # The code of the SQL sink's BadValue, which the engine cannot import.
 _BAD_VALUE = "JS4"
 # These abilities describe the source, and do not depend on plans.
-_PASSED_ON = (ReadsFiles, ReadsTables, UsesExecutors)
+_PASSED_ON = (ReadsFiles, UsesExecutors)
 
 
-def with_dimensions(inputs: Mapping[str, Input], log: WindowLog) -> dict[str, Input]:
+def with_dimensions(
+    inputs: Mapping[str, Input], log: WindowLog, abilities: Sequence[type]
+) -> dict[str, Input]:
     """Return the adapted inputs, with a Dimension in the place of each that asks for one."""
     # An input of a released program may use the name `dimension` for something of its own.
     names = [
@@ -93,7 +94,7 @@ def with_dimensions(inputs: Mapping[str, Input], log: WindowLog) -> dict[str, In
     ]
     opens_windows = len(names) == len(inputs)
     dimensions = {
-        name: Dimension(inputs[name], log, opens_windows=opens_windows)
+        name: Dimension(inputs[name], log, opens_windows=opens_windows, abilities=abilities)
         for name in names
         if not isinstance(inputs[name], Dimension)
     }
@@ -294,7 +295,9 @@ class Dimension(
     is_recorded = True
     plans_afresh = True
 
-    def __init__(self, source: Input, log: WindowLog, *, opens_windows: bool) -> None:
+    def __init__(
+        self, source: Input, log: WindowLog, *, opens_windows: bool, abilities: Sequence[type]
+    ) -> None:
         self._source = source
         self._log = log
         self.opens_windows = opens_windows
@@ -304,7 +307,7 @@ class Dimension(
         self.frames_vary = source.frames_vary
         self.frames_have_rejects = source.frames_have_rejects
         self.column_choice = source.column_choice
-        for ability in _PASSED_ON:
+        for ability in (*_PASSED_ON, *abilities):
             for method in required_methods(ability) if has_ability(source, ability) else ():
                 setattr(self, method, getattr(source, method))
         self._reset_run_state()

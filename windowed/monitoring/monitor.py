@@ -6,21 +6,24 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import UTC, datetime
 
+from windowed.engine.add_ons import Monitor
 from windowed.model.components import Parts
 from windowed.model.health import Health, JobState
 from windowed.monitoring.health_file import ReportPlace
 from windowed.monitoring.held_back import HeldBackNotices
-from windowed.monitoring.json_lines import local_folder
+from windowed.monitoring.json_lines import history_listener, local_folder
 from windowed.monitoring.publisher import Publisher
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, Listeners
 from windowed_base.clients.urls import redacted
 from windowed_base.messages.errors import tell
 from windowed_base.messages.waits import Waits
+from windowed_base.model.values import Json, Lag
+from windowed_base.model.window import Window
 
 logger = logging.getLogger(__name__)
 
@@ -31,7 +34,7 @@ _REMINDER_FACTOR = 10
 _THREAD_WAIT_S = 1.0
 
 
-class HealthMonitor(Listener):
+class HealthMonitor(Monitor):
     """Keeps one job's tracker, and reports its verdicts inside `starting` and `running`.
 
     A run makes its own monitor. A command makes one before it builds its job, and hands it to the
@@ -39,9 +42,9 @@ class HealthMonitor(Listener):
     """
 
     def __init__(self, pipeline: str, waits: Waits) -> None:
+        super().__init__(waits)
         self.tracker = HealthTracker(pipeline, waits)
         self.held_back = HeldBackNotices(waits)
-        self.waits = waits
         self._notices = _StallNotices(self.tracker)
         self._publisher: Publisher | None = None
         self._command_listeners: Sequence[Listener] = ()
@@ -113,6 +116,49 @@ class HealthMonitor(Listener):
         if self._publisher is not None:
             self._publisher.has_recovered = True
             self.publish_once()
+
+    def health(self) -> Health:
+        """Return the run's health now."""
+        return self.tracker.health()
+
+    def pausing(self, seconds: float) -> AbstractContextManager[None]:
+        """Note a pause between windows."""
+        return self.tracker.pausing(seconds)
+
+    def listeners(self) -> list[Listener]:
+        """Return the tracker, and the notices of what the sources hold back."""
+        return [self.tracker, self.held_back]
+
+    def history_listener(self, parts: Parts) -> Listener:
+        """Return the listener that keeps the history, if this pipeline can have one."""
+        return history_listener(parts)
+
+    def note_positions(self, positions: Mapping[str, Json]) -> None:
+        """Note where the inputs continue."""
+        self.held_back.positions = positions
+
+    def note_bounds(self) -> None:
+        """Note that the inputs have just looked at their sources."""
+        self.tracker.note_bounds()
+
+    def note_logged(self, window: Window) -> None:
+        """Note a new window."""
+        self.tracker.note_window(window)
+        self.publish_once()  # A new log has had no folder until now.
+
+    def note_replay(self, window: Window, age_s: float) -> None:
+        """Note the replay of a window that a sink lacks."""
+        self.tracker.note_window(window, age_s)
+
+    def note_failure(self, error: BaseException) -> None:
+        """Note that an attempt at a window has failed."""
+        self.tracker.failed(error)
+
+    def note_lag(
+        self, lags: Mapping[str, Lag], *, is_idle: bool, unready: Collection[str]
+    ) -> dict[str, Lag]:
+        """Note what the inputs have left, and return those lags with their seconds."""
+        return self.tracker.note_lag(lags, is_idle=is_idle, unready=unready)
 
     # Reporting
 

@@ -110,7 +110,7 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
         if total is None:
             are_minimums.add(name)
     outputs = {}
-    if parts.is_copy and readable.keys() == inputs.keys():
+    if parts.policy.passes_rows_on and readable.keys() == inputs.keys():
         with suppress(BadArgument):  # A pipeline with a loop of the user's own is no copy.
             outputs = Copy(parts).outputs(frames)
     return FirstWindow(window, outputs, expected, frozenset(are_minimums))

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from windowed.mirrors.announcing import keeps_history
 from windowed.model.run_errors import QueryChanged, ReadsOwnTarget, RowsDeleted, RowsWereDeleted
 from windowed.ownership.first_window import read_first_window
 from windowed.recovery.facts import resolve_local_path
 from windowed.wiring.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
+from windowed.wiring.modes import keeps_history
 from windowed_addons.mirrors.abilities import feeds_mirror
 from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables
 from windowed_addons.ownership.rulings import (
@@ -54,12 +54,6 @@ def survey_sinks(parts: Parts) -> list[Target]:
 def _sink_of(parts: Parts, target: Target) -> KnowsOwners:
     """Return the sink that has described this target."""
     return with_ability(parts.sinks, KnowsOwners)[target.sink]
-
-
-def locate_sinks(parts: Parts) -> dict[str, ResolvedLocation]:
-    """Return where the targets of the open sinks are, as far as they know."""
-    sinks = with_ability(parts.sinks, KnowsOwners)
-    return {name: location for name, sink in sinks.items() if (location := sink.locate_target())}
 
 
 def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries: bool) -> None:
@@ -302,7 +296,3 @@ def accept_deletions(parts: Parts, targets: Sequence[Target]) -> None:
         if target.new_deletions():
             warn(RowsWereDeleted(f"{_describe_deletion(target)}. They are not loaded again."))
             _sink_of(parts, target).store_claim(target.frame, target.accept_deletions())
-
-
-# ----------------------------------------------------------------------------
-# Logs and slots

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from windowed.recovery.facts import local_path_in
-from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_base.contracts import OwnsResources, has_ability
 from windowed_base.messages.errors import KitError
 from windowlog import records
@@ -20,17 +19,10 @@ from windowlog.log import WindowLog
 if TYPE_CHECKING:
     from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
-    from windowed_base.model.location import ResolvedLocation
 
 # A copy's log is .windowed/NAME/log, so the fourth part from the end is the working directory.
 _PARTS_VARIED = 4
 _LOGS_OPENED_MAX = 200
-
-
-def locate_sink(parts: Parts, name: str) -> ResolvedLocation | None:
-    """Return the database, folder or lake table of an open sink, if it can tell."""
-    sink = parts.sinks[name]
-    return sink.locate_target() if has_ability(sink, KnowsOwners) else None
 
 
 # ----------------------------------------------------------------------------
@@ -48,7 +40,7 @@ def shares_moved_folder(parts: Parts, facts: Facts, name: str) -> bool:
         return False
     if any(one.is_consumed or has_ability(one, OwnsResources) for one in parts.inputs.values()):
         return False
-    locations = [locate_sink(parts, sink) for sink in parts.sinks]
+    locations = [parts.guard.locate_sink(sink) for sink in parts.sinks.values()]
     places = [parts.log.describe(), *(one.address if one else "" for one in locations)]
     if facts.state is not None:
         places.append(facts.state.where)
@@ -107,7 +99,7 @@ def _serves_sinks(folder: Path, parts: Parts, facts: Facts) -> bool:
         newest_entry = max(facts.ledger_entries, key=lambda entry: entry.window_id)
         window = log.read(newest_entry.window_id)
         for name in window.locations.keys() & parts.sinks.keys():
-            location = locate_sink(parts, name)
+            location = parts.guard.locate_sink(parts.sinks[name])
             if location is not None and not location.stands_for(window.locations[name]):
                 return False
         return window.digest == newest_entry.digest

@@ -21,7 +21,6 @@ from windowed.recovery.offers import (
     offer_new_log,
     rank_offers,
 )
-from windowed.recovery.places import locate_sink
 from windowed_base.contracts import STATE, Checkpoint
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError
@@ -573,7 +572,8 @@ def _find_server_for_log(problem: Problem) -> str:
     """If the log's folder is gone, return the address of a sink's database that could keep it."""
     if problem.facts.header.exists or not problem.parts.log.describe().startswith("/"):
         return ""
-    locations = [locate_sink(problem.parts, sink.name) for sink in problem.sinks]
+    parts = problem.parts
+    locations = [parts.guard.locate_sink(parts.sinks[sink.name]) for sink in problem.sinks]
     addresses = [location.address for location in locations if location is not None]
     servers = [address for address in addresses if address.startswith(_LOG_SERVERS)]
     return servers[0] if servers and not problem.log_nearby else ""

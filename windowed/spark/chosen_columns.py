@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Generator, Mapping
 from contextlib import closing
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -19,7 +18,6 @@ from windowed_base.spark.frames import note_source_schema, source_schema
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-    from windowed_addons.mirrors.abilities import Original
     from windowed_base.contracts import Batches, Frame, Input
 
 # For each DataFrame that was made here, its table and the DataFrame that its input knows.
@@ -93,19 +91,3 @@ def chosen_batches(source: Input, batches: Batches) -> Batches:
                 yield from apply(pyarrow.table(batch)).to_batches()
 
     return apply(schema.empty_table()).schema, chosen()
-
-
-def chosen_original(source: Input, name: str, original: Original) -> Original:
-    """Return a source's table as `compare` should find it in the mirror."""
-    if not (choice := source.column_choice) or (read_rows := original.rows) is None:
-        return original
-    table = choice.table_of(name)
-    names = choice.names_for(table, original.schema.names, original.key)
-    apply = partial(choice.apply, table)
-    return replace(
-        original,
-        schema=apply(original.schema.empty_table()).schema,
-        key=[names[column] for column in original.key],
-        rows=lambda: map(apply, read_rows()),
-        changed=lambda: map(apply, original.changed()),
-    )

@@ -15,7 +15,6 @@ import pyarrow
 from windowed.progress import count_text
 from windowed.state import column_types
 from windowed.testing.faults import Crash
-from windowed_addons.copies.abilities import StartsOver
 from windowed_base.arguments import check_dimension, known_arguments
 from windowed_base.contracts import Checkpoint, Input, Sink, Staged, StateStore
 from windowed_base.messages.errors import BadArgument, Fenced, RecordNotFound
@@ -279,7 +278,7 @@ class ListStore:
 
 
 @known_arguments
-class ListSink(Sink, StartsOver):
+class ListSink(Sink):
     """A sink that keeps rows in a list, exactly once for as long as its store lives.
 
     Args:

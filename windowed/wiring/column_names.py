@@ -6,12 +6,9 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING
 
 from windowed.wiring.copying import target_columns
-from windowed_addons.copies.declarations.names import is_pattern
-from windowed_addons.mirrors.abilities import mirrored_frames
-from windowed_addons.ownership.abilities import ReadsTables
-from windowed_base.contracts import has_ability
 from windowed_base.messages.errors import BadArgument, NothingExcluded, NothingRenamed, warn
 from windowed_base.messages.words import Fix
+from windowed_base.model.table_names import is_pattern
 from windowed_base.rows.column_choice import ColumnChoice, is_excluded_by
 
 if TYPE_CHECKING:
@@ -33,7 +30,7 @@ def check_column_names(parts: Parts, name: str, after: Json) -> None:
         _warn_of_old_names(parts, name, choice, after)
     # A later plan of Debezium's topics sees only the columns of those that have new events.
     has_seen_all = all(choice.table_of(frame) in choice.seen for frame in source.named_frames)
-    if not choice.seen or not (has_seen_all or after is None or has_ability(source, ReadsTables)):
+    if not choice.seen or not (has_seen_all or after is None or parts.guard.reads_tables(source)):
         return
     columns = [(table, column) for table, names in choice.seen.items() for column in names]
     for pattern in choice.excluded:
@@ -77,7 +74,7 @@ def _build_unknown_column_error(
 
 def _warn_of_old_names(parts: Parts, name: str, choice: ColumnChoice, after: Json) -> None:
     source = parts.inputs[name]
-    for frame in source.named_frames or mirrored_frames(source, after) or [""]:
+    for frame in source.named_frames or parts.mirrors.mirrored_frames(source, after) or [""]:
         renames = choice.renames_in(choice.table_of(frame))
         for stored in target_columns(parts, name, frame or None).filled:
             for old in sorted(renames.keys() & set(stored) - set(renames.values())):

@@ -2,33 +2,27 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
-from dataclasses import replace
-from functools import cached_property, partial
+from functools import partial
 from typing import TYPE_CHECKING
 
 from windowed.model.dimensions import dimensions_of
 from windowed.model.run_errors import RepeatsRows, TopicsMixed
 from windowed.spark.frames import frame_names, own_frames, rejects_of
-from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables, Trace, TracesTables
-from windowed_base.contracts import ReadsTopics, has_ability, with_ability
+from windowed_base.contracts import ReadsTopics, with_ability
 from windowed_base.contracts.asking import columns_of_target
-from windowed_base.contracts.claims import Claim, Writer, remaining_writers
 from windowed_base.contracts.sink import modes_of
 from windowed_base.messages.errors import BadArgument, warn
 from windowed_base.messages.words import Fix
-from windowed_base.model.location import NO_DATABASE, ResolvedLocation
-from windowed_base.model.templates import is_template, plain_name
+from windowed_base.model.templates import plain_name
 from windowed_base.model.wiring import TargetColumns
 from windowed_base.rows.stored_modes import modes_by_table
 
 if TYPE_CHECKING:
     import pyarrow
 
-    from windowed.model.components import Parts
-    from windowed_base.contracts import Frame, Input, Output, Sink
+    from windowed.model.components import Guard, Parts
+    from windowed_base.contracts import Frame, Output, Sink
     from windowed_base.model.wiring import SinkIdentity
 
 # The modes that can take the same rows again without repeating them.
@@ -113,7 +107,7 @@ class Copy:
                     )
 
     def _frame_for(self, name: str) -> str:
-        if (frame := _frame_named(name, self._frames)) is None:
+        if (frame := frame_named(name, self._frames)) is None:
             frame = self._sole_frame(name)
         if frame in self._inputs and self._inputs[frame].frames_vary:
             raise _needs_template(frame, name)
@@ -185,7 +179,7 @@ def _takers(name: str, sink: Sink) -> Sequence[str]:
     return () if sink.routes else sink.tables or [name]
 
 
-def _frame_named(name: str, frames: Sequence[str]) -> str | None:
+def frame_named(name: str, frames: Sequence[str]) -> str | None:
     """Return the frame of a sink or table. An underscore may stand for a topic's punctuation."""
     if exact := [frame for frame in (name, bare(name)) if frame in frames]:
         return exact[0]
@@ -217,7 +211,7 @@ def _rejects(parts: Parts) -> set[str]:
 def needs_idle_frames(parts: Parts) -> bool:
     """Tell whether a transform or a sink needs a frame in every window."""
     others = (sink for name, sink in parts.sinks.items() if not takes_only_rejects(parts, name))
-    return not (parts.is_copy and all(sink.routes for sink in others))
+    return not (parts.policy.routes_by_name and all(sink.routes for sink in others))
 
 
 def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list[str | None]:
@@ -233,75 +227,15 @@ def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list
         for table in _tables(sink)
         # The first test is quick, for a sink with hundreds of tables.
         if sole or {table or sink_name, bare(table or sink_name)} & spellings
-        if (_frame_named(table or sink_name, frames) or sole) == frame
+        if (frame_named(table or sink_name, frames) or sole) == frame
     ]
-
-
-class Sources:
-    """Finds the table from which a copy fills each target. It asks the inputs once, on demand."""
-
-    def __init__(self, parts: Parts) -> None:
-        self._parts = parts
-
-    @cached_property
-    def _by_frame(self) -> dict[str, ResolvedLocation]:
-        inputs = self._parts.inputs if self._parts.is_copy else {}
-        return {
-            frame or name: location
-            for name, source in inputs.items()
-            for frame, location in self._locate_tables(source).items()
-        }
-
-    def _locate_tables(self, source: Input) -> Mapping[str, ResolvedLocation]:
-        """Only a job that the guard may keep from replacing a table asks further questions."""
-        modes = (mode for sink in self._parts.sinks.values() for mode in modes_of(sink))
-        is_guarded = self._parts.protection is not None and any(m.replaces_all for m in modes)
-        if is_guarded and has_ability(source, TracesTables):
-            return {frame: _with_originals(one) for frame, one in source.trace_tables().items()}
-        return source.locate_tables() if has_ability(source, ReadsTables) else {}
-
-    def find(self, sink: str, table: str | None) -> ResolvedLocation:
-        """Implement `SinkContext.find_source` for this sink."""
-        locations = self._by_frame
-        if (frame := _frame_named(table or sink, list(locations))) is not None:
-            return locations[frame]
-        if len(self._parts.inputs) > 1 or not locations:
-            return NO_DATABASE
-        first, *others = locations.values()
-        if others or self._has_lost_table(sink, table):
-            return replace(first, schema="", table="", copied_from=())
-        return first
-
-    def _has_lost_table(self, sink: str, table: str | None) -> bool:
-        """A template remembers the targets of dropped tables, which no other table fills."""
-        [source] = self._parts.inputs.values()
-        if table is None or not (source.is_full and source.named_frames):
-            return False
-        return is_template(self._parts.sinks[sink].identity().target)
-
-
-def _with_originals(trace: Trace) -> ResolvedLocation:
-    """Return a source's location with the tables from which other jobs have filled it."""
-    writers = defaultdict(list)
-    for stored in trace.claims:
-        with suppress(KeyError, TypeError):  # The ledger may be damaged, or of a later version.
-            claim = Claim.from_json(stored.body)
-            writers[stored.table].append(Writer(stored.pipeline, stored.sink, stored.held, claim))
-    originals = [
-        # A job that adds rows leaves out the source's table if the target has the same name.
-        source if source.tables else replace(source, table=table)
-        for table in writers
-        for writer in remaining_writers(writers[table])
-        if (source := writer.claim.source) is not None
-    ]
-    return replace(trace.location, copied_from=tuple(originals))
 
 
 def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:
     """Return what the open sinks that get input `name`, or one of its frames, agree on."""
     source = parts.inputs[name]
     own = source.named_frames or [name]
-    if not parts.is_copy or (frame is None and (len(own) > 1 or source.frames_vary)):
+    if not parts.policy.infers_columns or (frame is None and (len(own) > 1 or source.frames_vary)):
         return TargetColumns()
     targets = [
         (sink, table)
@@ -326,7 +260,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         is_typed=all(each.is_typed for each in found),
         merges_types=all(each.merges_types for each in found),
         dialect=_common_dialect({each.dialect for each in found}),
-        read_column=partial(_read_column, targets),
+        read_column=partial(_read_column, parts.guard, targets),
         members=tuple(found),
         key=frozenset(column.lower() for mode in modes for column in (*mode.key, *mode.by)),
         appends=any(
@@ -342,18 +276,17 @@ def _common_dialect(dialects: set[str]) -> str:
 
 
 def _read_column(
-    targets: Sequence[tuple[Sink, str | None]], field: pyarrow.Field
+    guard: Guard, targets: Sequence[tuple[Sink, str | None]], field: pyarrow.Field
 ) -> Iterator[pyarrow.Table]:
     import pyarrow
 
     for sink, table in targets:
-        if has_ability(sink, KnowsOwners):
-            yield from sink.read_target(table, pyarrow.schema([field])) or ()
+        yield from guard.read_target(sink, table, pyarrow.schema([field]))
 
 
 def is_full_load(parts: Parts) -> bool:
     """Tell whether each window with rows makes every target equal to its source."""
-    is_whole = parts.is_copy and all(source.is_full for source in parts.inputs.values())
+    is_whole = parts.policy.may_reload and all(source.is_full for source in parts.inputs.values())
     return is_whole and all(map(overwrites_all, parts.sinks.values()))
 
 

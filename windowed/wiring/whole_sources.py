@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 def warn_of_whole_sources(parts: Parts) -> None:
     """Warn of each whole source that a transform gets beside another input, without a choice."""
-    for name in () if parts.is_copy else _unguarded_inputs(parts):
+    for name in () if parts.policy.passes_rows_on else _unguarded_inputs(parts):
         text = (
             f"Pipeline {parts.pipeline!r}: input {name} has rows only in the windows that load it"
             " anew. It is empty in all other windows, so a join with it loses rows. Pass"
@@ -50,14 +50,14 @@ def _unguarded_inputs(parts: Parts) -> list[str]:
     return [
         name
         for name, source in parts.inputs.items()
-        if source.is_full and (parts.is_copy or source.dimension is None)
+        if source.is_full and (parts.policy.passes_rows_on or source.dimension is None)
     ]
 
 
 def _overwrites_from(parts: Parts, sink_name: str, name: str) -> bool:
     """Tell whether the sink replaces a whole target with rows that may come from input `name`."""
     sink = parts.sinks[sink_name]
-    if not parts.is_copy:
+    if not parts.policy.passes_rows_on:
         return any(mode.replaces_all for mode in modes_of(sink))
     return any(
         sink.mode_of_table(table if sink.tables else None).replaces_all
@@ -67,7 +67,7 @@ def _overwrites_from(parts: Parts, sink_name: str, name: str) -> bool:
 
 
 def _remedy(parts: Parts) -> str:
-    if parts.is_copy:
+    if parts.policy.passes_rows_on:
         return "Copy that input in a pipeline of its own."
     inputs = " and ".join(f"input {name}" for name in _unguarded_inputs(parts))
     return (

@@ -18,3 +18,8 @@ def strip_schema(table: str) -> str:
 def strip_default_schema(table: str) -> str:
     """Return `orders` for `public.orders` or `main.orders`, and any other name unchanged."""
     return strip_schema(table) if schema_of(table) in _DEFAULT_SCHEMAS else table
+
+
+def is_pattern(name: str) -> bool:
+    """Tell whether a name has a wildcard, and so stands for all names that match it."""
+    return "*" in name or "?" in name

@@ -19,6 +19,7 @@ from windowed_addons.ownership.rulings import Ruling, judge_all_rows, request_fo
 from windowed_base.messages.errors import KitError
 from windowed_base.model.findings import Findings
 from windowed_base.model.guard import Verdict
+from windowed_base.model.policy import WITHOUT_TRANSFORM
 from windowed_base.model.table_names import schema_of, strip_schema
 from windowed_copy.corrections import add_take_over, remove_start_over
 from windowed_copy.job import build_job
@@ -92,7 +93,7 @@ def _ask_guard(line: CommandLine) -> list[Ruling] | None:
     """
     try:
         request = parse_request(line)
-        parts = replace(build_job(line).load_pipeline().parts, is_copy=True)
+        parts = replace(build_job(line).load_pipeline().parts, policy=WITHOUT_TRANSFORM)
     except (KitError, UsageError):
         return []  # The command itself would stop here, before it deletes anything.
     try:

@@ -14,6 +14,7 @@ from windowed_addons.copies.declarations import CommandLine, UsageError
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.remedies import Rank
 from windowed_base.model.findings import Findings
+from windowed_base.model.policy import WITHOUT_TRANSFORM
 from windowed_copy.job import build_job
 
 _UNKNOWN = StartOver("all rows of the target", "the copy cannot read its log or its target")
@@ -35,7 +36,7 @@ def vet_start_over(purpose: str, line: CommandLine) -> tuple[str, Rank] | None:
 
 def _ask_evidence(line: CommandLine) -> StartOver | None:
     try:
-        parts = replace(build_job(line).load_pipeline().parts, is_copy=True)
+        parts = replace(build_job(line).load_pipeline().parts, policy=WITHOUT_TRANSFORM)
     except (KitError, UsageError):
         return _UNKNOWN
     try:

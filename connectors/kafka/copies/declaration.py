@@ -15,12 +15,12 @@ from windowed_addons.copies.declarations import (
     NamesTopics,
     UsageError,
 )
-from windowed_addons.copies.declarations.names import has_pattern, is_pattern, make_identifier
+from windowed_addons.copies.declarations.names import has_pattern, make_identifier
 from windowed_addons.copies.declarations.options import split_commas
 from windowed_addons.copies.declarations.places import split_words
 from windowed_addons.copies.declarations.writes import TakesSparkWrites, WriteRequest, WriteTarget
 from windowed_base.messages.errors import BadArgument, tell
-from windowed_base.model.table_names import strip_schema
+from windowed_base.model.table_names import is_pattern, strip_schema
 from windowed_base.rows.change_columns import RESERVED
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, words
+from tests.windowed.made import Ear, HeardSink, On, pipeline, rows, unstarted_service, words
 from windowed import Listener, RetryPolicy, drained, every, forever, windows
 from windowed.errors import TimedOut
 from windowed.testing.fakes import ListSink, ManualClock, RowsInput
@@ -131,7 +131,7 @@ def test_forever_waits_out_what_passes(error: Exception) -> None:
     """The window that failed is replayed, once the fault has gone."""
     sink, ear, on = HeardSink("s", [], [error] * 3), Ear(), On()
     made = pipeline(rows(["a"]), {"s": sink})
-    run = made._run(None, forever(), None, [ear, on], False, ManualClock())
+    run = unstarted_service(made, [ear, on], ManualClock())
     on.actions["committed"] = run.stop
     assert (run.execute().windows_run, words(sink)) == (1, ["a"])
     assert f"failed {type(error).__name__}" in ear.heard
@@ -170,7 +170,7 @@ def test_a_window_held_begins_the_count_of_failures_anew() -> None:
     sink = HeardSink("s", [], fails)
     clock = ManualClock()
     made = pipeline(rows(*[[str(n)] for n in range(15)]), {"s": sink})
-    run = made._run(None, forever(), None, [], False, clock)
+    run = unstarted_service(made, [], clock)
     clock._on_wait = lambda clock: run.stop() if len(words(sink)) == 15 else None
     run.execute()
     assert len(words(sink)) == 15
@@ -201,7 +201,7 @@ def test_a_stop_during_a_pause_ends_the_run() -> None:
     sink = HeardSink("s", heard, [UNKNOWN] * 9)
     made = pipeline(rows(["a"]), {"s": sink})
     clock = ManualClock()
-    run = made._run(None, forever(), None, [], False, clock)
+    run = unstarted_service(made, [], clock)
     clock._on_wait = lambda clock: run.stop()
     assert run.execute().windows_run == 0
     assert heard.count("s hold 1") == 1

@@ -9,12 +9,14 @@ from tests.windowed.search.drivers import INPUT, PIPELINE, identified
 from tests.windowed.search.numbers import Numbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
 from windowed.copies import starting_over
+from windowed.copies.starter import RenewingStarter
 from windowed.engine.loop import Loop, opened_loop
 from windowed.model.components import Parts
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import ListSink, ListStore, ManualClock
 from windowed_base.messages.errors import KitError
+from windowed_base.model.policy import WITHOUT_TRANSFORM
 from windowed_base.model.wiring import SinkIdentity, TargetState
 from windowlog.log import WindowLog
 
@@ -118,7 +120,7 @@ class TableSeam(LedgerSeam):
 
 def run(job: Job, run_id: str, perform: Perform) -> None:
     """Run until nothing is new. Like `Pipeline.run`, try once to begin anew after a failure."""
-    loop = Loop(_parts(job, perform), None, run_id, ManualClock(), Listener())
+    loop = Loop(_parts(job, perform), None, run_id, ManualClock(), Listener(), RenewingStarter())
     with identified(run_id), opened_loop(loop):
         try:
             _drain(loop)
@@ -147,12 +149,12 @@ def _parts(job: Job, perform: Perform) -> Parts:
     source.plans_afresh = job.plans_afresh
     sinks = {name: TableSeam(perform, name, job) for name in job.sinks}
     log = WindowLog(SeamStorage(perform, "log"))
-    return Parts(PIPELINE, {INPUT: source}, sinks, log, "job.py", is_copy=True)
+    return Parts(PIPELINE, {INPUT: source}, sinks, log, "job.py", policy=WITHOUT_TRANSFORM)
 
 
 def _drain(loop: Loop) -> None:
     def copy(window):
         return Made(dict.fromkeys(loop.parts.sinks, loop.read(window)[INPUT]))
 
-    while window := loop.next(loop.bounds):
+    while window := loop.next(loop.planner.bounds):
         loop.work(window, partial(copy, window))

@@ -18,6 +18,7 @@ from file_sink.manifests import Rolled
 from tests.windowed.search.manifest_sink import ManifestSink
 from tests.windowed.search.numbers import Numbers, RecordedNumbers
 from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
+from windowed.copies.starter import RenewingStarter
 from windowed.engine import loop as loop_module
 from windowed.engine.loop import Loop, opened_loop
 from windowed.model import components
@@ -86,9 +87,9 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
             store = setting.state(f"k long, {SEEN}", key="k", storage=store.storage)
         parts = replace(parts, store=store, checkpoint_every=setting.checkpoint_every)
     listener = Told(perform) if setting.listens else Listener()
-    made = setting.loop(parts, None, run_id, ManualClock(), listener)
+    made = setting.loop(parts, None, run_id, ManualClock(), listener, RenewingStarter())
     with identified(run_id), opened_loop(made) as loop:
-        bounds = loop.bounds()
+        bounds = loop.planner.bounds()
         while window := loop.next(lambda: bounds):
             loop.work(window, partial(_stamped if setting.random else _outputs, loop, window))
 

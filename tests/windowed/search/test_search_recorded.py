@@ -83,7 +83,7 @@ def test_a_decision_that_a_replay_does_not_sync_can_be_lost_after_a_commit():
 
 def test_recordings_that_are_purged_too_early_are_missed():
     class Early(WindowLog):
-        def purge_recordings(self):
+        def purge_recordings(self, reused, still_needed):
             self.recordings.purge(lambda window_id: True)
 
     assert "RecordingLost" in problem(replace(FORGETS, log=Early), TWO_DRIVERS)

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
+from tests.windowed.made import unstarted_service
 from tests.windowed.state.heard import HeardWorld
 from tests.windowed.state.world import World, count
 from windowed import RetryPolicy
-from windowed.engine.run import forever
 from windowed.progress import Listener, Summary, Tally
 from windowed.state import State
 from windowed.testing.fakes import ManualClock
@@ -155,7 +155,7 @@ def _forever(world: HeardWorld, every: int) -> tuple[Summary, list[float]]:
     """A service, until it has nothing more to do: what it has done, and its pauses."""
     told = _Told()
     clock = ManualClock()
-    run = world.pipeline(every)._run(None, forever(), None, [told], False, clock)
+    run = unstarted_service(world.pipeline(every), [told], clock)
     clock._on_wait = lambda _: run.stop() if len(world.held()) == len(world.windows) else None
     return run.execute(), told.waits
 
@@ -176,7 +176,7 @@ def test_a_window_that_never_comes_through_ends_a_service_with_a_limit() -> None
     world = HeardWorld("a", "b", "c")
     told, clock = _Told(), ManualClock()
     world.stage_fails = [None, None, ConnectionResetError("gone")] * 99
-    run = world.pipeline(10, retry=RetryPolicy())._run(None, forever(), None, [told], False, clock)
+    run = unstarted_service(world.pipeline(10, retry=RetryPolicy()), [told], clock)
     clock._on_wait = lambda clock: run.stop() if len(clock.waits) > 20 else None
     with pytest.raises(ConnectionResetError):
         run.execute()
@@ -189,7 +189,7 @@ def test_progress_counts_a_window_once() -> None:
     world = HeardWorld("a", "b", "c")
     world.stage_fails = [None, None, ConnectionResetError("gone")]
     heard, clock = _Counting(), ManualClock()
-    run = world.pipeline(10)._run(None, forever(), None, [heard], False, clock)
+    run = unstarted_service(world.pipeline(10), [heard], clock)
     clock._on_wait = lambda _: run.stop() if len(world.held()) == 3 else None
     run.execute()
     assert heard.texts[-1].startswith("counting: window 3 held · 3 windows, 3 records in")

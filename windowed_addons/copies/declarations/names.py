@@ -6,16 +6,13 @@ import keyword
 import re
 from collections.abc import Iterable
 
+from windowed_base.model.table_names import is_pattern
+
 EACH_TOPIC = "{topic}"
 EACH_TABLE = "{table}"
 
 _TRANSFORM_PARAMETERS = ("window", "state")
 _IDENTIFIER_LENGTH_MAX = 50
-
-
-def is_pattern(name: str) -> bool:
-    """Tell whether a name has a wildcard, and so stands for all names that match it."""
-    return "*" in name or "?" in name
 
 
 def has_pattern(names: Iterable[str]) -> bool:

@@ -1,0 +1,111 @@
+"""Goes through the first steps of a run without changing anything, for previews and checks."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
+from uuid import uuid4
+
+from windowed.engine import lifecycle
+from windowed.engine.decisions import TwoPhases, look_up_decision
+from windowed.engine.fencing import fencing
+from windowed.engine.planning import read_bounds
+from windowed.engine.reading import read_frames
+from windowed.engine.timing import Timing
+from windowed.model.stopping import SystemClock
+from windowed.recovery.table import decide
+from windowed.stateful.expiry_hold import ExpiryHold, open_hold
+from windowed.stateful.keeper import Keeper
+from windowed.wiring.whole_sources import warn_of_whole_sources
+from windowed_base.model.window import Window
+
+if TYPE_CHECKING:
+    from pyspark.sql import SparkSession
+
+    from windowed.engine.add_ons import Starter
+    from windowed.model.components import Parts
+    from windowed.recovery.facts import Facts
+    from windowed.state import State
+    from windowed_base.contracts import Frame
+    from windowed_base.model.values import Plan
+
+
+class DryRun:
+    """A run that logs no window and commits none.
+
+    Attributes:
+        parts: The components. They get another log if a real run would begin anew.
+    """
+
+    def __init__(self, parts: Parts, spark: SparkSession | None, starter: Starter) -> None:
+        self.parts = parts
+        self.spark = spark
+        self.starter = starter
+        self.run_id = str(uuid4())
+        self.keeper: Keeper | None = None
+        self._expiry: ExpiryHold | None = None
+        self._clock = SystemClock()
+
+    def open_next_window(self) -> Window:
+        """Open the components read-only, and return the window that a run would process next."""
+        facts = lifecycle.open_and_read(self.parts, self.run_id, self.spark)
+        self.parts, facts = self.starter.as_it_would_start(self.parts, facts, self.spark)
+        decision = lifecycle.accepted(self.parts, facts, decide(facts))
+        lifecycle.open_inputs(self.parts, self.spark, read_only=True)
+        warn_of_whole_sources(self.parts)
+        self.open_state(facts)
+        if decision.replay:
+            return self.parts.log.read(decision.replay[0])
+        positions = facts.positions()
+        bounds = read_bounds(self.parts, self._expiry)
+        plans = {
+            name: source.plan(positions.get(name), bounds[name])
+            for name, source in self.parts.inputs.items()
+        }
+        return self.new_window(plans)
+
+    def new_window(self, plans: Mapping[str, Plan]) -> Window:
+        """Return the next window with these plans. It has no digest, since it is not logged."""
+        return Window(
+            id=self.parts.log.newest + 1,
+            planned_at=self._clock.now(),
+            plans=plans,
+            inputs={name: source.identity() for name, source in self.parts.inputs.items()},
+            sinks={name: sink.identity() for name, sink in self.parts.sinks.items()},
+            run_id=self.run_id,
+            log_id=self.parts.log.header.log_id,
+            previous="",
+            digest="",
+        )
+
+    def open_state(self, facts: Facts) -> None:
+        """Load the state that a run would resume from, if the pipeline has one."""
+        if self.parts.store is None:
+            return
+        with fencing(self.parts, facts.held_windows()):
+            self.keeper = Keeper(self.parts, self.parts.store, facts, None)
+        self._expiry = open_hold(
+            self.parts, facts, self._clock, had_expiry=self.keeper.had_expiry, in_run=False
+        )
+
+    @property
+    def state(self) -> State | None:
+        """The state before the next window, or None if none is loaded."""
+        return self.keeper.state() if self.keeper is not None else None
+
+    def enter(self, window: Window) -> Window:
+        """Bring the state to the time of the next window, and return that window."""
+        if self._expiry is not None and not window.digest:
+            window = replace(window, read_until=self._expiry.read_until)
+        if self.keeper is not None:
+            self.keeper.begin(window)
+        return window
+
+    def read(self, window: Window) -> dict[str, Frame]:
+        """Return the window's frames."""
+        return read_frames(self.parts, window, {}, Timing())
+
+    def look_up_decision(self, window: Window) -> TwoPhases | None:
+        """Return the window's recorded outputs, or None if the pipeline is deterministic."""
+        return look_up_decision(self.parts, window, self.run_id, Timing())

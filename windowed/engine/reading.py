@@ -1,0 +1,89 @@
+"""Step 3 of a window: reads exactly the rows that its plan names, the first time or in a replay."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
+from windowed.model.run_errors import ReadDifferently
+from windowed.spark.frames import read_all
+from windowed.wiring.whole_sources import check_overwrites
+from windowed_base.contracts import ChecksReplays, RereadsData, with_ability
+from windowed_base.messages.errors import RecordingLost, SourceChanged, warn
+from windowed_base.model.values import Plan
+
+if TYPE_CHECKING:
+    from windowed.engine.timing import Timing
+    from windowed.model.components import Parts
+    from windowed_base.contracts import Frame
+    from windowed_base.model.window import Window
+
+
+def read_frames(
+    parts: Parts, window: Window, held: Mapping[str, int], timing: Timing
+) -> dict[str, Frame]:
+    """Return the window's frames. `held` has the window in each sink's ledger, if it is known.
+
+    Raises:
+        SourceChanged: The window needs an input that the pipeline no longer has.
+    """
+    for name in window.plans.keys() - parts.inputs.keys():
+        _check_removed_input(name, window)
+    sinks_behind = [name for name in parts.sinks if held.get(name, 0) < window.id]
+    check_overwrites(parts, window.plans, sinks_behind)
+    try:
+        with timing.step("read"):
+            return read_all(parts.inputs, window)
+    except RecordingLost:
+        parts.log.fence(window.id)  # Another driver may have purged a dimension's rows.
+        raise
+
+
+def _check_removed_input(name: str, window: Window) -> None:
+    skipped = {skip.part for skip in window.skips if skip.input == name}
+    left = [part.id for part in window.plans[name].parts if part.id not in skipped]
+    if left:
+        recorded = window.inputs[name]
+        raise SourceChanged(
+            input=name,
+            part=f"part {left[0]}" if len(left) == 1 else f"{len(left)} parts",
+            window_id=window.id,
+            expected=f"an input of this name ({recorded.kind} {recorded.place})",
+            found="a pipeline without it",
+            remedy="Restore the input until every sink holds this window, or skip its parts.",
+        )
+
+
+def read_logged_window(parts: Parts, window_id: int) -> Window:
+    """Return a window for a replay, without the parts of plans that an input has withdrawn."""
+    window = parts.log.read(window_id)
+    inputs = with_ability(parts.inputs, RereadsData)
+    # An overwrite would take the missing rows of a plan with parts for an empty source.
+    withdrawn = {
+        name: Plan((), plan.end)
+        for name, plan in window.plans.items()
+        if name in inputs and inputs[name].is_withdrawn(plan)
+    }
+    return replace(window, plans={**window.plans, **withdrawn})
+
+
+def warn_if_read_differently(
+    parts: Parts, window: Window, held: Mapping[str, int], is_recorded: Callable[[Window], bool]
+) -> None:
+    """Warn if a replay may give other rows than those that some sinks have committed."""
+    holders = ", ".join(name for name in held if held[name] >= window.id)
+    others = [f"sink {name}" for name in sorted(parts.sinks) if held[name] < window.id]
+    if parts.store is not None:
+        others.append("the state")
+    if not (holders and others):
+        return
+    for name, source in with_ability(parts.inputs, ChecksReplays).items():
+        reason = source.reads_differently(window.plans[name]) if name in window.plans else None
+        if reason and not is_recorded(window):
+            text = (
+                f"sink {holders} already holds window {window.id}, which input {name} may now"
+                f" read differently, because {reason}. Compare its rows of this window with"
+                f" those of {' and '.join(others)}."
+            )
+            warn(ReadDifferently(f"Pipeline {parts.pipeline!r}: {text}"))

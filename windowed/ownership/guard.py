@@ -1,0 +1,52 @@
+"""Joins the guard to a run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING
+
+from windowed.model.components import Guard, Parts
+from windowed.ownership import owners
+from windowed.ownership.sources import Sources
+from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables
+from windowed_base.contracts import has_ability
+
+if TYPE_CHECKING:
+    import pyarrow
+
+    from windowed_base.contracts import Input, Sink
+    from windowed_base.contracts.protection import Protection
+    from windowed_base.model.location import ResolvedLocation
+
+
+class OwnershipGuard(Guard):
+    """Asks the sinks and inputs that know whose rows a table has."""
+
+    input_abilities = (ReadsTables,)
+
+    def accept(self, protection: Protection) -> None:
+        """Accept any protection."""
+
+    def reads_tables(self, source: Input) -> bool:
+        """Tell whether an input reads tables of a database."""
+        return has_ability(source, ReadsTables)
+
+    def locate_sink(self, sink: Sink) -> ResolvedLocation | None:
+        """Return the database, folder or lake table of an open sink, if it can tell."""
+        return sink.locate_target() if has_ability(sink, KnowsOwners) else None
+
+    def read_target(
+        self, sink: Sink, table: str | None, schema: pyarrow.Schema
+    ) -> Iterable[pyarrow.Table]:
+        """Return these columns of a target's rows, if the sink can read them."""
+        if not has_ability(sink, KnowsOwners):
+            return ()
+        return sink.read_target(table, schema) or ()
+
+    def source_finder(self, parts: Parts) -> Callable[[str, str | None], ResolvedLocation]:
+        """Return a function that finds the source of a sink's table."""
+        return Sources(parts).find
+
+    def look_for_deletions(self, parts: Parts) -> None:
+        """Raise RowsDeleted if another job has deleted rows since the run's start."""
+        owners.look_for_deletions(parts)
