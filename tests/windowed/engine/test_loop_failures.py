@@ -108,7 +108,7 @@ def test_at_a_clean_end_the_first_failing_close_is_raised_after_all_are_closed()
     sinks = {"a": Stuck("a", heard), "b": Stuck("b", heard)}
     with pytest.raises(OSError, match="a cannot close"):
         pipeline(HeardInput([[("x", 1)]], heard), sinks).run(None, listeners=[Ear(heard)])
-    assert heard[-4:] == ["input close", "a close", "b close", "ended"]
+    assert heard[-5:] == ["input close", "a close", "b close", "failed OSError", "ended"]
 
 
 def test_one_pipeline_object_does_one_thing_at_a_time() -> None:
