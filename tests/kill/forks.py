@@ -3,9 +3,14 @@
 import json
 import os
 import traceback
+from importlib import import_module
 from typing import Any
 
 from tests.kill.source import Violation
+
+# A sink imports these when it is opened. In a forked driver, that would take many of the kills.
+for _name in ("copies.starting_over", "mirrors.add_on", "ownership.owners", "routing.router"):
+    import_module(f"jdbc_sink.{_name}")
 
 
 def in_child(question: Any) -> Any:
