@@ -215,9 +215,12 @@ def _find_monitor(pipeline: str, listeners: Sequence[Listener]) -> Monitor:
 
 
 def _route_template(sink: Sink) -> Sink:
-    """Return the router of a sink whose target is a template. No sink has one without routing."""
-    if not has_module("windowed_addons.routing"):
+    """Return the router of a sink whose target is a template, and any other sink as it is."""
+    # The attribute belongs to the add-on, so the contract of a sink does not have it.
+    if getattr(sink, "table_template", None) is None:
         return sink
+    if not has_module("windowed_addons.routing"):
+        raise missing_add_on("routing", argument="sinks", value=type(sink).__name__)
     from windowed_addons.routing.sink import route_template
 
     return route_template(sink)
@@ -225,11 +228,12 @@ def _route_template(sink: Sink) -> Sink:
 
 def _commits_apart(sinks: Mapping[str, Sink]) -> bool:
     """Tell whether a router is among the sinks. It commits each of its tables by itself."""
-    if not has_module("windowed_addons.routing"):
+    routing_sinks = [sink for sink in sinks.values() if Sink.adapt(sink).routes]
+    if not routing_sinks or not has_module("windowed_addons.routing"):
         return False
     from windowed_addons.routing.sink import RoutingSink
 
-    return any(isinstance(sink, RoutingSink) for sink in sinks.values())
+    return any(isinstance(sink, RoutingSink) for sink in routing_sinks)
 
 
 # ----------------------------------------------------------------------------
