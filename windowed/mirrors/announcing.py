@@ -43,6 +43,7 @@ def announce(
             forget_schema(name)
 
     def tell_passed_on(frames: Mapping[str, Frame], outputs: Mapping[str, Output]) -> None:
+        """Announce the window again to each sink whose copy begins behind a transform."""
         for name, follower in followers.items():
             news = told[name]
             begins = any(copy.begins and copy.cause == "source" for copy in news.copies)
