@@ -58,7 +58,6 @@ from windowed_base.contracts import (
     stages_as_given,
 )
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import (
@@ -70,6 +69,7 @@ from windowed_base.messages.errors import (
 )
 from windowed_base.model.findings import Findings
 from windowed_base.model.location import ResolvedLocation
+from windowed_base.model.previews import Preview
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import NOT_IN_PYTHON
 from windowed_base.model.width import DRIVER_WINDOW_BYTES
@@ -92,7 +92,7 @@ if TYPE_CHECKING:
     from jdbc_sink.routing.template import Template
     from windowed_base.clients.sql.servers import Password
     from windowed_base.contracts import Output, ProposedChange, Schema, SinkContext
-    from windowed_base.contracts.news import SinkNews
+    from windowed_base.model.news import SinkNews
     from windowed_base.model.window import Window
 
 

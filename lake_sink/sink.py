@@ -43,7 +43,6 @@ from windowed_base.contracts import (
 )
 from windowed_base.contracts.asking import written_folders
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.errors import (
     BadArgument,
@@ -54,6 +53,7 @@ from windowed_base.messages.errors import (
 )
 from windowed_base.model.findings import Findings
 from windowed_base.model.location import ResolvedLocation, locate_path
+from windowed_base.model.previews import Preview
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import Special
 from windowed_base.model.width import DRIVER_WINDOW_BYTES

@@ -6,7 +6,7 @@ import pyarrow
 
 from windowed.testing.sink_story import Story
 from windowed_addons.mirrors.changes import with_change_columns
-from windowed_base.contracts.news import FrameNews, Migration, SinkNews, TableCopy
+from windowed_base.model.news import FrameNews, Migration, SinkNews, TableCopy
 from windowed_base.rows.declared import Declared, with_declared
 
 TYPES = {

@@ -48,7 +48,6 @@ from windowed_base.contracts import (
     RereadsData,
     UsesExecutors,
 )
-from windowed_base.contracts.news import as_skipped
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import (
     BadArgument,
@@ -58,6 +57,7 @@ from windowed_base.messages.errors import (
     warn,
 )
 from windowed_base.messages.words import Fix
+from windowed_base.model.news import as_skipped
 from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
 

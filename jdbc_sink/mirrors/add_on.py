@@ -14,9 +14,9 @@ from jdbc_sink.mirrors.migrations import Migrations
 from jdbc_sink.mirrors.sweeping import Sweeper
 from jdbc_sink.runs.add_ons import Mirroring
 from jdbc_sink.writing.rows import ONLY
-from windowed_base.contracts.news import Migration
 from windowed_base.messages.caller import sink_title
 from windowed_base.messages.errors import tell
+from windowed_base.model.news import Migration
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
     from windowed_base.contracts import Output
-    from windowed_base.contracts.news import FrameNews, SinkNews
-    from windowed_base.contracts.previews import Preview
+    from windowed_base.model.news import FrameNews, SinkNews
+    from windowed_base.model.previews import Preview
     from windowed_base.model.window import Window
 
 logger = logging.getLogger("jdbc_sink.transaction")

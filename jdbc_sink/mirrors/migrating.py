@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from jdbc_sink.writing.table import TargetTable
     from jdbc_sink.writing.writer import Writer
     from windowed_base.clients.sql.databases.catalog import Column
-    from windowed_base.contracts.news import Migration
+    from windowed_base.model.news import Migration
 
 logger = logging.getLogger("jdbc_sink.writing.migrating")
 

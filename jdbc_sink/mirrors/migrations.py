@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from jdbc_sink.ledgers.ledger import Ledger
     from jdbc_sink.mirrors.migrating import MigratingTable
     from jdbc_sink.ownership.sharing import SharedTables
-    from windowed_base.contracts.news import FrameNews
     from windowed_base.messages.errors import Fenced
+    from windowed_base.model.news import FrameNews
     from windowed_base.model.window import Window
     from windowed_base.model.wiring import SinkIdentity
 

@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from jdbc_sink.writing.writer import Writer
     from windowed_addons.mirrors.sweeps import Sweep
     from windowed_base.contracts import Output, SinkContext
-    from windowed_base.contracts.news import SinkNews
+    from windowed_base.model.news import SinkNews
     from windowed_base.model.window import Window
 
 

@@ -21,8 +21,8 @@ if TYPE_CHECKING:
     from jdbc_sink.writing.writer import Writer
     from windowed_base.clients.sql.databases.names import TableName
     from windowed_base.contracts import Output, ProposedChange
-    from windowed_base.contracts.news import SinkNews
-    from windowed_base.contracts.previews import Preview
+    from windowed_base.model.news import SinkNews
+    from windowed_base.model.previews import Preview
     from windowed_base.model.window import Window
     from windowed_base.model.wiring import Held
     from windowed_base.rows.spill import Spill

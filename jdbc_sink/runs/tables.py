@@ -33,9 +33,9 @@ from jdbc_sink.writing.table import NewTable, TargetTable
 from jdbc_sink.writing.writer import Writer
 from windowed_base.clients.sql.databases.names import TableName, execute, fold
 from windowed_base.clients.urls import redacted
-from windowed_base.contracts.previews import Preview
 from windowed_base.messages.words import Fix
 from windowed_base.model.policy import WITH_TRANSFORM
+from windowed_base.model.previews import Preview
 from windowed_base.model.wiring import ROWS_COUNTED_MAX, SinkIdentity
 from windowed_base.rows.declared import declared_key, declared_type
 from windowed_base.rows.pieces import slices

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     import pyarrow
     from sqlalchemy import Connection
 
-    from windowed_base.contracts.previews import Preview
+    from windowed_base.model.previews import Preview
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -29,9 +29,9 @@ from jdbc_sink.writing.widening import (
 )
 from windowed_base.clients.sql.databases.catalog import Column, Origin
 from windowed_base.clients.sql.databases.names import fold, quote
-from windowed_base.contracts.previews import Preview
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import ColumnBecomesText, warn
+from windowed_base.model.previews import Preview
 from windowed_base.rows.conversion import is_number, is_text, shape_of
 from windowed_base.rows.guesses import Fit, is_needless, may_retype
 from windowed_base.rows.pieces import slices

@@ -27,7 +27,7 @@ from windowed_base.rows.spill import Spill
 from windowed_base.rows.widening import holds_type
 
 if TYPE_CHECKING:
-    from windowed_base.contracts.news import Migration
+    from windowed_base.model.news import Migration
 
 # Yields some of the table's columns in pieces.
 Read = Callable[[pyarrow.Schema], Iterator[pyarrow.Table]]

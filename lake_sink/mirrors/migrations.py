@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from lake_sink.ownership.owners import Owners
     from lake_sink.table import Table
-    from windowed_base.contracts.news import Migration
+    from windowed_base.model.news import Migration
     from windowed_base.model.window import Window
     from windowed_base.model.wiring import Held
 

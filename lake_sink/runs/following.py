@@ -25,7 +25,7 @@ from lake_sink.rows.evolving import (
 )
 from lake_sink.rows.fitting import Fitting, wider_in_table
 from lake_sink.table import Change, Table
-from windowed_base.contracts.previews import Preview
+from windowed_base.model.previews import Preview
 from windowed_base.model.wiring import TargetColumns
 from windowed_base.rows.change_columns import TIMES
 from windowed_base.rows.conversion import (

@@ -56,8 +56,6 @@ from windowed_addons.ownership.rulings import (
 )
 from windowed_base.contracts import ProposedChange, SinkContext
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.news import FrameNews, Migration, SinkNews
-from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import for_sink, sink_phrase, words
 from windowed_base.messages.errors import (
@@ -72,6 +70,8 @@ from windowed_base.messages.errors import (
     warn,
 )
 from windowed_base.messages.words import Fix
+from windowed_base.model.news import FrameNews, Migration, SinkNews
+from windowed_base.model.previews import Preview
 from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns
 from windowed_base.retries.retry import Backoff
 from windowed_base.retries.waiting import pause

@@ -11,7 +11,7 @@ from windowed.testing import RowsInput
 from windowed_addons.mirrors.abilities import ReportsNews
 from windowed_addons.mirrors.changes import with_change_columns
 from windowed_base.contracts import FrameNews, InputIdentity, TableCopy
-from windowed_base.contracts.news import Migration
+from windowed_base.model.news import Migration
 from windowlog.log import WindowLog
 
 START = datetime(2026, 3, 1, tzinfo=UTC)

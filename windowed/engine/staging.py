@@ -30,8 +30,8 @@ from windowed_base.contracts import (
     has_ability,
     with_ability,
 )
-from windowed_base.contracts.previews import Preview
 from windowed_base.messages.errors import RecordingLost
+from windowed_base.model.previews import Preview
 from windowed_base.model.window import Window
 
 if TYPE_CHECKING:

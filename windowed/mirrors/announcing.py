@@ -11,7 +11,7 @@ from windowed.wiring.copying import tables_of_frame
 from windowed_addons.mirrors.abilities import FollowsSource, ReportsNews
 from windowed_addons.mirrors.seen_keys import find_skipped_copy, record_skipped_copy
 from windowed_base.contracts import has_ability, stages_as_given, with_ability
-from windowed_base.contracts.news import FrameNews, SinkNews
+from windowed_base.model.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
     from windowed.model.components import OutputsNote, Parts

@@ -11,7 +11,7 @@ from windowed_base.arguments import known_arguments
 from windowed_base.contracts.abilities import Ability, has_ability
 from windowed_base.contracts.base import required
 from windowed_base.contracts.input import Input
-from windowed_base.contracts.news import FrameNews, SinkNews
+from windowed_base.model.news import FrameNews, SinkNews
 from windowed_base.model.values import Json, Plan, Skip
 from windowed_base.model.window import Window
 

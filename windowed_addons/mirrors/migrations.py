@@ -8,7 +8,7 @@ from itertools import count
 
 import pyarrow
 
-from windowed_base.contracts.news import Migration
+from windowed_base.model.news import Migration
 
 # PostgreSQL's limit is the lowest.
 _NAME_BYTES_MAX = 63

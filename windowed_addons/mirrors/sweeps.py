@@ -29,11 +29,11 @@ from windowed_addons.ownership.sharing import (
 )
 from windowed_base.arguments import check_choice
 from windowed_base.contracts import SinkContext
-from windowed_base.contracts.news import FrameNews, SinkNews, TableCopy
 from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import OtherRowsKept, RecordingLost, pipeline_command, tell, warn
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request, Verdict
+from windowed_base.model.news import FrameNews, SinkNews, TableCopy
 from windowed_base.model.window import Window
 from windowed_base.rows.change_columns import COMMITTED_AT, OPERATION, POSITION
 from windowed_base.rows.modes import WriteMode

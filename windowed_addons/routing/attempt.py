@@ -24,9 +24,9 @@ from windowed_addons.mirrors.sweeps import Sweeps
 from windowed_addons.ownership.rulings import may_follow_empty_table
 from windowed_addons.routing.ledger import Position
 from windowed_addons.routing.tables import Tables
-from windowed_base.contracts.news import FrameNews, SinkNews
-from windowed_base.contracts.previews import Preview
 from windowed_base.messages.errors import tell
+from windowed_base.model.news import FrameNews, SinkNews
+from windowed_base.model.previews import Preview
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import Held, SinkIdentity
 

@@ -34,11 +34,11 @@ from windowed_base.contracts import (
 )
 from windowed_base.contracts.asking import columns_of_target, first_free_window, written_folders
 from windowed_base.contracts.claims import Claim
-from windowed_base.contracts.news import SinkNews
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.errors import SinkUsedAlone
 from windowed_base.model.findings import Findings
 from windowed_base.model.location import ResolvedLocation
+from windowed_base.model.news import SinkNews
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.width import DRIVER_WINDOW_BYTES
 from windowed_base.model.window import Window

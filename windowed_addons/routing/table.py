@@ -10,11 +10,11 @@ from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.routing.ledger import Position, TableNote
 from windowed_addons.routing.template import TableSink
 from windowed_base.contracts import PreviewsRows, SinkContext, has_ability, stages_as_given
-from windowed_base.contracts.news import SinkNews
-from windowed_base.contracts.previews import Preview
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import TableOutOfStep
+from windowed_base.model.news import SinkNews
+from windowed_base.model.previews import Preview
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import Held
 

@@ -38,7 +38,6 @@ from windowed_base.contracts.input_abilities import (
     SkipsPieces,
     WatchesSource,
 )
-from windowed_base.contracts.news import FrameNews, Migration, SinkNews, TableCopy
 from windowed_base.contracts.sink import (
     Sink,
     SinkContext,
@@ -61,6 +60,7 @@ from windowed_base.contracts.sink_abilities import (
 from windowed_base.contracts.state import STATE, Checkpoint, Staged, StateContext, StateStore
 from windowed_base.contracts.storage import Storage
 from windowed_base.model.findings import Findings
+from windowed_base.model.news import FrameNews, Migration, SinkNews, TableCopy
 from windowed_base.model.sink_place import SinkPlace
 from windowed_base.model.special_kinds import Special
 from windowed_base.model.values import Bounds, Json, Lag, Plan, RecordCounts, Seek, Skip

@@ -13,8 +13,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from windowed_base.contracts.base import Batches, Frame, ProposedChange
-from windowed_base.contracts.news import FrameNews, SinkNews
-from windowed_base.contracts.previews import Preview
+from windowed_base.model.news import FrameNews, SinkNews
+from windowed_base.model.previews import Preview
 from windowed_base.model.values import NOT_COUNTED, Json, Plan, RecordCounts, Seek, Skip
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import InputIdentity, StoredRows, TargetColumns

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from windowed_base.contracts.abilities import Ability
 from windowed_base.contracts.base import ProposedChange, required
-from windowed_base.contracts.previews import Preview
+from windowed_base.model.previews import Preview
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import StoredRows, TargetColumns
 

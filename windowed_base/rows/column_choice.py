@@ -14,8 +14,8 @@ from fnmatch import fnmatchcase
 import pyarrow
 import pyarrow.compute as compute
 
-from windowed_base.contracts.news import Migration
 from windowed_base.messages.errors import BadArgument
+from windowed_base.model.news import Migration
 from windowed_base.model.wiring import TargetColumns
 from windowed_base.rows.change_columns import KEY, OPERATION, RESERVED, ROW_KEY, UNCHANGED, key_of
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Sequence
 from typing import TYPE_CHECKING
 
-from windowed_base.contracts.previews import Preview
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import UnrelatedColumns
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request
+from windowed_base.model.previews import Preview
 
 if TYPE_CHECKING:
     import pyarrow

@@ -70,7 +70,7 @@ if TYPE_CHECKING:
     from windowed_addons.mirrors.abilities import Original
     from windowed_base.clients.sql.servers import Password
     from windowed_base.contracts import Frame, FrameNews, InputContext, ProposedChange
-    from windowed_base.contracts.news import Migration
+    from windowed_base.model.news import Migration
 
 # The part of a window that has no rows, and only moves the position.
 _NO_ROWS = "(position)"

@@ -14,8 +14,8 @@ from jdbc_sink.errors import NotFollowed, TargetUnsuitable
 from tests.jdbc_sink.mirrors.test_migrations import Killed, before_alter, kill
 from tests.jdbc_sink.runs import on
 from tests.jdbc_sink.windows import Copy, ask, everywhere
-from windowed_base.contracts.previews import Preview
 from windowed_base.messages.errors import ColumnBecomesText
+from windowed_base.model.previews import Preview
 from windowed_base.rows.declared import Declared, with_declared
 from windowed_base.rows.widening import widen_values
 

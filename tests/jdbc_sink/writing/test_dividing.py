@@ -29,8 +29,8 @@ from tests.servers import ask
 from windowed import RetryPolicy, write_once
 from windowed_addons.mirrors.changes import with_change_columns
 from windowed_base.clients.sql.databases.names import TableName
-from windowed_base.contracts.news import FrameNews, SinkNews, TableCopy
 from windowed_base.messages.errors import NotHeld
+from windowed_base.model.news import FrameNews, SinkNews, TableCopy
 
 __all__ = ["start"]
 

@@ -29,8 +29,8 @@ from connectors.table.copies.meaning.base import Column, Meaning, items_of, stor
 from connectors.table.copies.meaning.by_type import MEANINGS, Rules, find_difference, find_meaning
 from connectors.table.copies.meaning.padding import is_padded, trimming, wants_trimming
 from windowed_base.contracts import NeedsWhole
-from windowed_base.contracts.news import Migration
 from windowed_base.messages.errors import tell
+from windowed_base.model.news import Migration
 from windowed_base.rows.conversion import is_text
 from windowed_base.rows.declared import declared_type, with_declarations
 from windowed_base.rows.unfit import own_field

@@ -19,8 +19,8 @@ from connectors.table.mirrors.position.stored import (
     decompress_text,
 )
 from windowed_base.contracts import FrameNews, Migration, TableCopy
-from windowed_base.contracts.news import as_skipped
 from windowed_base.messages.errors import KitWarning
+from windowed_base.model.news import as_skipped
 from windowed_base.model.values import Json, Plan
 
 # The fields of `Migration` that are tuples of column names.

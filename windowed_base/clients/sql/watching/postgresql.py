@@ -142,7 +142,7 @@ class Psycopg2Watch(_LibpqWatch):
 
     def __init__(self, connection: Any, what: str) -> None:
         super().__init__(connection, what)
-        self._descriptor = connection.fileno()
+        self._descriptor: int = connection.fileno()
         self._inode = os.fstat(self._descriptor).st_ino
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
         self._thread = threading.Thread(
