@@ -12,12 +12,8 @@ from windowed.commands._common import LOG_REFUSALS, SEE_SHOW, Opened, Proposal, 
 from windowed.engine import lifecycle
 from windowed.model.components import NO_SESSION
 from windowed.progress import count_text
-from windowed.recovery.facts import (
-    ReadOnlyMemory,
-    furthest_positions,
-    highest_window,
-    lacks_positions,
-)
+from windowed.recovery.facts import furthest_positions, highest_window, lacks_positions
+from windowed.recovery.memories import ReadOnlyMemory
 from windowed.recovery.naming import command_line, names_text
 from windowed.recovery.refusals import StateLost
 from windowed_base.contracts import STATE, Checkpoint, InputContext, SinkContext, StateContext

@@ -31,7 +31,7 @@ from windowed.commands._common import (
     windows_text,
 )
 from windowed.copies.surveys import Survey
-from windowed.recovery.facts import retired_digest
+from windowed.recovery.fences import retired_digest
 from windowed.recovery.naming import continue_command, sink_location
 from windowed.recovery.offers import unfinished_window_for_changes, unfinished_window_for_rejects
 from windowed.recovery.refusals import (

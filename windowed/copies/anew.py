@@ -25,7 +25,8 @@ from uuid import uuid4
 
 from windowed.copies.rejects import is_late_sink, late_entries
 from windowed.copies.surveys import Survey, base_kind
-from windowed.recovery.facts import HOLDS_NOTHING, RELOADS, Facts, SinkFacts, fence_purpose
+from windowed.recovery.facts import Facts, SinkFacts
+from windowed.recovery.fences import HOLDS_NOTHING, RELOADS, fence_purpose
 from windowed.recovery.places import shares_moved_folder
 from windowed.recovery.refusals import (
     InputChanged,

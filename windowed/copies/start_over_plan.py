@@ -16,7 +16,8 @@ from windowed.ownership import owners
 from windowed.ownership.first_window import FirstWindow, as_first_run, read_first_window
 from windowed.ownership.owners import Ledgers
 from windowed.progress import count_text
-from windowed.recovery.facts import fence_purpose, furthest_positions
+from windowed.recovery.facts import furthest_positions
+from windowed.recovery.fences import fence_purpose
 from windowed.recovery.naming import sink_location
 from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing

@@ -32,15 +32,8 @@ from windowed.model.run_errors import CannotStartOver, LogServesOther
 from windowed.ownership import owners
 from windowed.ownership.first_window import as_first_run
 from windowed.ownership.owners import Ledgers
-from windowed.recovery.facts import (
-    HOLDS_NOTHING,
-    LOADS_IN_FULL,
-    RELOADS,
-    STARTS_OVER,
-    fence_entry,
-    highest_window,
-    read_facts,
-)
+from windowed.recovery.facts import highest_window, read_facts
+from windowed.recovery.fences import HOLDS_NOTHING, LOADS_IN_FULL, RELOADS, STARTS_OVER, fence_entry
 from windowed.recovery.table import Decision, decide
 from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing

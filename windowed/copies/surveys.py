@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 from windowed.model.components import NO_SESSION
 from windowed.recovery.evidence import Evidence, StartOver
-from windowed.recovery.facts import REMOVED_INPUTS, ReadOnlyMemory
+from windowed.recovery.memories import REMOVED_INPUTS, ReadOnlyMemory
 from windowed.recovery.naming import sink_location
 from windowed.wiring.copying import overwrites_all
 from windowed_addons.copies.abilities import StartsOver, propose_clearing

@@ -12,7 +12,8 @@ from windowed.model.dimensions import check_still_dimension
 from windowed.model.run_errors import RedoUnfinished, TargetNotEmpty
 from windowed.progress import count_text
 from windowed.recovery.evidence import Evidence
-from windowed.recovery.facts import JudgedMemory, ReadOnlyMemory, read_facts
+from windowed.recovery.facts import read_facts
+from windowed.recovery.memories import JudgedMemory, ReadOnlyMemory
 from windowed.recovery.naming import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.wiring.copying import (

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from windowed.engine import lifecycle
 from windowed.engine.width import stored_mark
-from windowed.recovery.facts import REMOVED_INPUTS, read_facts
+from windowed.recovery.facts import read_facts
+from windowed.recovery.memories import REMOVED_INPUTS
 from windowed.stateful.expiry_hold import stored_read_until
 from windowed_base.contracts import RereadsData, has_ability
 from windowed_base.messages.errors import Fenced, tell

@@ -14,7 +14,7 @@ import pyarrow
 
 from windowed.model.run_errors import QueryChanged, ReadsOwnTarget, RowsDeleted, RowsWereDeleted
 from windowed.ownership.first_window import read_first_window
-from windowed.recovery.facts import resolve_local_path
+from windowed.recovery.local_places import resolve_local_path
 from windowed.wiring.copying import REPEATABLE_MODES, is_full_load, takes_only_rejects
 from windowed.wiring.modes import keeps_history
 from windowed_addons.mirrors.abilities import feeds_mirror

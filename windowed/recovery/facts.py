@@ -6,23 +6,21 @@ is the id of the log's first window, so first - 1 means "before any window".
 
 from __future__ import annotations
 
-import os
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from windowed.recovery.fences import retired_digest
+from windowed.recovery.local_places import resolve_local_path
 from windowed_base.contracts import (
     STATE,
     Checkpoint,
     Input,
-    Memory,
     ReadsTopics,
     Sink,
     StateStore,
     has_ability,
 )
 from windowed_base.messages.errors import RecordNotFound, RecordTorn
-from windowed_base.model import codec
 from windowed_base.model.values import Json
 from windowed_base.model.window import Window
 from windowed_base.model.wiring import (
@@ -319,40 +317,6 @@ def lacks_positions(held: Held | None, target_exists: bool) -> bool:
     return held is not None and held.window_id > 0 and not held.positions and target_exists
 
 
-def retired_digest(digest: str, name: str) -> str:
-    """Return the digest that marks a ledger row as renamed to `name`.
-
-    No window has this digest, so a driver that still uses the old name is fenced.
-    """
-    return codec.digest(f"renamed to {name}: {digest}".encode())
-
-
-# Why a ledger was fenced. Ledgers have these words in their digests, so never change them.
-STARTS_OVER = "starts over"
-HOLDS_NOTHING = "holds nothing"
-LOADS_IN_FULL = "loads in full"
-RELOADS = "reloads"
-
-
-def fence_entry(entry: Held, purpose: str) -> Held:
-    """Return a copy of the ledger row from which no running driver can commit.
-
-    No window has its digest. The digest encodes the purpose, which `fence_purpose` reads back.
-    """
-    text = f"{purpose}: {entry.log_id} {entry.window_id}"
-    return replace(entry, digest=codec.digest(text.encode()))
-
-
-def fence_purpose(held: Held | None) -> str | None:
-    """Return the purpose of a row that `fence_entry` has made, or None for any other."""
-    if held is None or held.positions:
-        return None
-    for purpose in (STARTS_OVER, HOLDS_NOTHING, LOADS_IN_FULL, RELOADS):
-        if fence_entry(held, purpose) == held:
-            return purpose
-    return None
-
-
 def highest_window(log: WindowLog, inputs: Iterable[str], held: Mapping[str, Held | None]) -> int:
     """Return the highest window number in any ledger or in the log's storage."""
     storage = log.storage
@@ -366,61 +330,6 @@ def highest_window(log: WindowLog, inputs: Iterable[str], held: Mapping[str, Hel
     window_ids.extend(first - 1 for first in records.attempts_by_record(header_names))
     window_ids.extend(entry.window_id for entry in held.values() if entry is not None)
     return max(window_ids)
-
-
-# Matches a database's file with what is read from it, or a local folder. Both alternatives have
-# three groups: the text before the path, the path, and the text after it.
-_LOCAL_PLACE = re.compile(r"((?:sqlite|duckdb):///)(.+?)(, .*)|()(/.*)()", re.DOTALL)
-
-
-def local_path_in(place: str) -> str | None:
-    """Return the path of a local folder or of a database's file, or None for any other place."""
-    path = re.sub(r"^(?:sqlite|duckdb):///", "", place).partition(", ")[0]
-    return path if os.path.isabs(path) else None
-
-
-def resolve_local_path(identity: InputIdentity) -> InputIdentity:
-    """Return the identity with the real path in its place, so that two spellings are equal."""
-    match = _LOCAL_PLACE.fullmatch(identity.place)
-    if match is None:
-        return identity
-    prefix, path, suffix = (group for group in match.groups() if group is not None)
-    return replace(identity, place=f"{prefix}{os.path.realpath(path)}{suffix}")
-
-
-# ----------------------------------------------------------------------------
-# Input memories
-
-# This memory outlasts the plans, and says that the targets have rows which no input can give again.
-REMOVED_INPUTS = "removed-inputs"
-
-
-class JudgedMemory(Memory):
-    """An input's memory after recovery has checked it.
-
-    A damaged record counts as absent: `MemoryLost` was raised unless a reset replaces it.
-    """
-
-    def __init__(self, memory: Memory) -> None:
-        self._memory = memory
-
-    def newest(self) -> tuple[int, bytes] | None:
-        """Return the newest version, or None if it is missing or damaged."""
-        try:
-            return self._memory.newest()
-        except RecordTorn:
-            return None
-
-    def save(self, window_id: int, data: bytes) -> None:
-        """Save the version of this window."""
-        self._memory.save(window_id, data)
-
-
-class ReadOnlyMemory(JudgedMemory):
-    """A memory for commands and previews, which must not change anything."""
-
-    def save(self, window_id: int, data: bytes) -> None:
-        """Discard the data."""
 
 
 # ----------------------------------------------------------------------------

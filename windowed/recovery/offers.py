@@ -13,7 +13,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from windowed.recovery.evidence import Evidence
-from windowed.recovery.facts import STARTS_OVER, fence_purpose, furthest_positions, lacks_positions
+from windowed.recovery.facts import furthest_positions, lacks_positions
+from windowed.recovery.fences import STARTS_OVER, fence_purpose
 from windowed.recovery.naming import command_line, continue_command, names_text, sink_location
 from windowed.recovery.places import find_log_nearby
 from windowed.wiring.copying import REPEATABLE_MODES, takes_only_rejects

@@ -10,7 +10,7 @@ from itertools import islice
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from windowed.recovery.facts import local_path_in
+from windowed.recovery.local_places import local_path_in
 from windowed_base.contracts import OwnsResources, has_ability
 from windowed_base.messages.errors import KitError
 from windowlog import records

@@ -11,7 +11,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Self
 
-from windowed.recovery.facts import STARTS_OVER, Facts, InputFacts, SinkFacts, fence_purpose
+from windowed.recovery.facts import Facts, InputFacts, SinkFacts
+from windowed.recovery.fences import STARTS_OVER, fence_purpose
 from windowed.recovery.naming import command_line, names_text
 from windowed.recovery.offers import (
     Names,

@@ -11,7 +11,7 @@ from tests.windowlog.drafts import begun, records
 from windowed.engine import lifecycle
 from windowed.errors import LedgerLost, LogMismatch
 from windowed.model.components import Parts
-from windowed.recovery.facts import ReadOnlyMemory
+from windowed.recovery.memories import ReadOnlyMemory
 from windowed.testing.fakes import ListSink, ListStore
 from windowed.testing.faults import STORAGE_VERBS, Crash, Fuse, Seam
 from windowed_base.messages.errors import Fenced

@@ -19,7 +19,7 @@ from tests.windowed.search.drivers import PIPELINE, prepared
 from tests.windowed.search.promises import Alone
 from tests.windowed.search.world import Record, World
 from windowed.copies import starting_over
-from windowed.recovery.facts import HOLDS_NOTHING, LOADS_IN_FULL, STARTS_OVER, fence_purpose
+from windowed.recovery.fences import HOLDS_NOTHING, LOADS_IN_FULL, STARTS_OVER, fence_purpose
 from windowlog import records
 
 

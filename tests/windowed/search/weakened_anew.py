@@ -2,7 +2,7 @@
 
 from tests.windowed.search.anew_drivers import TableSeam, TableSink
 from windowed.copies import anew, starting_over
-from windowed.recovery.facts import HOLDS_NOTHING, STARTS_OVER, fence_entry
+from windowed.recovery.fences import HOLDS_NOTHING, STARTS_OVER, fence_entry
 from windowed_base.messages.errors import Fenced
 from windowlog.log import WindowLog
 
