@@ -26,7 +26,7 @@ from lake_sink.table import Change, Table
 from windowed_addons.copies.abilities import StartsOver
 from windowed_addons.jobs.abilities import Presence, RedoesRuns, Rehearses, TracesRows
 from windowed_addons.lakes.spark_catalogs import NO_SESSION, START_SESSION, active_session
-from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges
+from windowed_addons.mirrors.abilities import MirrorsChanges
 from windowed_addons.mirrors.sweeps import Sweeps
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.sharing import choose_answer
@@ -75,7 +75,6 @@ class LakeSink(
     RedoesRuns,
     Rehearses,
     MirrorsChanges,
-    FollowsSource,
     KnowsColumns,
     StartsOver,
     KnowsOwners,

@@ -186,10 +186,10 @@ def _build_mirrors(inputs: Mapping[str, Input]) -> Mirrors:
 
         return AnnouncingMirrors()
     if has_module("windowed_addons.mirrors"):
-        from windowed_addons.mirrors.abilities import ReportsNews
+        from windowed_addons.mirrors.abilities import FeedsMirror
 
         # Without the add-on, no sink would hear of these inputs' copies and migrations.
-        if names := list(with_ability(inputs, ReportsNews)):
+        if names := list(with_ability(inputs, FeedsMirror)):
             raise missing_add_on("mirrors", argument="inputs", value=names[0])
     return Mirrors()
 

@@ -89,25 +89,15 @@ from windowed_base.packages import offer_on_demand
 if TYPE_CHECKING:
     from windowed_addons.copies.abilities import StartsOver
     from windowed_addons.jobs.abilities import Presence, RedoesRuns, Rehearses, TracesRows
-    from windowed_addons.mirrors.abilities import (
-        FeedsMirror,
-        FollowsSource,
-        MirrorsChanges,
-        Original,
-        ReportsNews,
-    )
+    from windowed_addons.mirrors.abilities import FeedsMirror, MirrorsChanges, Original
+    from windowed_addons.mirrors.released_abilities import FollowsSource, ReportsNews
     from windowed_addons.ownership.abilities import ReadsTables
 else:
     __getattr__, __dir__ = offer_on_demand(
         globals(),
         {
-            "windowed_addons.mirrors.abilities": [
-                "FeedsMirror",
-                "FollowsSource",
-                "MirrorsChanges",
-                "Original",
-                "ReportsNews",
-            ],
+            "windowed_addons.mirrors.abilities": ["FeedsMirror", "MirrorsChanges", "Original"],
+            "windowed_addons.mirrors.released_abilities": ["FollowsSource", "ReportsNews"],
             "windowed_addons.ownership.abilities": ["ReadsTables"],
             "windowed_addons.copies.abilities": ["StartsOver"],
             "windowed_addons.jobs.abilities": ["Presence", "RedoesRuns", "Rehearses", "TracesRows"],

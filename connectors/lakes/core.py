@@ -30,7 +30,7 @@ from connectors.lakes.spans import MADE_AGAIN, Listing, spans_of
 from connectors.lakes.starts import find_start, move_position
 from connectors.lakes.table import Head, Table, VersionGone
 from connectors.lakes.tracing import trace_table
-from windowed_addons.mirrors.abilities import FeedsMirror, Original, ReportsNews
+from windowed_addons.mirrors.abilities import FeedsMirror, Original
 from windowed_addons.ownership.abilities import Trace, TracesTables
 from windowed_base.contracts import (
     Batches,
@@ -72,7 +72,6 @@ class LakeInput(
     ReadsFiles,
     ExplainsErrors,
     RereadsData,
-    ReportsNews,
     FeedsMirror,
     TracesTables,
     UsesExecutors,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from windowed.spark.frames import frames_of
 from windowed.wiring.copying import tables_of_frame
-from windowed_addons.mirrors.abilities import FollowsSource, ReportsNews
+from windowed_addons.mirrors.abilities import FeedsMirror, MirrorsChanges
 from windowed_addons.mirrors.seen_keys import find_skipped_copy, record_skipped_copy
 from windowed_base.contracts import has_ability, stages_as_given, with_ability
 from windowed_base.model.news import FrameNews, SinkNews
@@ -23,7 +23,7 @@ def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
     """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
     return parts.policy.follows_source_columns and all(
         stages_as_given(sink)
-        and has_ability(sink, FollowsSource)
+        and has_ability(sink, MirrorsChanges)
         and sink.follows_migrations(table)
         for sink_name, sink in parts.sinks.items()
         for table in tables_of_frame(parts, name, frame, sink_name)
@@ -35,7 +35,7 @@ def announce(
 ) -> OutputsNote:
     """Tell the sinks the news. The result also tells them what the transform has left alone."""
     told = dict(news_for(parts, window, sinks))
-    followers = with_ability(sinks, FollowsSource)
+    followers = with_ability(sinks, MirrorsChanges)
     for name, news in told.items():
         if name in followers:
             followers[name].announce(window, news)
@@ -59,7 +59,7 @@ def news_for(
     """Yield the news of a window for each of these sinks."""
     frames = [
         (name, frame, _with_new_names(parts.inputs[name], frame, news))
-        for name, source in with_ability(parts.inputs, ReportsNews).items()
+        for name, source in with_ability(parts.inputs, FeedsMirror).items()
         if name in window.plans
         for frame, news in _read_news(parts.log.storage, window, name, source).items()
     ]
@@ -75,7 +75,7 @@ def news_for(
 
 
 def _read_news(
-    storage: Storage, window: Window, name: str, source: ReportsNews
+    storage: Storage, window: Window, name: str, source: FeedsMirror
 ) -> dict[str, FrameNews]:
     """Return an input's news. Record the copies that a skip gives up, and tell later copies."""
     by_frame = dict(source.news(window.plans[name], window.skips))

@@ -16,8 +16,9 @@ from windowed.jobs.batch import write_once
 from windowed.testing.input_contract import MANY, NAME, InputPlace, InputRun
 from windowed.testing.sink_story import SCHEMA, SinkPlace, Story, frame, hold
 from windowed_addons.copies.abilities import StartsOver
-from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges, ReportsNews
+from windowed_addons.mirrors.abilities import MirrorsChanges
 from windowed_addons.mirrors.changes import with_change_columns
+from windowed_addons.mirrors.released_abilities import FollowsSource, ReportsNews
 from windowed_base.contracts import (
     FrameNews,
     InfersSchema,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from windowed_base.arguments import known_arguments
-from windowed_base.contracts.abilities import Ability, has_ability
+from windowed_base.contracts.abilities import Ability, has_ability, merged
 from windowed_base.contracts.base import required
 from windowed_base.contracts.input import Input
 from windowed_base.model.news import FrameNews, SinkNews
@@ -60,21 +60,21 @@ class FeedsMirror(Ability):
         The mirror has reached `position`. It is read inside the block, while a run may move on.
         """
 
-
-class ReportsNews(Ability):
-    """An input of changes that logs its copies and migrations, for a sink that `FollowsSource`."""
-
-    @required
+    @merged
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
-        """Return the news of the frames that have any, from the plan alone. May precede `read`.
+        """Return each frame's copy and migration, from the plan alone. May precede `read`.
 
         A frame with a migration, or whose copy begins or ends, is never left out as idle, and has
         the columns of the plan's time. A copy whose rows are skipped must not be named.
         """
+        return {}
 
 
 class MirrorsChanges(Ability):
-    """A sink with the mode `apply_changes`, whose rows `windowed compare` can read back."""
+    """A sink with the mode `apply_changes`, for an input that `FeedsMirror`.
+
+    Those of its `tables` that apply changes are left out of a window while they are idle.
+    """
 
     @required
     def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
@@ -84,21 +84,15 @@ class MirrorsChanges(Ability):
         that the table has, in any type that can be cast to the source's.
         """
 
-
-class FollowsSource(Ability):
-    """A sink that follows the copies and migrations of an input that `ReportsNews`.
-
-    Those of its `tables` that apply changes are left out of a window while they are idle.
-    """
-
-    @required
+    @merged
     def follows_migrations(self, table: str | None) -> bool:
         """Tell whether one of `tables`, or the sole table, needs no new copy after a `Migration`.
 
         It may still refuse one that its settings forbid. Changes nothing.
         """
+        return False
 
-    @required
+    @merged
     def announce(self, window: Window, news: SinkNews) -> None:
         """Learn the news of a window, before each attempt to stage it. Changes nothing visible.
 

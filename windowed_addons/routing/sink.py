@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from windowed_addons.copies.abilities import StartsOver, propose_clearing
-from windowed_addons.mirrors.abilities import FollowsSource, MirrorsChanges
+from windowed_addons.mirrors.abilities import MirrorsChanges
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.routing.attempt import Attempt, Previews, decide_on_empty_frames
 from windowed_addons.routing.ledger import LEDGER_NAME, CommonLedger
@@ -53,7 +53,6 @@ if TYPE_CHECKING:
 
 class RoutingSink(
     Sink,
-    FollowsSource,
     KnowsColumns,
     KnowsOwners,
     MirrorsChanges,
@@ -272,7 +271,7 @@ class RoutingSink(
         """Ask the table's sink."""
         sink = self._table(table).sink
         is_as_given = stages_as_given(sink)
-        return is_as_given and has_ability(sink, FollowsSource) and sink.follows_migrations(None)
+        return is_as_given and has_ability(sink, MirrorsChanges) and sink.follows_migrations(None)
 
     def mirrored(self, table: str | None, schema: pyarrow.Schema) -> Iterator[pyarrow.Table] | None:
         """Offer the rows of a frame's table, if it is a mirror."""

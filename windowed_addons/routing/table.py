@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, cast
 
-from windowed_addons.mirrors.abilities import FollowsSource
+from windowed_addons.mirrors.abilities import MirrorsChanges
 from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.routing.ledger import Position, TableNote
 from windowed_addons.routing.template import TableSink
@@ -114,7 +114,7 @@ class RoutedTable:
 
     def announce(self, window: Window, news: SinkNews) -> None:
         """Pass on the news as those of a sole table."""
-        if not has_ability(self.sink, FollowsSource):
+        if not has_ability(self.sink, MirrorsChanges):
             return
         own = news.tables.get(self._frame)
         is_as_given = stages_as_given(self.sink)

@@ -19,6 +19,13 @@ if TYPE_CHECKING:
 
 # An ability's class is typed as a callable, because mypy refuses an abstract class as a `type`.
 _Able = TypeVar("_Able", bound="Ability")
+_Method = TypeVar("_Method", bound=Callable[..., Any])
+
+
+def merged(method: _Method) -> _Method:
+    """Mark a method that was an ability of its own, so that released connectors may lack it."""
+    vars(method)["is_merged"] = True
+    return method
 
 
 class Ability(ABC):  # noqa: B024 (see `required`)
@@ -59,7 +66,9 @@ def has_ability(connector: object, ability: Callable[[], _Able]) -> TypeIs[_Able
     Unlike `isinstance`, this asks the object and not its class, so a wrapper keeps the abilities
     that it passes on. Give an object that does not inherit from its interface to `adapt` first.
     """
-    return defines_hooks(connector, required_methods(cast("type", ability)))
+    members = vars(ability).items()
+    merged_methods = [name for name, member in members if hasattr(member, "is_merged")]
+    return defines_hooks(connector, [*required_methods(cast("type", ability)), *merged_methods])
 
 
 @known_arguments

@@ -198,7 +198,7 @@ class InputDefaults:
         return None
 
     def news(self, plan: Plan, skips: Sequence[Skip]) -> Mapping[str, FrameNews]:
-        """See `ReportsNews`."""
+        """See `FeedsMirror`."""
         return {}
 
 
@@ -238,11 +238,11 @@ class SinkDefaults:
         return None
 
     def follows_migrations(self, table: str | None) -> bool:
-        """See `FollowsSource`."""
+        """See `MirrorsChanges`."""
         return False
 
     def announce(self, window: Window, news: SinkNews) -> None:
-        """See `FollowsSource`."""
+        """See `MirrorsChanges`."""
 
     def cannot_redo(self) -> str | None:
         """See `RedoesRuns`."""

@@ -38,7 +38,7 @@ from connectors.table.mirrors.window.news import (
     news_to_json,
 )
 from connectors.table.settings import Settings, frame_name
-from windowed_addons.mirrors.abilities import FeedsMirror, ReportsNews
+from windowed_addons.mirrors.abilities import FeedsMirror
 from windowed_addons.ownership.abilities import ReadsTables
 from windowed_base.arguments import check_count, known_arguments
 from windowed_base.contracts import (
@@ -87,7 +87,6 @@ _PLAIN_NAME = re.compile(r"[a-z_][a-z0-9_]{0,62}")
 @known_arguments
 class ChangeInput(
     Input,
-    ReportsNews,
     ReadsFrames,
     HandsOverRows,
     ReleasesData,

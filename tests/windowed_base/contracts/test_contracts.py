@@ -3,6 +3,7 @@
 import pytest
 
 from windowed_base.contracts import Input, Sink, Storage, bypassed_hold
+from windowed_base.contracts.base import required_methods
 from windowlog import contracts
 
 
@@ -108,3 +109,16 @@ def test_the_released_names_still_import():
         STATE Schema Sink SinkContext Staged StateContext StateStore Storage bypassed_hold
         has_fitting_preflight required takes_input_rows"""
     assert set(names.split()) <= set(dir(contracts))
+
+
+@pytest.mark.parametrize(
+    ("interface", "part", "whole"),
+    [
+        (Input, contracts.ReportsNews, contracts.FeedsMirror),
+        (Sink, contracts.FollowsSource, contracts.MirrorsChanges),
+    ],
+)
+def test_a_connector_with_a_merged_ability_has_the_whole_one(interface, part, whole):
+    methods = dict.fromkeys(required_methods(part), print)
+    assert contracts.has_ability(type("Released", (interface, part), methods)(), whole)
+    assert not contracts.has_ability(type("Bare", (interface,), {})(), whole)

@@ -155,7 +155,7 @@ def abilities_of(interface):
         ability
         for ability in abilities
         if ability.__module__.endswith(f"{interface.__name__.lower()}_abilities")
-        or (ability.__module__.startswith("windowed_addons") and hooks & {*vars(ability)})
+        or (ability.__module__.endswith(".abilities") and hooks & {*vars(ability)})
     ]
 
 
