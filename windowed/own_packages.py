@@ -4,7 +4,7 @@ Python searches the working directory or the script's folder before installed pa
 job keeps that order, since it may need its own `connectors`. `copy` runs no code of the user's, so
 it takes the packages that lie beside this one.
 
-Importing this module imports `windowlog`, so `windowed` does that before anything else.
+Importing this module imports the shared packages, so `windowed` does that before anything else.
 """
 
 from __future__ import annotations
@@ -13,34 +13,41 @@ import importlib
 import os
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from importlib.machinery import ModuleSpec, PathFinder
 from types import ModuleType
-
-from windowed_base.packages import PACKAGES
 
 # The first line of a job that `copy` has saved, which has no code of the user's either.
 SAVED_JOB_HEADER = (
     "# Each `windowed copy` replaces this file. For one that you can edit, use --print.\n"
 )
+# `windowed` needs these before it can look at a command.
+_SHARED_PACKAGES = ("windowed_base", "windowed_addons", "windowlog")
 # A folder, or an archive of `--py-files`.
 _KIT_ROOT = os.path.dirname(os.path.dirname(__file__))
 
 
 class _KitFinder:
-    """An entry for `sys.meta_path` that finds the kit's packages beside this one."""
+    """An entry for `sys.meta_path` that finds the named packages beside this one."""
+
+    def __init__(self, packages: Sequence[str]) -> None:
+        self._packages = packages
 
     def find_spec(
         self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         """Leave all other modules to Python's own finders."""
-        return PathFinder.find_spec(name, [_KIT_ROOT]) if name in PACKAGES else None
+        return PathFinder.find_spec(name, [_KIT_ROOT]) if name in self._packages else None
+
+
+def importing_own_packages() -> AbstractContextManager[None]:
+    """Inside the block, import the kit's packages even if a user's module has their name."""
+    return _finding_here(PACKAGES)
 
 
 @contextmanager
-def importing_own_packages() -> Iterator[None]:
-    """Inside the block, import the kit's packages even if a user's module has their name."""
-    finder = _KitFinder()
+def _finding_here(packages: Sequence[str]) -> Iterator[None]:
+    finder = _KitFinder(packages)
     sys.meta_path.insert(0, finder)
     try:
         yield
@@ -66,16 +73,20 @@ def describe_name_clash(error: BaseException) -> str | None:
     return f"your {path} hides the kit's package {package}"
 
 
-def _import_windowlog() -> None:
-    """Import the package that all of `windowed` needs, which precedes any command."""
+def _import_shared_packages() -> None:
+    """Import the packages that all of `windowed` needs, which precedes any command."""
     # While `python -m` imports the module to run, only `orig_argv` has that module's name.
     is_module = sys.argv[:1] == ["-m"] and bool({"windowed", "-mwindowed"} & {*sys.orig_argv})
     is_script = [os.path.basename(word) for word in sys.argv[:1]] == ["windowed"]
     if is_module or is_script:
-        with importing_own_packages():
-            importlib.import_module("windowlog")
+        with _finding_here(_SHARED_PACKAGES):
+            for package in _SHARED_PACKAGES:
+                importlib.import_module(package)
     # If this is a user's `windowlog`, Python's error names its file.
     from windowlog import KitError  # noqa: F401
 
 
-_import_windowlog()
+_import_shared_packages()
+
+# Only now is it certain that this is the kit's own package.
+from windowed_base.packages import PACKAGES  # noqa: E402
