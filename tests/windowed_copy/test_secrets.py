@@ -1,8 +1,8 @@
 """No secret of -s or -t is printed or stored, and a value can come from the environment."""
 
 import shlex
-import uuid
 from pathlib import Path
+from uuid import NAMESPACE_OID, uuid5
 
 import pytest
 import sqlalchemy
@@ -16,7 +16,8 @@ from windowed_copy.corrections import apply_fix, rename_option
 from windowed_copy.job_file import JobFile
 from windowed_copy.stops.shell import Shell
 
-SECRET = uuid.uuid4().hex
+# Every worker must make the same one, because it is part of the tests' names.
+SECRET = uuid5(NAMESPACE_OID, __name__).hex
 WORD = "password"
 TYPOS = sorted(
     {WORD[:at] + WORD[at + 1 :] for at in range(8)}
