@@ -169,7 +169,7 @@ class Manifest:
 
     @property
     def keeps_ledgers(self) -> bool:
-        """Whether this is a roll-up or the redo of a past window, which fence no driver."""
+        """Whether every sink stays at its window, as in a roll-up or the redo of a past window."""
         return self.rolled is not None or self.past_window is not None
 
     @property

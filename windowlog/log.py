@@ -57,7 +57,8 @@ logger = logging.getLogger(__name__)
 # 1. Records below the low-water mark are ignored (I8).
 # 2. The highest attempt at a window is the valid one. Lower attempts were torn.
 # 3. The newest window L is the highest one with an intact record.
-# 4. One damaged record at L+1 is *torn*: its writer died. Anything beyond that is damage.
+# 4. One damaged record at L+1 is *torn*, and counts as never written. The kit's storages create a
+#    record whole, so that takes a disk that loses a write. Anything beyond L+1 is damage.
 
 
 @dataclass(frozen=True, slots=True)

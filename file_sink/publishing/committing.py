@@ -1,4 +1,7 @@
-"""Carries out the manifests of windows and roll-ups in their order."""
+"""Steps 3 to 5 of runs/windows.py: publishes the manifests above the mark, in their order.
+
+A *move* is one manifest. Most commit a window. A *roll-up* replaces small files with large ones.
+"""
 
 from __future__ import annotations
 
@@ -70,37 +73,46 @@ class Committing:
 
     def _publish(self, window_id: int) -> Manifest | None:
         """Publish up to this window. Return the newest manifest, or None if some still wait."""
-        debris = [] if self._swept or self._rolling is None else self._rolling.existing()
+        is_first_call = not self._swept
+        old_roll_ups = []
+        if is_first_call and self._rolling is not None:
+            old_roll_ups = self._rolling.existing()
         moves = self._moves()
         if moves is None:
             return None
         newest, unpublished = moves
-        # On the first call, also delete the manifests that a dead driver left behind.
-        published = 0 if self._swept else self._manifests.mark()
+        # Setting the mark again deletes the older manifests that a killed driver has left.
+        new_mark = self._manifests.mark() if is_first_call else 0  # 0 leaves the mark alone.
         waiting: list[Manifest] = []
         for manifest in unpublished:
             # A roll-up or redo waits only for the windows that were held before it.
-            if waiting or (not manifest.keeps_ledgers and manifest.held.window_id > window_id):
+            is_ahead = not manifest.keeps_ledgers and manifest.held.window_id > window_id
+            if waiting or is_ahead:
                 waiting.append(manifest)
                 continue
             if manifest.staged.overwrite and manifest is not unpublished[0]:
                 # Once its files are deleted, an earlier manifest could not be published again.
-                self._manifests.published(published)
-            self._apply(manifest)
-            published = manifest.number
+                self._manifests.published(new_mark)
+            self._apply(manifest)  # Step 3
+            new_mark = manifest.number
             if manifest.staged.overwrite and manifest is not unpublished[-1]:
-                # Or a driver that is still at it would take the next one's files for old ones.
-                self._manifests.published(published)
-        if published:
-            self._manifests.published(published)
+                # A slower driver's overwrite must not delete the files of the next manifest.
+                self._manifests.published(new_mark)
+        if new_mark:
+            self._manifests.published(new_mark)  # Step 4
         self._swept = True
-        # Delete attempts that can no longer be held, but keep held windows that still wait.
-        kept = {move.staged.folder for move in waiting}
-        last = newest.held.window_id if self._staging.number is None else newest.number
-        self._staging.sweep(last + 1, kept)
+        self._sweep_staging(newest, waiting)  # Step 5
         if self._rolling is not None:
-            self._rolling.sweep(debris, unpublished)
+            self._rolling.sweep(old_roll_ups, unpublished)
         return None if waiting else newest
+
+    def _sweep_staging(self, newest: Manifest, waiting: list[Manifest]) -> None:
+        """Delete the attempts that can no longer be committed. Keep the windows that still wait."""
+        kept = {manifest.staged.folder for manifest in waiting}
+        # A staged folder is named after its window, but in a batch run after its manifest.
+        is_named_by_window = self._staging.number is None
+        last = newest.held.window_id if is_named_by_window else newest.number
+        self._staging.sweep(last + 1, kept)
 
     def _apply(self, manifest: Manifest) -> None:
         if manifest.rolled is None:

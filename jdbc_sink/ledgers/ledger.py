@@ -84,7 +84,7 @@ def judge_commit(
 
 
 def _window_id_before(window: Window, *, redo: bool) -> int:
-    """A batch run that is written again keeps its id, and only its digest changes."""
+    """Return where the ledger must be. With `redo`, a batch run replaces itself under its id."""
     return window.id if redo else window.id - 1
 
 

@@ -1,6 +1,6 @@
 """The steps of one window. docs/start/guarantees.md states what they guarantee.
 
-    step           what happens to window n                     after a kill here, the next run
+    step           what happens to window n                     if killed after it, the next run
      0 recover     read the ledgers and the log; go on or stop  recovers again
      1 plan        each input chooses its next ranges           plans afresh
      2 log         the plan is stored, and never changes        replays n from that plan
@@ -27,7 +27,7 @@ This module keeps four invariants. The log keeps I1, I2 and I8, and the sinks ke
     I9  Unless the pipeline is deterministic, sinks and state get only the rows of the decision.
 
 planning.py has the details of step 1, reading.py those of step 3, and staging.py those of step 5.
-Nothing that goes to reporting.py matters for a restart.
+Nothing that goes to reporting.py matters for a restart. ARCHITECTURE.md lists all invariants.
 """
 
 from __future__ import annotations
@@ -157,7 +157,11 @@ class Loop:
         self.report.note_metrics(window, duplicates, self.planner)
 
     def _write(self, window: Window, make: Callable[[], Made]) -> None:
-        """Steps 3 to 7, once. `phases` is None if the pipeline is deterministic."""
+        """Steps 3 to 7, once.
+
+        With `deterministic=False`, `phases` records the outputs in the log as the window's
+        *decision*, and a replay takes them from there. By default it is None.
+        """
         phases = self._look_up_decision(window)
         is_decided = phases is not None and phases.decided is not None
         if is_decided:
@@ -184,7 +188,7 @@ class Loop:
             facts, decision = self.starter.recover(self.parts, self.run_id, self.spark)
             decision = self._start(facts, decision)
         self.report.begin_history()
-        self._repeat_last_report(decision)
+        self._repeat_committed(decision)
 
     def open_anew(self, error: KitError) -> bool:
         """Repeat step 0 if the starter can get past this error. Return whether it could."""
@@ -206,7 +210,7 @@ class Loop:
                 return False
             facts, decision = recovered
             decision = self._start(facts, decision)
-        self._repeat_last_report(decision)
+        self._repeat_committed(decision)
         return True
 
     def _start(self, facts: Facts, decision: Decision) -> Decision:
@@ -252,8 +256,11 @@ class Loop:
         self.planner.expiry = self.expiry
         self.report.tell_state_problems(self.keeper.problems)
 
-    def _repeat_last_report(self, decision: Decision) -> None:
-        """Take step 8 for the last window that all sinks hold. A kill may have prevented it."""
+    def _repeat_committed(self, decision: Decision) -> None:
+        """Take step 8 for the last window that all sinks hold, since a kill may have prevented it.
+
+        This publishes what a file sink has committed, even if no new window follows.
+        """
         self.report.log_recovery(self._held, decision.replay)
         self._committed = min(self._held.values())
         if self._committed >= self._facts.log.oldest:

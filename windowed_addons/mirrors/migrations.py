@@ -89,6 +89,7 @@ def plan_names(
     folded = {fold(name): name for name in reversed(stored)}
 
     def find(name: str) -> str | None:
+        """Return the stored column of this name."""
         return name if name in stored else folded.get(fold(name))
 
     def can_reuse(column: str, name: str) -> bool:

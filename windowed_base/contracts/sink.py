@@ -120,7 +120,10 @@ class Sink(ReleasedSink, Interface):
 
     @required
     def committed(self, window_id: int) -> None:
-        """Learn that every sink holds all windows up to this one. Calls may repeat or skip ids."""
+        """Learn that every sink holds all windows up to this one. Calls may repeat or skip ids.
+
+        A sink whose commit does not show the rows to readers publishes them here.
+        """
 
     @required
     def close(self) -> None:
