@@ -93,6 +93,7 @@ def plan_names(
         return name if name in stored else folded.get(fold(name))
 
     def can_reuse(column: str, name: str) -> bool:
+        """Tell whether a stored column can serve as the source's new column of this name."""
         if name not in migration.added or name in migration.dropped:
             return False
         if not has_values(column):
