@@ -93,7 +93,9 @@ _CORE = {
         "test_sparks_file_stream_is_taken_over_without_a_stop[committed]"
     ],
     "file_sink/jobs/test_against_spark.py": ["test_once_and_sparks_writer_can_take_turns"],
-    "windowed/test_dimensions.py": ["test_spark_gets_the_types_and_values_of_the_plain_input"],
+    "windowed/model/test_dimensions.py": [
+        "test_spark_gets_the_types_and_values_of_the_plain_input"
+    ],
     "windowed/jobs/test_batch_spark.py": [],
     "windowed/jobs/test_functions_spark.py": [
         "test_a_bare_hold_begins_after_an_empty_batch_beside_older_rows",

@@ -10,10 +10,12 @@ import yaml
 
 from tests.architecture.source import PRODUCT, none_of
 from tests.docs.blocks import DOCS
+from windowed_base.packages import SHARED
 
 PUBLIC = (
-    *PRODUCT, "windowed.monitoring", "windowed.testing", "windowed.testing.services",
-    "windowed_addons.copies.declarations", "windowlog.storage",
+    *(package for package in PRODUCT if package not in SHARED),
+    "windowed.monitoring", "windowed.testing", "windowed.testing.services",
+    "windowlog.declarations", "windowlog.storage",
 )  # fmt: skip
 TEXT = "".join(page.read_text() for page in sorted(DOCS.glob("reference/api/*.md")))
 ENTRIES = dict(re.findall(r"^::: (\S+)\n(?:    options: (.*))?", TEXT, re.MULTILINE))

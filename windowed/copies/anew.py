@@ -7,7 +7,7 @@
     RELOAD      the user wants back what another job deleted   a new log begins
     MOVED       files, log and targets have moved together     the inputs keep their positions
     REJECTS     a copy has begun to set records aside          their sink joins; see rejects.py
-    TABLES      a mirror has got or lost tables                its sink follows; see mirrors.py
+    TABLES      a mirror has got or lost tables                its sink follows; see ../mirrors/
 
 A log is called unbound while no sink has committed a row of it, so that its inputs and sinks may
 still change. This module only reads. `windowed/copies/starting_over.py` asks the guard of deletes,

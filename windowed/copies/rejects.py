@@ -2,7 +2,7 @@
 
 Such a sink is called late. A sink for rejects begins with the next window of the other sinks,
 because no earlier window has rejected a record. That may be the unfinished window whose bad record
-has stopped the copy. mirrors.py says which tables of a mirror can begin there too.
+has stopped the copy. ../mirrors/recovery.py says which tables of a mirror can begin there too.
 """
 
 from __future__ import annotations

@@ -59,7 +59,7 @@ class Waits:
         is_service: Whether the run follows its sources until it is stopped.
         silence_timeout_s: The seconds without a sign of life after which a request is given up.
         has_given_up: Whether a wait has already ended with Stopped.
-        folders: The mount point of each path that `access/folders.py` has a service wait for.
+        folders: The mount point of each path that `clients/folders.py` has a service wait for.
     """
 
     stop: threading.Event | None = None

@@ -262,5 +262,5 @@ def test_a_time_beyond_64_bits_is_reported_with_its_position(
     """A batch's time and what a record adds to it may be more than fits."""
     data = packed([(0, None, b"one", []), (since, None, b"two", [])])
     struct.pack_into(">q", data, TIMES, first)
-    with pytest.raises(Unreadable, match="t:3@0 has the timestamp"):
+    with pytest.raises(Unreadable, match="Unreadable t 3 0>has the timestamp"):
         way(data) or of_kafka_python(data)
