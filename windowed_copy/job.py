@@ -57,15 +57,30 @@ def find_report_place(line: CommandLine) -> ReportPlace | None:
     """Return where the copy reports its health, without connecting to anything.
 
     A line whose options are refused still names its copy. If its source or its target is refused,
-    return None, and leave the error to `build_job`.
+    as when a file `shop.db` is gone, a corrected line may name a copy that exists. Otherwise return
+    None, and leave the error to `build_job`.
     """
+    corrected_lines: list[CommandLine] = []
     for candidate in (line, line.with_flags(source_option=(), target_option=())):
+        try:
+            return _locate_report(candidate)
+        except UsageError as error:
+            corrected_lines = [corrected for _, corrected in error.offers]
+        except (KitError, OSError):
+            continue
+    for candidate in corrected_lines:
         with suppress(UsageError, KitError, OSError):
-            names = CopyNames(parse_request(candidate))
-            folder = names.folder_for(names.find_first_spelling()).absolute()
-            with closing(WindowLog(line.log or folder / LOG_FOLDER)) as log:
-                return ReportPlace(names.pipeline, local_folder(log), folder)
+            place = _locate_report(candidate)
+            if place.copy_folder is not None and (place.copy_folder / JOB_FILE).exists():
+                return place
     return None
+
+
+def _locate_report(line: CommandLine) -> ReportPlace:
+    names = CopyNames(parse_request(line))
+    folder = names.folder_for(names.find_first_spelling()).absolute()
+    with closing(WindowLog(line.log or folder / LOG_FOLDER)) as log:
+        return ReportPlace(names.pipeline, local_folder(log), folder)
 
 
 def _assemble_job(names: CopyNames, request: CopyRequest) -> JobFile:

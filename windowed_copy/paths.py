@@ -89,8 +89,9 @@ def check_file_location(line: CommandLine, side: str) -> None:
     if _lower_suffix(path) in _SPREADSHEET_SUFFIXES:
         raise _build_spreadsheet_error(line, side, text)
     if _lower_suffix(path) == ".db" and "://" not in path:
+        absence = "" if os.path.exists(path) else " does not exist, so it"
         raise UsageError(
-            f"{text} can be a database of SQLite or of DuckDB.",
+            f"{text}{absence} can be a database of SQLite or of DuckDB.",
             ("use SQLite", line.with_flags(**{side: _build_database_url("sqlite", text)})),
             ("use DuckDB", line.with_flags(**{side: _build_database_url("duckdb", text)})),
         )

@@ -3,6 +3,7 @@
 import io
 import json
 import os
+import shutil
 from contextlib import contextmanager, redirect_stdout
 from dataclasses import dataclass
 from pathlib import Path
@@ -275,3 +276,15 @@ def test_with_the_log_in_a_database_a_failure_here_counts_until_a_run_elsewhere(
     copy(line)
     report.write_bytes(failure)
     copy("", 3, "status")
+
+
+def test_a_source_file_whose_kind_is_unknown_once_it_is_gone_fails_its_copy(copy):
+    copy(ORDERS)
+    line = "app.db other.sqlite --table orders --replace"
+    copy(line, 1)
+    copy("", 0, "status")
+    shutil.copy("shop.db", "app.db")
+    copy(line)
+    os.remove("app.db")
+    assert "app.db does not exist" in copy(line, 1)
+    copy("", 1, "status")
