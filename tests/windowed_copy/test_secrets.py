@@ -140,3 +140,18 @@ def test_each_command_reads_the_variable_again(copy, postgresql_url, monkeypatch
     monkeypatch.setenv("SHOP_PASSWORD", url.password)
     copy(job, verb="run")
     assert rows(url=postgresql_url) == [*FIRST, (3, "pad")]
+
+
+def test_a_dollar_before_the_variable_prints_no_secret(copy, monkeypatch):
+    secret = f"x{SECRET}"  # It could be the name of a variable.
+    monkeypatch.setenv("SHOP_PASSWORD", secret)
+    copy(f"{ORDERS} -t password:env:{secret}", 1)
+    assert "-t password:env:SHOP_PASSWORD" in copy.said
+    assert SECRET not in copy.said + stored_text()
+
+
+def test_the_offer_without_an_unknown_option_keeps_the_flag_of_that_name(copy):
+    copy(f"{ORDERS} --log elsewhere -t log=other", 1)
+    copy.paste()
+    assert rows() == FIRST
+    assert Path("elsewhere/windows").is_dir()

@@ -203,7 +203,13 @@ def _offer_for_unknown_option(line: CommandLine, error: UnknownArgument) -> Offe
     if nearest_name and not is_flag:
         # Leaving it out is not offered, because it may have been meant to protect something.
         return f"set {nearest_name} instead", rename_option(line, argument, str(nearest_name))
-    return "copy without it", line.without(argument)
+    if is_flag:
+        return "copy without it", line.without(argument)
+    # A flag of the same name, as in `--log URL -t log=…`, is right and must stay.
+    others = line.without(argument)
+    return "copy without it", line.with_flags(
+        source_option=others.source_option, target_option=others.target_option
+    )
 
 
 def _offers_for_endangered_rows(line: CommandLine, error: WouldDelete) -> Iterator[Offer]:

@@ -52,7 +52,9 @@ def _list_advice(error: KitError, *, names_options: bool) -> list[str]:
     """
     remedies = [remedy for remedy in error.all_remedies if _is_told_in_words(remedy)]
     advice = [_write_sentence(remedy) for remedy in remedies if not remedy.needs_program]
-    options = [argument for remedy in remedies for argument in remedy.arguments]
+    # Neither -s nor -t reaches the log.
+    for_connectors = [remedy for remedy in remedies if "log" not in remedy.arguments]
+    options = [argument for remedy in for_connectors for argument in remedy.arguments]
     if options and names_options:
         option_list = ", ".join(dict.fromkeys(options))
         advice.append(f"With -s or -t, you can also set: {option_list}.")

@@ -115,6 +115,7 @@ class CommandLine:
     @property
     def source_options(self) -> dict[str, Any]:
         """The input's arguments from -s and from flags such as --cursor."""
+        _check_names_of_variables(self)
         flag_values = {field: getattr(self, field) for field in INPUT_ARGUMENT_FIELDS}
         options = drop_empty(**flag_values, rename=_parse_renames(self))
         options |= _parse_options("-s", self.source_option)
@@ -126,6 +127,7 @@ class CommandLine:
     @property
     def target_options(self) -> dict[str, Any]:
         """The sink's arguments from -t."""
+        _check_names_of_variables(self)
         return _parse_options("-t", self.target_option)
 
     @property
@@ -207,6 +209,24 @@ def _split_renames(text: str) -> list[tuple[str, str]]:
     pairs = pieces if all("=" in piece for piece in pieces) else [text]
     parts = (pair.rpartition("=") for pair in pairs)
     return [(old_name.strip(), new_name.strip()) for old_name, _, new_name in parts]
+
+
+def _check_names_of_variables(line: CommandLine) -> None:
+    """Refuse `password:env:$NAME` without printing the secret that the shell has put there."""
+    names_by_value = {value: name for name, value in os.environ.items()}
+
+    def correct_pair(pair: str) -> str:
+        """Return the pair with the name of the variable whose value it has."""
+        typed = variable_of(pair)
+        if typed is None or typed in os.environ or typed not in names_by_value:
+            return pair
+        return f"{path_of(pair)}:env:{names_by_value[typed]}"
+
+    pairs = {field: tuple(map(correct_pair, getattr(line, field))) for field in OPTION_FIELDS}
+    corrected = line.with_flags(**pairs)
+    if corrected != line:
+        reason = "After :env: stands a variable's value instead of its name. Leave the $ out."
+        raise UsageError(reason, ("name the variable", corrected))
 
 
 def _parse_options(flag: str, pairs: Names) -> dict[str, Any]:
