@@ -21,6 +21,7 @@ RELEASED = {
     "windowlog.access.servers": "server_engine server_url",
     "windowlog.access.sql.databases.types": "Types",
     "windowlog.access.sql.servers": "server_engine server_url",
+    "windowlog.codec": "decode digest encode",
     "windowlog.contracts": "Input ReadsFiles Sink StartsOver has_ability",
     "windowlog.declarations": "Call CopyRequest Frames SourceDeclaration TargetDeclaration",
     "windowlog.errors": "BadArgument CommitUnknown Fenced KitError NotHeld SourceChanged",
