@@ -77,7 +77,7 @@ def test_the_samples_of_a_task_get_the_type_of_all_its_arrays(arrays, follows):
     fits = has_decimal([text for texts in arrays for text in texts or ()])
     assert found.to_pylist() == ([a and numbers(a) for a in arrays] if fits else arrays)
     values = pyarrow.array(arrays, kind)
-    samples = values.filter(_mark_extremes(LongNumber(), values)).to_pylist()
+    samples = values.filter(_mark_extremes(LongNumber().find_samples, values)).to_pylist()
     assert len(samples) <= 2
     sampled = convert("postgresql:numeric[]", [*samples, None], kind, follows=follows)
     assert sampled.type == found.type
