@@ -28,7 +28,12 @@ def ask(url: str, method: str, verb: str, data: bytes = b"", /, **options: objec
         if redirect.code != 307:
             raise
         data_node = urllib.request.Request(redirect.headers["location"], data=data, method=method)
+    try:
         return urllib.request.urlopen(data_node).close()
+    except urllib.error.HTTPError as refusal:
+        with refusal:
+            refusal.add_note(f"The data node said: {refusal.read().decode(errors='replace')}")
+        raise
 
 
 def names_of(url: str) -> list[str]:
