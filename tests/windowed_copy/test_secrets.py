@@ -150,6 +150,14 @@ def test_a_dollar_before_the_variable_prints_no_secret(copy, monkeypatch):
     assert SECRET not in copy.said + stored_text()
 
 
+def test_the_offer_that_names_the_variable_loads_the_rows(copy, monkeypatch):
+    monkeypatch.setenv("LEDGER", "our_ledger")
+    copy(f"{ORDERS} -t ledger_table:env:our_ledger", 1)
+    copy.paste()
+    assert rows() == FIRST
+    assert rows("our_ledger", columns="pipeline, sink")
+
+
 def test_the_offer_without_an_unknown_option_keeps_the_flag_of_that_name(copy):
     copy(f"{ORDERS} --log elsewhere -t log=other", 1)
     copy.paste()

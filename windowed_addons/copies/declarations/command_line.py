@@ -225,7 +225,7 @@ def _check_names_of_variables(line: CommandLine) -> None:
     pairs = {field: tuple(map(correct_pair, getattr(line, field))) for field in OPTION_FIELDS}
     corrected = line.with_flags(**pairs)
     if corrected != line:
-        reason = "After :env: stands a variable's value instead of its name. Leave the $ out."
+        reason = "The text after :env: is a variable's value, not its name. Leave the $ out."
         raise UsageError(reason, ("name the variable", corrected))
 
 
