@@ -7,13 +7,13 @@ from tests.architecture.source import PACKAGES, ROOT, none_of, product
 from tests.architecture.test_imports import WITH_FALLBACK, _classic_only
 
 MAP = ROOT / "ARCHITECTURE.md"
-DESIGNS = sorted((ROOT / "docs/reference/design").glob("*.md"))
-FINDING_CODE = ROOT / "docs/reference/design/finding_code.md"
+DESIGNS = sorted((ROOT / "design").glob("*.md"))
+FINDING_CODE = ROOT / "design/finding_code.md"
 
 
 def paths_in(text):
     """Return the project's paths in code font. `NAME.py` stands for a new file in its folder."""
-    folders = tuple(f"{folder}/" for folder in (*PACKAGES, "docs"))
+    folders = tuple(f"{folder}/" for folder in (*PACKAGES, "docs", "design"))
     return {
         Path(word.removesuffix("NAME.py"))
         for word in re.findall(r"`([\w./]+)`", text)
