@@ -29,7 +29,7 @@ unexport PYTHONDONTWRITEBYTECODE
 
 .PHONY: help wordcount kafka-wordcount postgresql-wordcount lake-wordcount mirror demo test test-changed test-rest \
 	test-all mutate cover check kill bench oldest newest-python thin-client lake-spark spark-versions server-versions mysql soak services \
-	services-stop long-run docs pictures wheel platform-wheel lock setup warm clean
+	services-stop long-run docs arguments pictures wheel platform-wheel lock setup warm clean
 
 help:
 	@echo "make wordcount             count the words of the Python standard library into DuckDB, exactly once"
@@ -46,6 +46,7 @@ help:
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
 	@echo "make docs                  build the manual into .run/site, and fail on a broken link"
+	@echo "make arguments             write the manual's tables of arguments from the docstrings"
 	@echo "make pictures              draw the chart of speeds and the status page for the README"
 	@echo "make kill                  kill drivers at named and random points: ROUNDS=$(ROUNDS) SEED=$(SEED)"
 	@echo "make bench                 run the benchmarks"
@@ -125,6 +126,9 @@ check: .venv/ready
 docs: .venv/ready
 	$(BIN)/zensical build --clean --strict
 	@echo "To read it at http://localhost:8000, run $(BIN)/zensical serve"
+
+arguments: .venv/ready
+	$(BIN)/python -m tests.docs.arguments
 
 pictures: .venv/ready
 	$(BIN)/python -m tests.docs.pictures

@@ -1,0 +1,60 @@
+"""Each connector's page has a table with all of its arguments, as the docstring describes them."""
+
+import inspect
+import re
+
+import pytest
+
+import windowed
+from tests.docs.arguments import MARKED, pages_with_tables, tables_of, with_current_tables
+from tests.docs.blocks import DOCS
+
+NO_CONNECTORS = {"Input", "Sink", "CursorInput", "TransactionalSink", "TargetState"}
+CONNECTORS = [
+    name
+    for name in windowed.__all__
+    if name.endswith(("Input", "Sink", "State")) and name not in NO_CONNECTORS
+]
+
+
+@pytest.mark.parametrize("page", pages_with_tables(), ids=lambda page: page.stem)
+def test_a_pages_tables_are_current(page):
+    assert page.read_text() == with_current_tables(page), "Run `make arguments`."
+
+
+@pytest.mark.parametrize("name", CONNECTORS)
+def test_a_connector_has_one_table_with_the_arguments_of_its_signature(name):
+    manual = "".join(page.read_text() for page in DOCS.glob("connectors/*.md"))
+    [table] = [marked[0] for marked in MARKED.finditer(manual) if marked[2] == name]
+    listed = re.findall(r"(?m)^\| `(\w+)` \|", table)
+    accepted = inspect.signature(getattr(windowed, name)).parameters
+    assert sorted(listed) == sorted(argument for argument in accepted if argument[0] != "_")
+
+
+def test_the_common_arguments_come_first_and_the_text_stays_text():
+    docstring = inspect.cleandoc(
+        """Read files.
+
+        Args:
+            pattern: A glob such as "*.csv" or `*.{a|b}`. See
+                docs/reference/glossary.md.
+            path: A folder.
+
+        Raises:
+            BadArgument: An argument is invalid.
+        """
+    )
+    assert tables_of(docstring, ["path"], DOCS / "connectors/files.md").splitlines() == [
+        "",
+        "| Argument | Meaning |",
+        "|---|---|",
+        "| `path` | A folder. |",
+        "",
+        "| Less common argument | Meaning |",
+        "|---|---|",
+        (
+            r'| `pattern` | A glob such as "\*.csv" or `*.{a\|b}`.'
+            " See [Glossary](../reference/glossary.md). |"
+        ),
+        "",
+    ]
