@@ -1,6 +1,6 @@
 """TransactionalSink: a whole sink from two methods of a store that has transactions.
 
-docs/reference/log_format.md describes the mark that it stores.
+design/log_format.md describes the mark that it stores.
 """
 
 from __future__ import annotations

@@ -151,7 +151,7 @@ def test_a_plan_that_is_too_large_logs_nothing(
 
 
 def test_a_record_may_have_64_mib() -> None:
-    """As docs/reference/log_format.md says."""
+    """As design/log_format.md says."""
     assert log_module.RECORD_BYTES_MAX == 67_108_864
 
 
