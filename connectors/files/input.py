@@ -153,7 +153,7 @@ class FileInput(
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` and `by` take the new names, and `schema` and `types` those of the files.
         dimension: True gives a transform the rows of all files in every window, for a join. It
-            implies scope="all". For False and "may_be_empty", see docs/tasks/two_inputs.md.
+            implies scope="all". For False and "may_be_empty", see docs/reference/pipelines.md.
 
     Raises:
         BadArgument: An argument is invalid. The folder is not accessed until the run.

@@ -44,7 +44,7 @@ class DeltaInput(LakeInput):
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` takes the new names, and `key` those of the table.
         dimension: True gives a transform all rows in every window, for a join. It implies
-            scope="all". For False and "may_be_empty", see docs/tasks/two_inputs.md.
+            scope="all". For False and "may_be_empty", see docs/reference/pipelines.md.
         max_records_per_window: About the most rows in a window. A larger file, or a larger commit
             that updates or deletes, still comes whole. Default: 10,000,000.
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set
@@ -131,7 +131,7 @@ class IcebergInput(LakeInput):
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` takes the new names, and `key` those of the table.
         dimension: True gives a transform all rows in every window, for a join. It implies
-            scope="all". For False and "may_be_empty", see docs/tasks/two_inputs.md.
+            scope="all". For False and "may_be_empty", see docs/reference/pipelines.md.
         max_records_per_window: About the most rows in a window. A larger file, or a larger commit
             that updates or deletes, still comes whole. Default: 10,000,000.
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set

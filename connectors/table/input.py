@@ -174,7 +174,7 @@ class TableInput(
         rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
             `columns` takes the new names, and `cursor` and `key` those of the source.
         dimension: Without a cursor, True gives a transform all rows in every window, for a join.
-            For False and "may_be_empty", see docs/tasks/two_inputs.md.
+            For False and "may_be_empty", see docs/reference/pipelines.md.
 
     Raises:
         BadArgument: An argument is invalid. The database is not contacted yet.

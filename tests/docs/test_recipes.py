@@ -1,19 +1,17 @@
 """Each job of docs/tasks/recipes.md runs as it stands, and does what its text says."""
 
-import runpy
+import re
 from contextlib import closing
-from datetime import date
 from pathlib import Path
 
-import pyarrow
 import pytest
 from pyarrow import parquet
 
 from tests.connectors.kafka.broker import Broker
 from tests.connectors.table.gear import ask
-from tests.connectors.table.mirrors.conftest import logical, source  # noqa: F401 (fixtures)
 from tests.docs.blocks import DOCS
-from tests.docs.terminal import follow, shell
+from tests.docs.openings import run_example, working_in
+from tests.docs.terminal import follow
 
 pytestmark = pytest.mark.slow
 # test_openings.py runs the first recipe.
@@ -25,10 +23,10 @@ def run(name):
     follow(recipe)
 
 
-def deliver(name, text):
-    path = Path(name)
-    path.parent.mkdir(exist_ok=True)
-    path.write_text(text)
+def show(heading, capfd):
+    [recipe] = [text for text in RECIPES if text.startswith(f"{heading}\n")]
+    assert "```text\n" in recipe
+    run_example(recipe, capfd)
 
 
 @pytest.fixture(autouse=True)
@@ -68,39 +66,26 @@ def test_the_delta_table_follows_an_update(database):
     assert sorted((row["id"], row["city"]) for row in rows) == [(1, "Rome"), (2, "Bern")]
 
 
-@pytest.mark.soak
-def test_updates_and_deletes_close_versions(source, monkeypatch):  # noqa: F811
-    monkeypatch.setenv("POSTGRESQL_URL", source)
-    ask(source, "CREATE TABLE prices (id int PRIMARY KEY, cents int)")
-    ask(source, "INSERT INTO prices VALUES (1, 10), (2, 20)")
-    run("prices.py")
-    ask(source, "UPDATE prices SET cents = 11 WHERE id = 1", "DELETE FROM prices WHERE id = 2")
-    run("prices.py")
-    rows = ask("duckdb:///audit.duckdb", "SELECT cents, valid_to IS NULL FROM prices ORDER BY 1")
-    assert rows == [(10, False), (11, True), (20, False)]
+def test_a_later_order_is_joined_with_all_shops(capfd):
+    show("Joining two inputs", capfd)
 
 
-@pytest.mark.soak
-def test_a_click_counts_once_within_and_across_runs(spark):
-    deliver("events/a.json", '{"id":"a","page":"home"}\n' * 2)
-    run("clicks.py")
-    deliver("events/b.json", '{"id":"b","page":"home"}\n{"id":"a","page":"home"}\n')
-    # The shared session saves the start of another JVM.
-    runpy.run_path("clicks.py")["pipeline"].run(spark)
-    assert ask("duckdb:///site.duckdb", "SELECT * FROM pages") == [("home", 2)]
+def test_a_word_that_was_not_listed_can_lead_later(spark, tmp_path, capfd):
+    with working_in(spark, tmp_path):
+        show("Top N", capfd)
 
 
-def test_a_day_is_replaced_only_with_redo(database):
-    Path("exports").mkdir()
-    for units in (5, 6):
-        rows = pyarrow.table({"day": [date(2026, 3, 1)], "units": [units]})
-        parquet.write_table(rows, "exports/2026-03-01.parquet")
-        run("nightly.py")
-    assert ask(database, "SELECT units FROM stock") == [(5,)]
-    shell("python nightly.py 2026-03-01 --redo")
-    assert ask(database, "SELECT units FROM stock") == [(6,)]
+def test_a_corrected_day_replaces_its_total(capfd):
+    show("Chaining two jobs", capfd)
+
+
+def test_a_late_row_is_put_in_its_place(capfd):
+    show("Row histories", capfd)
 
 
 def test_no_recipe_is_untested():
-    names = [text.partition("# Save as ")[2].split()[0] for text in RECIPES]
-    assert [name for name in names if f'run("{name}")' not in Path(__file__).read_text()] == []
+    tests = Path(__file__).read_text()
+    for recipe in RECIPES:
+        saved = re.search(r"# Save as (\S+)", recipe)
+        call = f'run("{saved[1]}")' if saved else f'show("{recipe.splitlines()[0]}"'
+        assert call in tests

@@ -217,10 +217,11 @@ def apply_changes(key: Columns = (), *, order_by: str | None = None) -> WriteMod
 
 @known_arguments
 def history(key: Columns = (), *, order_by: str | None = None) -> WriteMode:
-    """Keep every version of each key, with `valid_from` and `valid_to`. See docs/tasks/history.md.
+    """Keep every version of each key, with `valid_from` and `valid_to`.
 
     A row that changes nothing adds no version, and a late row is put in its place. The current
-    version has NULL in `valid_to`. Deletes and truncations close versions.
+    version has NULL in `valid_to`. Deletes and truncations close versions. See
+    docs/tasks/recipes.md#row-histories.
 
     Args:
         key: The key column, or a list of them. Default: the source's key, in a frame of changes.

@@ -276,8 +276,9 @@ class Successors:
             remedy = "mode=overwrite(by=…) to the sink"
         text += (
             ", so they count twice unless this job replaces the earlier rows (see"
-            f" docs/tasks/chains.md). To replace them, pass {remedy}. Then start over, which"
-            f" deletes all rows of the target and loads the files that are there now: {start_over}"
+            f" docs/tasks/recipes.md#chaining-two-jobs). To replace them, pass {remedy}. Then start"
+            " over, which deletes all rows of the target and loads the files that are there now:"
+            f" {start_over}"
         )
         self._notices.give(RowsMayRepeat, path, text)
 
