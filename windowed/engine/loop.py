@@ -1,4 +1,4 @@
-"""The steps of one window. docs/start/guarantees.md states what they guarantee.
+"""The steps of one window. docs/reference/guarantees.md states what they guarantee.
 
     step           what happens to window n                     if killed after it, the next run
      0 recover     read the ledgers and the log; go on or stop  recovers again
