@@ -1,7 +1,7 @@
 """What an input plans: parts, plans, bounds, skips and seeks. Frozen values without behaviour.
 
-Words are those of docs/reference/glossary.md. Everything here but `Bounds` and `Lag` is stored in
-the log, so it holds nothing secret.
+Words are those of docs/reference/glossary.md and design/finding_code.md. Everything here but
+`Bounds` and `Lag` is stored in the log, so it holds nothing secret.
 """
 
 from __future__ import annotations
