@@ -10,7 +10,15 @@ from tests.docs.blocks import DOCS
 from tests.docs.openings import opening_of, run_example, working_in
 
 # The tutorial has a test of its own. The others are lists and figures to look up.
-WITHOUT_OPENING = {"tutorial", "glossary", "spellings", "tested", "performance"}
+WITHOUT_OPENING = {
+    "tutorial",
+    "guarantees",
+    "pipelines",
+    "glossary",
+    "spellings",
+    "tested",
+    "performance",
+}
 # Their own tests run these openings, which need a package, logical replication, Debezium, a
 # registry or an unknown dialect, or which the rest of their page continues.
 RUN_ELSEWHERE = {
