@@ -279,7 +279,8 @@ class Pipeline:
         transform: Called for each window with one keyword argument per input (a frame), plus
             NAME_rejects for each input that sets records aside, plus `window` if it has such a
             parameter. With only one input, that input's parameter may have any name.
-            Returns one frame for all sinks, or a dict of frames by sink name. Use
+            Returns one frame for all sinks, or a dict of frames by sink name. A frame for several
+            sinks is computed only once, and Spark may merge its small partitions. Use
             `window.planned_at` as the current time. Default: copy the input to every sink. With
             several inputs or with rejects, each sink or table gets the frame of its own name.
         state: A store such as `file_sink.FileState`. The transform must then take `state` (a
@@ -299,7 +300,8 @@ class Pipeline:
         protection: `Protection()` stops the run before it overwrites rows that may not come back,
             as `windowed copy` does. Default: none, so `overwrite()` replaces any named target.
         wide_windows: Whether a backlog's windows grow with the cluster, for inputs without a limit
-            of your own. Default: True, except for a log that was begun before version 0.5.0.
+            of your own. Default: True, except for a log that predates this argument or that
+            replaces a lost log.
 
     Raises:
         BadArgument: An argument is invalid, the transform's parameters do not match the inputs,
@@ -590,7 +592,8 @@ class Pipeline:
     def check(self, spark: SparkSession | Literal["auto"] | None = "auto") -> Findings:
         """Try connections, rights, settings and the next window's rows, and return all findings.
 
-        It changes nothing, and another driver may run meanwhile. See docs/operating/check.md.
+        It changes nothing, and another driver may run meanwhile.
+        See docs/operating/running.md#checking-a-job.
 
         Args:
             spark: The session, or None to work with pyarrow tables. Default: as in `run`.

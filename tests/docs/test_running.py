@@ -1,26 +1,24 @@
-"""docs/operating/running.md: each example runs, here on Arrow tables."""
+"""docs/operating/running.md: its examples run, here on Arrow tables, and its advice works."""
 
-import logging
 import re
 import signal
 from pathlib import Path
 
-import duckdb
 import pyarrow
 import pytest
 
 from connectors import FileInput
 from tests.docs.blocks import DOCS
-from windowed import Pipeline
+from windowed import JdbcSink, Pipeline, RetryPolicy, check, forever
 from windowed.testing import ListSink
 
 TEXT = (DOCS / "operating/running.md").read_text()
 WORDS = ["to", "be", "or", "not", "to", "be"]
 
 
-def block(heading, language="python"):
+def block(heading):
     section = TEXT.split(f"## {heading}\n")[1]
-    return re.search(rf"```{language}\n(.*?)```", section, re.DOTALL)[1]
+    return re.search(r"```python\n(.*?)```", section, re.DOTALL)[1]
 
 
 def count_words(lines):
@@ -42,7 +40,7 @@ def job(tmp_path, monkeypatch):
     return {"pipeline": pipeline, "spark": None, "count_words": count_words, **ends}
 
 
-@pytest.mark.parametrize("heading", ["From cron or Airflow", "In an existing job"])
+@pytest.mark.parametrize("heading", ["From cron or Airflow", "In a program of your own"])
 def test_the_input_is_drained(job, heading):
     exec(block(heading), job)
     assert written(job) == WORDS
@@ -58,29 +56,23 @@ def test_the_service_finishes_its_window_on_sigterm(job):
     assert written(job) == WORDS
 
 
-def test_the_background_run_stops(job):
-    exec(block("In the background"), job)
-    assert job["summary"].stopped
+def test_a_background_run_stops(job):
+    run = job["pipeline"].start(None, until=forever())
+    run.stop()
+    assert run.wait().stopped
 
 
-def test_the_retry_policy_waits_five_minutes_at_most(job):
-    exec(block("Retries"), job)
-    assert job["pipeline"].retry.pause_s(1000) == 300
+def test_the_retry_policy_waits_five_minutes_at_most():
+    [code] = re.findall(r"`(RetryPolicy\(run_attempts=.*?)`", TEXT)
+    policy = eval(code, {"RetryPolicy": RetryPolicy})
+    assert policy.run_attempts is None
+    assert policy.pause_s(1000) == 300
 
 
-def test_the_lines_shown_are_logged(job, caplog):
-    caplog.set_level(logging.NOTSET, "windowed")  # Restores the level afterwards.
-    exec(block("Logging"), job)
-    logged = "".join(f"{record.levelname} {record.getMessage()}\n" for record in caplog.records)
-    assert block("Logging", "text") in re.sub(r"\d+\.\d+ s", "1.20 s", logged)
-
-
-@pytest.mark.slow
-@pytest.mark.usefixtures("job")
-def test_a_copy_keeps_its_rejects():
-    Path("landing").mkdir()
-    Path("landing/a.csv").write_text("id,amount\n1,2\n3,much\n")
-    exec(block("Copying without a transform"), {"__name__": "__main__"})
-    with duckdb.connect("shop.duckdb") as shop:
-        assert shop.sql("FROM orders").fetchall() == [(1, 2)]
-        assert shop.sql("SELECT line FROM orders_rejects").fetchall() == [(3,)]
+def test_a_batch_job_is_checked_without_creating_its_database(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    frame = pyarrow.table({"id": [1], "customer": ["ada"]})
+    findings = check(frame, "daily", sinks={"shop": JdbcSink("sqlite:///shop.db", table="orders")})
+    assert findings.ok, findings
+    assert "would create table orders" in str(findings)
+    assert not list(tmp_path.iterdir())

@@ -37,7 +37,8 @@ def check(
 ) -> Findings:
     """Look for what would make `write_once` or `exactly_once` fail, and return all findings.
 
-    It changes nothing, and a running job may go on meanwhile. See docs/operating/check.md.
+    It changes nothing, and a running job may go on meanwhile.
+    See docs/operating/running.md#checking-a-job.
 
     Args:
         frame: The rows of a new run, or a streaming frame, of which only the columns are tried.
