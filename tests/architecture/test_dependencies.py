@@ -74,8 +74,10 @@ def test_other_licences_in_extras_are_weak_copyleft_and_documented():
 
 
 def test_packages_with_private_calls_are_bounded_by_their_next_minor_version():
-    section = (ROOT / "docs/reference/versions.md").read_text().partition("## Upper bounds")[2]
+    section = (ROOT / "design/finding_code.md").read_text().partition("## Private calls")[2]
     names = re.findall(r"^\| `([\w-]+)` ", section.partition("\n## ")[0], re.MULTILINE)
+    for_users = (ROOT / "docs/reference/versions.md").read_text().partition("## Upper bounds")[2]
+    assert re.findall(r"`([\w-]+)`", for_users.partition(".")[0]) == names
     text = "\n".join([SETUP["options"]["install_requires"], *map(EXTRAS.get, USER_EXTRAS)])
     declared = [Requirement(line) for line in text.splitlines() if line]
     bounded = {canonicalize_name(r.name) for r in declared if re.search(r"<\d+\.\d+", str(r))}
