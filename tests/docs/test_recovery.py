@@ -1,4 +1,4 @@
-"""recovery.md explains every refusal, and advises commands that the refusal offers."""
+"""errors.md explains every refusal, and advises commands that the refusal offers."""
 
 import re
 
@@ -8,9 +8,11 @@ from tests.docs.blocks import DOCS
 from tests.windowed.all_cases import CASES
 from windowed.recovery.table import TABLE
 
-TEXT = (DOCS / "operating/recovery.md").read_text()
-SECTIONS = dict(re.findall(r"(?ms)^### [^\n]* \((WD\d+)\)\n(.*?)(?=^##)", TEXT))
+RECOVERY = (DOCS / "operating/recovery.md").read_text()
+ERRORS = (DOCS / "reference/errors.md").read_text()
 LETTERS = {row.refusal.code: row.letter for row in TABLE if row.refusal}
+ENTRIES = re.findall(r"(?ms)^## (WD\d+) \w+\n(.*?)(?=^##)", ERRORS)
+SECTIONS = {code: entry for code, entry in ENTRIES if code in LETTERS}
 SHOWN = {"counts": "SINK", "words": "SINK", "more": "SINK", "lines": "INPUT", "extra": "INPUT"}
 
 
@@ -26,7 +28,7 @@ def test_the_refusals_stand_in_the_order_in_which_a_start_checks_them():
 @pytest.mark.parametrize("code", SECTIONS)
 def test_a_section_advises_a_command_that_its_refusal_prints(code):
     section = SECTIONS[code]
-    if "(#a-lost-log)" in section:
-        section += TEXT.split("## A lost log\n")[1].split("\n## ")[0]
+    if "recovery.md#a-lost-log)" in section:
+        section += RECOVERY.split("## A lost log\n")[1].split("\n## ")[0]
     printed = [words for case in CASES if case.row == LETTERS[code] for words in case.choices]
     assert any(as_shown(words) in section for words in printed)

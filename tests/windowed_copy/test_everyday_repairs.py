@@ -59,7 +59,7 @@ def test_a_refused_redo_points_to_reading_single_files_again(copy):
     for number in (1, 2, 3):
         put(f"landing/{number}.csv", f"id,item\n{number},pen\n")
         copy(ORDERS)
-    assert "redo.md#repairing-without-a-redo" in copy(f"{JOB} 1..2", 1, "redo")
+    assert "recovery.md#repairing-without-a-redo" in copy(f"{JOB} 1..2", 1, "redo")
     ask(LITE, "DELETE FROM orders WHERE id < 3")
     for number in (1, 2):
         copy(f"{JOB} orders --to {number}.csv@beginning --apply", verb="reset")

@@ -62,7 +62,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-_OTHER_REPAIRS = "For other repairs, see docs/operating/redo.md#repairing-without-a-redo."
+_OTHER_REPAIRS = "For other repairs, see docs/operating/recovery.md#repairing-without-a-redo."
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,7 +1,7 @@
 """The recovery table: whether a start refuses, replays, or plans the next window.
 
 `decide` is pure, and the first row that applies wins. Each refusal's condition, message and choices
-are in `refusals.py`; docs/operating/recovery.md explains them to users.
+are in `refusals.py`; docs/reference/errors.md explains them to users.
 """
 
 from __future__ import annotations

@@ -19,7 +19,7 @@ class Protection:
 
     Without it, `overwrite()` of a named target deletes whatever that target has. With it, the run
     stops at the rows of another job or database, and at its own earlier rows that the source no
-    longer has. See docs/operating/deleting.md.
+    longer has. See docs/reference/deleting.md.
 
     Args:
         matched: The tables that a pattern has found, which the user has not named. The run also

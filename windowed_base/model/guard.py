@@ -4,7 +4,7 @@ I11: The kit deletes, blanks or retypes stored data only if this job wrote it an
 replaced it, or if the user asked for that for this very target.
 
 `decide` is pure, and the first rule that applies wins. The caller gathers the facts, and makes its
-commit conditional on them. docs/operating/deleting.md lists the callers for users.
+commit conditional on them. docs/reference/deleting.md lists the callers for users.
 """
 
 from __future__ import annotations

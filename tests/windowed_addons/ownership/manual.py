@@ -1,4 +1,4 @@
-"""What docs/operating/deleting.md and the design page promise for a situation.
+"""What docs/reference/deleting.md and the design page promise for a situation.
 
 This model reads only the situation's description, and never a claim or a target.
 """

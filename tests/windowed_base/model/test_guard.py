@@ -10,7 +10,7 @@ FLAGS = ("has_data", "is_replaced", "is_guess", "is_optional")
 
 
 def promised_verdict(loss):
-    """Restate docs/operating/deleting.md, without the order of the guard's rules."""
+    """Restate docs/reference/deleting.md, without the order of the guard's rules."""
     # "Only if this job wrote the data and its source has replaced it, or if you have asked."
     is_routine = loss.owner is Owner.THIS_JOB and loss.is_replaced
     # To name a table is consent for the rows of another program, but not for those of a job.
