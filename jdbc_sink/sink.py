@@ -171,17 +171,18 @@ class JdbcSink(
         tables: A dict of table names and modes, instead of `table` and `mode`. The transform then
             returns a dict with a frame for each. All are written in one transaction.
         evolve: What to do with columns that the table lacks: "fail" or "add_columns". "widen" adds
-            them too, and gives narrower columns the frame's types. With it, `overwrite()` gives a
-            table that a sink has created the frame's columns. Default: "fail", but "widen" in a
-            pipeline without a transform, for a table that such a pipeline has created.
+            them too, widens narrower columns, and lets `overwrite()` replace the columns. Default:
+            "fail", but "widen" when a copy writes to a table that a copy has created.
         load: How rows leave Spark. "driver" sends them through this process. "executors" uses a
-            staging table of PostgreSQL or MySQL, or else to `spool`. "auto" (default) chooses by
-            the window's size. See docs/connectors/sql_loads.md.
+            staging table on PostgreSQL, MySQL and MariaDB, and otherwise `spool`. "auto" (default)
+            chooses by the window's size. See docs/connectors/sql.md#large-loads.
         spool: A folder that driver and executors share, or `webhdfs://namenode:9870/spool`.
             Default: `FILE.spool` beside the database file, or else a temporary folder. If it is
             set, no staging tables are used.
-        ledger_table: The ledger table in the same database. Without a schema, it is kept beside
-            the sink's tables. Default: "window_ledger".
+        ledger_table: The ledger table in the same database. Without a schema, it is created in the
+            schema of the sink's tables, or in the default schema if they are in several or the user
+            may not create it there. A sink keeps the ledger that has its row. Default:
+            "window_ledger".
         rows_per_statement: About how many rows are in one statement of `upsert`, `accumulate` or
             `replace_window` in DuckDB or SQLite. A window is still one transaction, and the rows
             of one key stay together. Default: 1,000,000.
@@ -195,13 +196,13 @@ class JdbcSink(
         time_zone: The zone of columns that have none, such as "Europe/Berlin". Default: that of
             the URL's options, else that of the Spark session, else UTC.
         exact: True refuses a value that its column would round, and False rounds it as an INSERT
-            does. Default: round, but with `dead_letters` set such rows aside. An overwrite of a
-            whole table warns when it rounds.
+            does. By default the sink rounds, with the exceptions in
+            docs/reference/types.md#rounding.
         table_names: With `{topic}` or `{table}`, a dict of other names for some frames' tables.
         other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.
-        max_connections: How many of a cluster's tasks load a staging table. With 0, each of the
-            frame's own tasks does, which saves a shuffle. Default: 8.
+        max_connections: How many of a cluster's tasks load a staging table. With 0, and in a local
+            session, each of the frame's own tasks does, which saves a shuffle. Default: 8.
 
     Raises:
         BadArgument: An argument is invalid, or the database is not supported.

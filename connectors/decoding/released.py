@@ -28,7 +28,7 @@ MARK = {"json_rules": 2}
 NOTICE = (
     "from this window on, JSON is read by the rules that files, topics and queues have shared since"
     " version 0.5.0. Some records that were bad are now rows, and a key such as 'Order Id' fills"
-    " the field order_id. See docs/reference/json_values.md."
+    " the field order_id. See docs/reference/types.md#json-values."
 )
 # The end of a reason that such a window has stored with its rejects.
 RELEASED_EPOCH_HINT = "; for a time since 1970, pass options={'epochUnit': 's'} or 'ms'"

@@ -486,7 +486,7 @@ _MICROSECONDS = {
     "timestampFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSSXXXXX",
     "timestampNTZFormat": "yyyy-MM-dd'T'HH:mm:ss.SSSSSS",
 }
-# These replace Spark's defaults that change values. docs/reference/file_formats.md has the reason
+# These replace Spark's defaults that change values. docs/reference/types.md has the reason
 # for each.
 _FAITHFUL = {
     "csv": {

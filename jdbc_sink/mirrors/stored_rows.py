@@ -144,7 +144,8 @@ class StoredRows:
         self._run_on(rows, update, Work.WRITE)
         if missing := len(rows) - sum(counts):
             finding = f"{missing} version(s) have {' or '.join(key)} in another form"
-            raise BadChanges(finding, "Convert them to the form in docs/connectors/sql.md#types.")
+            remedy = "Convert them to the form in docs/connectors/databases.md#times-on-sqlite."
+            raise BadChanges(finding, remedy)
 
     def set_digests(self, rows: pyarrow.Table) -> None:
         """Set the digest of the versions with these keys, which include valid_from."""

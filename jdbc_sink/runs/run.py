@@ -134,8 +134,8 @@ class Run:
         except DatabaseUnusable as error:
             remedy = (
                 f"{error.values['remedy']} The sink needs the table {self.ledger.name}. It can also"
-                " be created by hand (see docs/connectors/connecting.md), or put elsewhere with"
-                f" {for_sink('ledger_table=')}."
+                " be created by hand (see docs/connectors/databases.md#rights), or put elsewhere"
+                f" with {for_sink('ledger_table=')}."
             )
             database, reason = error.values["database"], error.values["reason"]
             explained = DatabaseUnusable(database=database, reason=reason, remedy=remedy)

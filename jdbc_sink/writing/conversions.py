@@ -1,6 +1,6 @@
 """Decides how each column of a frame is converted for its column in the table.
 
-The result is what `df.write.jdbc` would store. docs/reference/column_types.md describes the rule.
+The result is what `df.write.jdbc` would store. docs/reference/types.md describes the rule.
 """
 
 from __future__ import annotations

@@ -473,8 +473,8 @@ class TargetTable:
                     f"{sink_title(self.sink)}: column {column.name} of table {self.name} has the"
                     f" value {value!r}, and the sink writes times as another text. It will add"
                     " rows for such times, and not replace the stored ones. Convert the stored"
-                    " values (see docs/connectors/sql.md), or format the frame's column as the"
-                    " same text."
+                    " values (see docs/connectors/databases.md#times-on-sqlite), or format the"
+                    " frame's column as the same text."
                 )
                 logged = f"Sink {self.sink}: {self.name}.{column.name} has times in another form."
                 warn(KeyFormDiffers(text), logged=logged)

@@ -19,14 +19,13 @@ WITHOUT_OPENING = {
     "tested",
     "performance",
 }
-# Their own tests run these openings, which need a package, logical replication, Debezium, a
-# registry or an unknown dialect, or which the rest of their page continues.
+# Their own tests run these openings, which need a package, logical replication, Debezium or a
+# registry, or which the rest of their page continues.
 RUN_ELSEWHERE = {
     "connector_packages",
     "change_input",
     "debezium",
     "kafka_avro",
-    "other_databases",
     "changing",
 }
 PAGES = [DOCS / "index.md", *sorted(DOCS.glob("*/*.md"))]

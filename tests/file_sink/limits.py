@@ -1,6 +1,6 @@
 """Every type at its limits, and readers that return one column of a published folder.
 
-Readers of CSV and JSON are told the column's type, as docs/reference/file_formats.md advises.
+Readers of CSV and JSON are told the column's type, as docs/reference/types.md advises.
 """
 
 import json

@@ -2,7 +2,7 @@
 
 Arrow and pandas infer types from values, so a column's type can differ from window to window.
 Numbers convert to other numbers, and times to other units. Anything else converts only if it is
-NULL. docs/reference/column_types.md describes the rule, and spark/casts.py repeats it in SQL.
+NULL. docs/reference/types.md describes the rule, and spark/casts.py repeats it in SQL.
 JdbcSink brings its own rule for single values, and shares the handling of nested ones.
 """
 

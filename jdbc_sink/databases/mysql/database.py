@@ -1,4 +1,4 @@
-"""MySQL 8.4 and MariaDB 10.11, and their later versions. See docs/connectors/mysql.md."""
+"""MySQL 8.4, MariaDB 10.11 and later versions. See docs/connectors/databases.md."""
 
 from __future__ import annotations
 

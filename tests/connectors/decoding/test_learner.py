@@ -152,7 +152,7 @@ def test_an_object_of_a_file_does_not_gain_thousands_of_fields():
 @example(days_of(["null", "[]"]), TargetColumns(), False, True)
 @example([['{"id":1}', '{"b":null}', '{"a":1,"b":1}']], TargetColumns(adds=True), False, False)
 def test_the_borders_of_batches_and_tasks_decide_nothing(days, target, in_tasks, is_native):
-    # This exception is in docs/reference/json_values.md.
+    # This exception is in docs/reference/types.md#json-values.
     assume(target.is_typed or not any(map(has_huge_integer_and_fraction, days)))
     # Arrow's parser needs a batch of at least two records.
     days = [[record for record in records for _ in range(2)] for records in days]

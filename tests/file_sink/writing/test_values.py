@@ -25,7 +25,7 @@ from windowed_base.spark.versions import (
 
 pytestmark = pytest.mark.spark
 WRITERS = ["arrow", "spark"]
-# Both tables are explained in docs/reference/file_formats.md.
+# Both tables are explained in docs/reference/types.md.
 NOT_CARRIED = {
     "csv": "list struct map bytes span",
     "json": "span subnormal",

@@ -106,7 +106,7 @@ def pipeline_on(sink_on, tmp_path):
 
 
 class User:
-    """A new user with the rights in docs/connectors/connecting.md. `url` has no password."""
+    """A new user with the rights in docs/connectors/databases.md. `url` has no password."""
 
     def __init__(self, administrator):
         self._administrator = administrator

@@ -40,7 +40,7 @@ def documented_statements(url, user):
     ask(url, f"REVOKE ALL ON {either(url, 'SCHEMA public', '*')} FROM {user.name}")
     text = either(
         url,
-        *re.findall(r"(?s)```sql\n(.*?);\n```", (DOCS / "connectors/connecting.md").read_text()),
+        *re.findall(r"(?s)```sql\n(.*?);\n```", (DOCS / "connectors/databases.md").read_text()),
     )
     if "MariaDB" not in ask(url, "SELECT version()")[0][0]:
         text = text.replace("nopad_bin", "0900_bin")

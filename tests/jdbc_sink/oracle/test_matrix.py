@@ -21,7 +21,7 @@ pytestmark = [
 # One such pair would fail a wide row, so they are written one by one, in a test of their own.
 REFUSED_BY_SPARK = json.loads(Path(__file__).with_name("refused_by_spark.json").read_text())
 COLUMNS_PER_TABLE = 190
-# As (servers, value, column) in regular expressions. docs/reference/column_types.md explains each.
+# As (servers, value, column) in regular expressions. docs/reference/once.md explains each.
 REFUSED_BY_SINK = [
     (".*", "'ab   '", r"varchar\(3\)"),
     ("postgresql", "double\\('NaN'\\)", "decimal.*"),

@@ -34,7 +34,7 @@ PAIRS = [
     for source, target in product(SOURCES, ends.TARGETS)
     if not (source.endswith("-changes") and target == "parquet")
 ]
-MANUAL = Path(__file__).parents[3] / "docs/reference/column_types.md"
+MANUAL = Path(__file__).parents[3] / "docs/reference/types.md"
 PRODUCTS = dict(zip(DATABASES, ("PostgreSQL", "MySQL", "SQLite", "DuckDB"), strict=True))
 IN_MANUAL = {
     "postgresql": ("price", "amount", "code", "made", "opens"),

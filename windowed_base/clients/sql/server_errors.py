@@ -89,7 +89,7 @@ NO_DATABASE = Trouble(
 )
 NO_SCHEMA = Trouble(False, "Create the schema and grant this user USAGE on it, or name another.")
 RIGHTS = Trouble(
-    False, "Grant this user the missing right; docs/connectors/connecting.md lists the rights."
+    False, "Grant this user the missing right; docs/connectors/databases.md lists the rights."
 )
 TEMPORARY_RIGHT = Trouble(False, "Grant this user CREATE TEMPORARY TABLES on the database.")
 TLS = Trouble(

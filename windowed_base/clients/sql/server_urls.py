@@ -238,7 +238,7 @@ def _unknown(name: str, previous: str, kind: _Kind) -> str:
     if re.fullmatch(r"(?i)\w*(key|trust)store\w*", name):
         return (
             f"The option {name} needs Java. Use PEM files instead, as"
-            " docs/connectors/connecting.md shows"
+            " docs/connectors/databases.md#tls shows"
         )
     close = difflib.get_close_matches(name.lower(), kind.names, n=1, cutoff=0.8)
     advice = f"Did you mean {close[0]}? If not, remove it" if close else "Remove it"
@@ -249,7 +249,7 @@ def _unknown(name: str, previous: str, kind: _Kind) -> str:
         )
     return (
         f"The option {name} is not supported. {advice};"
-        " docs/connectors/connecting.md lists the options"
+        " docs/connectors/databases.md#options lists the options"
     )
 
 
