@@ -50,7 +50,7 @@ print(windowlog.__file__)
 """
 
 
-# A project of a user's own: what docs/tasks/testing_your_pipeline.md promises, without a
+# A project of a user's own: what docs/tasks/testing.md promises, without a
 # conftest.py.
 TEST = """
 from importlib.util import find_spec

@@ -1,7 +1,7 @@
 """Real local HDFS, Kafka, RabbitMQ, PostgreSQL, MariaDB, S3 and Spark servers.
 
 They stop with your tests. `python -m windowed.testing.services start` starts all but Spark and
-leaves them running. See docs/tasks/testing_your_pipeline.md.
+leaves them running. See docs/tasks/testing.md#real-services.
 """
 
 from windowed.testing.services.databases import MariaDbService, PostgresService
