@@ -1,30 +1,60 @@
-"""docs/tasks/once.md: the functions after its opening."""
+"""docs/tasks/once.md: the functions after its opening, and its schedulers' commands.
+
+tests/lake_sink/through_spark runs the function for `saveAsTable` with the jars.
+"""
+
+import ast
+import re
+import subprocess
+import sys
 
 import duckdb
 import pytest
 
-from tests.docs.blocks import module_of
+from tests.docs.blocks import DOCS, module_of
 from windowed.jobs.writers.rules import forget_appends
+from windowed.testing import run_job
 
 pytestmark = [pytest.mark.spark, pytest.mark.slow]
-page = module_of("tasks/once.md", with_opening=False)
+page = module_of("tasks/once.md", with_opening=False, until="Airflow")
+JOB, *_, DAG, CRON = re.findall(r"(?ms)^```\w+\n(.*?)^```$", (DOCS / "tasks/once.md").read_text())
 
 
-def test_the_examples_for_a_database(spark, tmp_path):
-    url = f"duckdb:///{tmp_path}/shop.duckdb"
+def airflow_command():
+    keywords = (node for node in ast.walk(ast.parse(DAG)) if isinstance(node, ast.keyword))
+    command = next(each.value.value for each in keywords if each.arg == "bash_command")
+    return command.replace("{{ data_interval_start | ds }}", "2026-12-24")
+
+
+def cron_command():
+    return CRON.split(maxsplit=5)[5].replace("\\%", "%").replace("/srv/jobs", ".")
+
+
+@pytest.mark.parametrize("command", [airflow_command(), cron_command()], ids=["airflow", "cron"])
+def test_a_scheduler_may_repeat_its_command(spark, command, tmp_path, monkeypatch):
+    """A shell expands the command's arguments, and the script runs on the tests' session."""
+    monkeypatch.chdir(tmp_path)
+    echo = ["sh", "-c", command.replace("spark-submit", "echo")]
+    script, day = subprocess.check_output(echo, text=True).split()
+    assert JOB.startswith(f"# Save as {script}\n")
+    assert re.fullmatch(r"\d{4}-\d\d-\d\d", day)
+    monkeypatch.setattr(sys, "argv", [script, day])
     for _ in range(2):
         forget_appends()
-        page.save_customers(spark.range(1), url)
-    (tmp_path / "in").mkdir()
-    (tmp_path / "in/a.csv").write_text("7\n")
-    query = page.start(spark.readStream.csv(f"{tmp_path}/in", "id long"), url, tmp_path / "state")
-    try:
-        query.processAllAvailable()
-    finally:
-        query.stop()
-    with duckdb.connect(tmp_path / "shop.duckdb") as database:
-        assert database.sql("FROM orders ORDER BY id").fetchall() == [(7,)]
-        assert database.sql("FROM customers").fetchall() == [(0,)]
+        exec(JOB, {"__name__": "__main__"})
+    with duckdb.connect("shop.duckdb") as database:
+        assert database.sql("FROM orders").fetchall() == [(day, "ada", 100)]
+
+
+def test_the_append_and_the_upsert_survive_a_crash(spark):
+    def job():
+        page.append_day(spark.sql("VALUES (1, 'mon'), (2, 'tue') t(id, day)"), "tue")
+        for name in ("ada", "bob"):
+            page.save_customers(spark.sql(f"SELECT 1 AS id, '{name}' AS name"), "duckdb:///shop")
+
+    with run_job(job, crash_after=1) as database:
+        assert database.sql("FROM orders ORDER BY id").fetchall() == [(1, "mon"), (2, "tue")]
+        assert database.sql("FROM customers").fetchall() == [(1, "bob")]
 
 
 def test_the_overwrite_keeps_other_days(spark, tmp_path):

@@ -16,6 +16,7 @@ WITHOUT_OPENING = {
     "pipelines",
     "glossary",
     "spellings",
+    "reference/once",
     "tested",
     "performance",
 }
@@ -30,7 +31,9 @@ RUN_ELSEWHERE = {
 }
 PAGES = [DOCS / "index.md", *sorted(DOCS.glob("*/*.md"))]
 OPENINGS = {
-    page.stem: opening_of(page.read_text()) for page in PAGES if page.stem not in WITHOUT_OPENING
+    page.stem: opening_of(page.read_text())
+    for page in PAGES
+    if WITHOUT_OPENING.isdisjoint({page.stem, f"{page.parent.name}/{page.stem}"})
 }
 # An example names its server by a variable: an empty database or folder, or a shared broker.
 URL_FIXTURES = {

@@ -153,7 +153,7 @@ def write_once(
 
     Each sink gets all of the run's rows or none. After any failure, call it again: it completes
     what is missing, and checks that its rows are those that the other sinks have got. Runs may
-    come in any order and at the same time. See docs/tasks/batch_jobs.md.
+    come in any order and at the same time. See docs/reference/jobs.md.
 
     Args:
         frame: The run's rows, as a DataFrame or a pyarrow.Table.
@@ -164,15 +164,16 @@ def write_once(
         transform: Takes the frame, and returns one for all sinks or a dict with one for each.
         redo: Write a run again. `replace_window()` and files of layout "windows" replace its rows.
             `overwrite` replaces the table, or the new frame's groups. `upsert` applies the rows
-            again, without `order_by` also over those of later runs. Groups and keys that only the
-            first attempt had stay. `sql` runs its statements again, so they must replace what they
-            wrote. Other sinks and modes refuse. Default: False.
+            again, and without `order_by` they also replace those of later runs. A group or key
+            stays if only the first attempt had it. `sql` runs its statements again, so they must
+            replace what they wrote. Other sinks and modes refuse. Default: False.
         on_retry: What a retry does if a sink has the run with other rows. "stop" raises an error.
-            "skip" skips the sink without computing or comparing any rows. Default: "stop", but
-            only a warning in a sink that the job has written with version 0.5.0 or earlier.
+            "skip" skips the sink without computing or comparing any rows. Default: "stop", with
+            an exception for old targets. See docs/reference/once.md#comparing-the-rows.
         adopt: Accept a missing target, or a changed target or mode. With "keep_runs", earlier runs
             still count as written. With "forget_runs", they can be written again. Default: refuse.
-        listeners: They hear `held`, `measured`, `failed`, `retrying` and `ended`. Default: none.
+        listeners: They get the events `held`, `measured`, `warned`, `failed`, `retrying` and
+            `ended`. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
         deterministic: Pass False if the rows may differ when they are computed again, as with
             `uuid()`. They are then recorded before any sink commits, so that all sinks agree.

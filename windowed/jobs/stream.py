@@ -85,7 +85,7 @@ def exactly_once(
 
     A sink commits the batch's id with its rows, and skips the batch if Spark runs it again. If the
     checkpoint and a sink do not belong together, the query fails with a BatchRefused error that
-    lists the choices. Nothing is opened before the first batch. See docs/tasks/existing_jobs.md.
+    lists the choices. Nothing is opened before the first batch. See docs/reference/jobs.md.
 
     Args:
         name: The stream's key in the ledgers. Give each query its own, and never change it.

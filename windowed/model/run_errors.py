@@ -132,7 +132,7 @@ class StreamingFrame(KitError):
     """{what} is a streaming DataFrame, which only a streaming query can read. Nothing was written.
     For a stream, use stream.writeStream.foreachBatch(windowed.exactly_once(NAME, sinks=…)). For a
     batch job, use spark.read and windowed.write_once(frame, NAME, run=…, sinks=…). See
-    docs/tasks/existing_jobs.md."""
+    docs/reference/jobs.md."""
 
     code = "WD32"
 

@@ -62,15 +62,17 @@ def test_a_table_is_saved_as_by_spark(lake):
     twins.write(OTHER, mode="overwrite", partitionBy="part", overwriteSchema=True)
 
 
-def test_the_manuals_functions_write_tables_by_name(delta):
-    page = module_of("tasks/save_as_table.md", with_opening=False)
+def test_tables_are_written_by_name_as_the_manual_says(delta):
+    page = module_of("tasks/once.md", with_opening=False, until="Airflow")
     for day in ("mon", "mon", "tue"):
         forget_appends()
         page.append_day(delta.frame(f"SELECT 1 AS id, '{day}' AS day"), day)
-    page.replace_days(delta.frame("SELECT 2 AS id, 'tue' AS day"))
+    writer = once(delta.frame("SELECT 2 AS id, 'tue' AS day")).format("delta").mode("overwrite")
+    writer.partitionBy("day").option("partitionOverwriteMode", "dynamic").saveAsTable("orders")
     assert delta.sql("SELECT * FROM orders ORDER BY id") == [(1, "mon"), (2, "tue")]
     for name in ("ada", "bob"):
-        page.save_customers(delta.frame(f"SELECT 1 AS id, '{name}' AS name"))
+        customers = delta.frame(f"SELECT 1 AS id, '{name}' AS name")
+        once(customers).format("delta").mode(upsert("id")).saveAsTable("customers")
     assert delta.sql("SELECT * FROM customers") == [(1, "bob")]
 
 

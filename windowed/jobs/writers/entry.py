@@ -80,7 +80,7 @@ def once(
 
     Args:
         frame: A Spark DataFrame, static or streaming.
-        name: What tells this program's rows from those of others. A batch append needs it.
+        name: Identifies the job among all jobs that write to the target. A batch append needs it.
         run: What a retry has in common with the first attempt, such as the day. A batch append
             needs it.
         if_repeated: What happens if this process has already appended the run to the target:
@@ -88,9 +88,9 @@ def once(
         on_retry: What the retry of an append does if the target has the run. "stop" compares the
             rows, and raises an error if the retry has others. "skip" compares nothing. "write"
             always writes, for a job that first deletes or filters its own rows. Default: "stop",
-            but only a warning for a target that version 0.5.0 has written.
-        adopt: The answer to a refusal, which gives the value. Default: none.
-        listeners: They hear of commits, retries and failures. Default: none.
+            with an exception for old targets. See docs/reference/once.md#comparing-the-rows.
+        adopt: The value that a refusal's message offers as a way to continue. Default: none.
+        listeners: They are notified of commits, retries and failures. Default: none.
         retry: How transient failures are retried. Default: `RetryPolicy()`.
         sink_arguments: Arguments of the sink for which Spark has no option, such as
             `{"dead_letters": "bad_orders"}`. Default: none.

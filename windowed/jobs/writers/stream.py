@@ -197,5 +197,5 @@ def _function_refusal(method: str) -> NotHonoured:
         setting=method,
         reason="it cannot see what your function writes",
         remedy="Keep writeStream.foreachBatch, and wrap the function in exactly_once(…).around."
-        " See docs/tasks/existing_jobs.md.",
+        " See docs/reference/jobs.md#a-query-with-foreachbatch.",
     )
