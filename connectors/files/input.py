@@ -101,20 +101,22 @@ class FileInput(
             folder in a bucket: `s3://bucket/in`, `gs://…`, `abfss://…` or `az://…`.
         format: "lines" (default; also "text"), "csv", "json", "parquet", "orc" or "avro".
         pattern: A glob for file names or, if it has a slash, for paths within the folder. `**`
-            spans folders. Case matters: "*.{csv,CSV}" matches both spellings. A file that was begun
-            is followed under any name. Default: all files.
-        max_bytes_per_window: Uncompressed bytes, exceeded only by a single longer record or
-            a file that is read whole. Default: 64 MiB, and on a cluster that much for each slot.
+            spans folders. Case matters: "*.{csv,CSV}" matches both spellings. Once the input has
+            begun to read a file, it follows that file under any name. Default: all files.
+        max_bytes_per_window: The most uncompressed bytes that a window reads, unless one record,
+            or one file that must be read whole, is larger. Default: 64 MiB, and on a cluster that
+            much for each task slot.
         max_files_per_window: The most files that a window reads. Default: 1000, and on a cluster
             up to 10,000. If you set either limit, neither grows with the cluster.
         quiet_s: Seconds without a write before an unterminated last line or a whole file is read,
             or `on_committed` removes a file. It does not apply in a bucket. Default: 2.
-        last_line: "take" (default) reads such a line after `quiet_s`; "wait" never does.
+        last_line: "take" (default) reads a last line without a line break after `quiet_s`. "wait"
+            waits for the line break.
         reader: "driver", "executors" (which must see the same folder), or "auto" (default), which
             chooses by the size of the window and the kind of session.
         clock: Returns the time as an aware datetime. Default: the system clock.
-        storage: For HDFS, where the driver lists the folder: `webhdfs://namenode:9870`, or the
-            result of `windowed_base.clients.hdfs.paths.name_nodes`. See docs/operating/hdfs.md.
+        storage: For HDFS, the WebHDFS address, such as `webhdfs://namenode:9870`, or the result of
+            `name_nodes`. See docs/operating/storage.md#files-and-state-on-hdfs.
         encoding: The encoding of files without a byte order mark. Default: UTF-8.
         schema: The columns, as DDL, a StructType or a pyarrow.Schema. Default: inferred, kept in
             the log, and widened when later values need it.
@@ -122,34 +124,36 @@ class FileInput(
         evolve: What to do with a file that has other columns than the schema. "fail" stops, and
             is the default unless a copy's target takes new columns. "ignore_extra" leaves extra
             columns out, "allow_missing" fills missing ones with NULL, and "any" does both.
-            "add_columns" and "widen" add extra columns and fill missing ones. "widen" also widens
-            a schema that version 0.2.0 of the kit inferred.
+            "add_columns" and "widen" add extra columns and fill missing ones.
         on_bad_record: "fail" (default) stops at a record that does not fit the schema;
             "set_aside" passes it to the transform in a second frame, NAME_rejects.
-        max_rejects: The most records that a usual window may set aside. The driver holds them in
-            memory. Default: 100.
-        metadata: Additional columns: a list of "path" and "offset", or a dict that renames them.
+        max_rejects: The most records that a window may set aside before the run stops. The driver
+            keeps them in memory. The limit grows when windows grow with a cluster. Default: 100.
+        metadata: Additional columns that say where a row was read: a list of "path" and "offset",
+            or a dict that renames them. Spark's `input_file_name()` does not work with this input.
         on_committed: "keep" (default) or None, "delete" or "move:FOLDER": what happens to a file
             that was read to its end, once no replay can need it. A bucket supports only "keep".
         storage_options: For a bucket, the endpoint, credentials and other settings; see
-            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
         epoch_unit: For JSON, the unit of times that are sent as numbers since 1970: "s", "ms",
             "us" or "ns". Default: refuse them.
         time_zone: The zone of timestamps that have none, such as "Europe/Berlin". Default: that of
             the Spark session, or UTC.
-        truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
+        truncate_nanos: Drop a timestamp's digits below microseconds. Default: such digits make the
+            record bad.
         types: Without `schema`, the types of some columns, such as {"zip": "string"}. The others
-            are inferred. "string" infers only the names of CSV and JSON columns.
+            are inferred. `types="string"` reads all columns of CSV and JSON as strings.
         columns: The columns to read, in this order. Files may have others. Default: all.
         flatten: True turns the fields of nested objects into columns such as `item_price`.
         scope: What a window reads. "new" (default) is the bytes that were added. "all" is every
             file, whenever one was added, changed or removed. "changed" is the new and changed
-            files. These two read files whole, in one window whatever its limits, for `overwrite`.
+            files. The last two are for a sink that overwrites. They read whole files, in a single
+            window of any size.
         by: With scope="changed", the columns that the sink overwrites by. Unchanged files are
             then read too if they have rows with the same values. Default: partition folders.
         on_change: With scope="new", what happens to a file that was edited after it was read.
             "fail" (default) stops. "reread" reads it again from its start, for `upsert`.
-        exclude_columns: Patterns of columns that are not read. A rejected record still has them.
+        exclude_columns: Patterns of columns that are not read. A reject's text still has them.
         rename: New names for columns, as in {"qty": "quantity"}.
             `columns` and `by` take the new names, and `schema` and `types` those of the files.
         dimension: True gives a transform the rows of all files in every window, for a join. It

@@ -15,6 +15,7 @@ WITHOUT_OPENING = {
     "guarantees",
     "pipelines",
     "glossary",
+    "reading_files",
     "spellings",
     "reference/once",
     "tested",

@@ -1,6 +1,6 @@
 """Input formats. `FileInput(format="NAME")` uses the `FORMAT` of the module NAME in this package.
 
-To add a format, add one module that subclasses `Format`. See docs/connectors/file_input.md.
+To add a format, add one module that subclasses `Format`. See design/reading.md.
 """
 
 from connectors.files.formats._base import Format, find_format

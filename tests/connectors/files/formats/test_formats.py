@@ -36,8 +36,8 @@ class Pairs(Format):
 
 FORMAT = Pairs()
 """
-# The example of the manual: a JSON array of numbers, read whole.
-NUMBERS = (DOCS / "connectors/file_input.md").read_text().split("```python\n")[-1].split("```")[0]
+# The example of the design page: a JSON array of numbers, read whole.
+NUMBERS = (DOCS / "../design/reading.md").read_text().split("```python\n")[-1].split("```")[0]
 
 
 @pytest.fixture(autouse=True)

@@ -1,4 +1,4 @@
-"""Which files count as one: the rows of the table in docs/connectors/file_input.md."""
+"""Which files count as one: the rows of the table in docs/reference/reading_files.md."""
 
 import gzip
 import os
