@@ -99,18 +99,18 @@ class FileSink(
             pipeline gives each frame its own folder.
         format: "parquet" (default for a folder), "orc", "csv", "json", "text" (also "lines"),
             "avro" or "xml".
-        layout: "windows" publishes each window as a folder such as `window_id=00000042`, which is
-            atomic outside buckets. With "files", windows share folders and files appear one by
-            one. Default: "windows" for appends. Overwrites have the layout "files".
+        layout: "windows" gives each window a folder such as `window_id=00000042`. With "files",
+            windows share folders. Default: "windows" for appends. Overwrites use "files".
         partition_by: Columns that become folders such as `day=2024-05-01`. Default: those of
             `overwrite(by=…)`, or none.
         sort_by: Columns by which the rows of each file are sorted. Default: none.
-        options: Options for Spark's writer of this format. Default: those that keep all values.
+        options: Options for Spark's writer of this format. Default: options that lose no values.
         compression: The codec, by Spark's name. Default: the format's default in Spark.
-        target_file_bytes: Input bytes for each writing task, if the inputs report sizes. Also the
-            size of rolled-up files. Default: the frame's own partitions, and 128 MiB for roll-ups.
+        target_file_bytes: How many bytes of input each writing task takes, if the inputs report
+            sizes. Raise it to get fewer files. It is also the size of rolled-up files. Default: a
+            task for each partition of the frame, and 128 MiB for roll-ups.
         max_records_per_file: The most rows in one file. Default: no limit.
-        rollup: Join small files in the background whenever this many windows have them. Not
+        rollup: Join small files in the background whenever this many windows have small files. Not
             available on HDFS or in a bucket. Default: never.
         storage: How the driver reaches HDFS: a URL such as `webhdfs://namenode:9870`, an
             `HdfsTree`, or any other `file_sink.tree.Tree`. Default: port 9870 for an HDFS path on
@@ -125,7 +125,7 @@ class FileSink(
         by: Another spelling of the mode's `by`.
         allow_empty: Another spelling of the mode's `allow_empty`.
         storage_options: The endpoint, credentials and other settings of a bucket; see
-            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
         single_file: Whether `path` is one file, locally or in a bucket, which the driver writes.
             Its name gives the format, and CSV gets a header. Default: False.
         table_names: With `{table}` or `{topic}`, a dict of other names for some frames' folders.
