@@ -42,18 +42,18 @@ class FileState(StateStore):
     Args:
         path: A local folder, a folder that the driver and all executors have mounted, an HDFS
             path as Spark sees it, such as `hdfs://namenode:8020/state`, or a URL such as
-            `s3://bucket/state`.
+            `s3://bucket/state`. It must not overlap the folder of the log, an input or a sink.
         schema: The columns, as DDL such as "word string, n long", a StructType or a pyarrow.Schema.
             A column that you add later is NULL in the stored rows.
         key: The columns that identify a row, for `state.get` and `state.change`. Default: none.
-        expire_after_s: Drop a key that was not put for so many seconds, by the logged times of the
-            windows. Requires `key`. Default: keys never expire.
-        hold_expiry: Whether a key stays until the data that arrived in its time has been read, as
-            after a pause. Default: True, except for a state that had expiry before version 0.5.0.
+        expire_after_s: Forget a key this many seconds after the transform last wrote it. Requires
+            `key`. Default: keys never expire.
+        hold_expiry: Whether a key stays until the job has read all data that arrived before the key
+            was due to expire. Default: True for a new state.
         compression: The Parquet codec. Default: Spark's default.
-        storage: How the driver reaches HDFS, as for `FileSink`.
+        storage: For HDFS, the WebHDFS address, such as `webhdfs://namenode:9870`, or an `HdfsTree`.
         storage_options: The endpoint and credentials of an object store; see
-            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
 
     Raises:
         BadArgument: An argument is invalid. DDL is checked when the pipeline starts.

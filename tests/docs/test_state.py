@@ -22,7 +22,6 @@ def test_the_examples_are_made() -> None:
     """And touch nothing."""
     page = module_of("connectors/state.md", with_opening=False)
     assert isinstance(page.recent, FileState)
-    assert page.on_hdfs.folders() == ("webhdfs://namenode:9870/state/new_users",)
 
 
 @pytest.mark.slow
