@@ -136,11 +136,10 @@ class WindowLog:
     both again after any failure (I7).
 
     Args:
-        where: A local folder (created with the first window), a URL on HDFS or an object store
-            (docs/operating/cloud.md), a database URL or engine (docs/operating/database_log.md), or
-            a Storage.
+        where: A local folder (created with the first window), a URL on HDFS or an object store,
+            a database URL or engine, or a Storage. See docs/operating/storage.md.
         mirror: The location of the log's second copy, which gets every record; see
-            docs/operating/log_copy.md. Default: none.
+            docs/operating/storage.md#a-second-copy-of-the-log. Default: none.
         mirror_required: If False, runs continue while that copy is unavailable. Default: True.
 
     Raises:

@@ -51,7 +51,7 @@ class DeltaInput(LakeInput):
             neither limit, windows grow with a cluster.
         reader: "driver", "executors", or "auto" (default), which chooses by the window's size.
         storage_options: The endpoint and credentials of an object store; see
-            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
 
     Raises:

@@ -16,7 +16,7 @@ _SCHEMES = ("file", "hdfs", "s3", "s3a", "gs", "abfs", "abfss")
 _OWN_CLIENT = "the sink reaches the bucket without Hadoop"
 _PASS_OPTIONS = (
     'Pass all settings of the bucket to once, as sink_arguments={"storage_options": {…}}.'
-    " See docs/operating/cloud.md."
+    " See docs/operating/storage.md#buckets."
 )
 
 

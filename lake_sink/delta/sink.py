@@ -74,7 +74,7 @@ class DeltaSink(LakeSink, WritesFiles):
         retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
             and makes True the default of `upkeep`. Default: the table's own, or else 7 days.
         storage_options: The endpoint and credentials of an object store; see
-            docs/operating/cloud.md. Default: those in the cloud's usual variables and files.
+            docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.

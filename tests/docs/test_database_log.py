@@ -1,4 +1,4 @@
-"""Pipelines and commands whose log is in a database, and the examples of database_log.md."""
+"""Pipelines and commands whose log is in a database, and the examples of storage.md."""
 
 import os
 import re
@@ -164,7 +164,7 @@ def test_a_crash_at_any_step_loses_and_repeats_nothing(server_url):
 
 WITHOUT_DISK = """
 import os, resource, sys
-from tests.docs.blocks import module_of
+from windowed import FileInput, JdbcSink, Pipeline
 
 def report(event, arguments):
     if event == "os.mkdir" or (event == "open" and arguments[2] & os.O_CREAT):
@@ -172,12 +172,19 @@ def report(event, arguments):
 
 sys.addaudithook(report)
 resource.setrlimit(resource.RLIMIT_FSIZE, (0, 0))  # This also stops libraries written in C.
+url = os.environ["URL"]
 for _ in range(2):
-    module_of("operating/database_log.md").orders(os.environ["URL"]).run(None, progress=False)
+    Pipeline(
+        "orders",
+        inputs={"lines": FileInput("incoming")},
+        transform=lambda lines: lines,
+        sinks={"orders": JdbcSink(url, table="orders")},
+        log=url,
+    ).run(None, progress=False)
 """
 
 
-def test_the_documents_pipeline_writes_nothing_to_disk(postgresql_url, tmp_path):
+def test_a_pipeline_writes_nothing_to_disk(postgresql_url, tmp_path):
     """It creates no file or folder anywhere, in a first run or a restart."""
     (tmp_path / "incoming").mkdir()
     (tmp_path / "incoming" / "a").write_text("one\ntwo\n")
@@ -190,10 +197,10 @@ def test_the_documents_pipeline_writes_nothing_to_disk(postgresql_url, tmp_path)
 
 def test_the_documents_tables_and_password_function_work(server_url):
     """The table is created by hand, under another name."""
-    tables = re.findall(r"(?s)```sql\n(.*?)```", (DOCS / "operating/database_log.md").read_text())
+    tables = re.findall(r"(?s)```sql\n(.*?)```", (DOCS / "operating/storage.md").read_text())
     ask(server_url, tables["mysql" in server_url].replace("window_log", "pipeline_logs"))
     url = sqlalchemy.make_url(server_url)
-    log = module_of("operating/database_log.md").log_with_tokens(
+    log = module_of("operating/storage.md").log_with_tokens(
         url.set(password=""), lambda: url.password
     )
     with closing(begun(log, 2)):

@@ -31,7 +31,7 @@ def made(folder: Path, web: str, required: str) -> World:
 def test_a_driver_killed_between_two_sides_leaves_what_the_next_one_makes_level(
     quick_folder: Path, on_hdfs: str, required: str
 ) -> None:
-    """Then either side is lost, or away, and a run goes on as docs/operating/log_copy.md says."""
+    """Then either side is lost, or away, and a run goes on as docs/operating/storage.md says."""
     world = made(quick_folder, on_hdfs, required)
     checker, tally = Checker(world), Tally()
     for moment in MOMENTS:

@@ -153,10 +153,10 @@ _SQLITE = {
 _NO_RIGHTS = Trouble(
     False,
     "Grant this user SELECT, INSERT, UPDATE and DELETE on the table, and the right to create it if"
-    " it does not exist; see docs/operating/database_log.md.",
+    " it does not exist; see docs/operating/storage.md#the-table.",
 )
 _UNKNOWN = Trouble(
-    False, "Check the database, and compare the table with docs/operating/database_log.md."
+    False, "Check the database, and compare the table with docs/operating/storage.md#the-table."
 )
 
 

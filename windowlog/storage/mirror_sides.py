@@ -182,7 +182,7 @@ def _folder_in(pairings: Storage) -> str:
 
 
 # ----------------------------------------------------------------------------
-# Checking that two sides belong together (see docs/operating/log_copy.md)
+# Checking that two sides belong together (see design/log_format.md#pairings)
 
 _MIRROR_COMMAND = pipeline_command("adopt", "--mirror")
 _FOLDER_COMMAND = pipeline_command("adopt", "--folder")

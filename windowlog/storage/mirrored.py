@@ -41,7 +41,7 @@ from windowlog.storage.mirror_sides import (
 logger = logging.getLogger(__name__)
 
 # ----------------------------------------------------------------------------
-# State shared by all folders of a mirrored log (see docs/operating/log_copy.md)
+# State shared by all folders of a mirrored log (see design/log_format.md#pairings)
 #
 #     start    read both sides and check that they belong together
 #     begin    before the first write: create a pairing if needed, and synchronize the sides

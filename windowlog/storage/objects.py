@@ -31,7 +31,8 @@ class ObjectStorage(UrlStorage):
     Args:
         url: `s3://BUCKET/FOLDER`, `gs://BUCKET/FOLDER`, `az://CONTAINER/FOLDER` or
             `abfss://CONTAINER@ACCOUNT.dfs.core.windows.net/FOLDER`. The bucket must exist.
-        storage_options: The endpoint, credentials and other settings; see docs/operating/cloud.md.
+        storage_options: The endpoint, credentials and other settings; see
+            docs/operating/storage.md#buckets.
             Default: those in the cloud's usual variables and files.
 
     Raises:

@@ -113,7 +113,7 @@ _REFUSALS = {
     r"HTTP (4\d\d|501)": "Check the URL, the endpoint and the other storage_options.",
 }
 _OUTAGES = {_NO_BUCKET: Outage.MISSING, _NO_LOGIN: Outage.LOGIN, _NO_REASON: Outage.LOGIN}
-_CORRECT = "Correct storage_options or the environment; see docs/operating/cloud.md."
+_CORRECT = "Correct storage_options or the environment; see docs/operating/storage.md#buckets."
 _OUTAGE = "Check the endpoint, the network and the state of the service, then run again."
 
 
