@@ -135,40 +135,48 @@ class TableInput(
     updates between two windows only the last is. docs/connectors/table_input.md lists the
     assumptions.
 
-    Without a cursor, each run has one window with all rows, for a sink that overwrites.
+    Without a cursor, each run has one window with all rows, for a sink that overwrites. Several
+    tables are read from one snapshot, and `find_tables` resolves patterns of their names.
 
     Args:
         database: A URL, a SQLAlchemy engine or a duckdb connection, as for JdbcSink.
         table: TABLE or SCHEMA.TABLE. It may be a view.
-        query: A SELECT statement to read instead of a table.
-        cursor: The column that grows: a timestamp, or a number from a sequence. Default: none.
+        query: A SELECT statement to read instead of a table. On PostgreSQL, MySQL and MariaDB, it
+            runs in the time zone UTC.
+        cursor: The column that grows: a timestamp, or a number from a sequence. Default: none, so
+            each run reads all rows.
         key: The columns that tell rows with equal cursors apart. Default: the primary key.
         password: Replaces the URL's password. A function is called for each connection.
         lag_s: The most seconds from taking a cursor value to committing its row. Required unless
             the database is SQLite or a PostgreSQL primary, where the default is 0 if the database
             sets the cursor, and otherwise 10 with a warning.
-        on_committed: "delete" deletes the rows that every sink holds. "keep" and None (default) do
-            not.
+        on_committed: "delete" deletes the rows that every sink has committed. "keep" and None
+            (default) do not.
         max_records_per_window: The most rows in a window. Default: 1,000,000.
-        max_bytes_per_window: The rows' size in memory; a larger row comes alone. Default: 64 MiB.
-            If neither limit is passed, both are up to four times as high on a cluster.
+        max_bytes_per_window: The most bytes of a window's rows in memory. A larger row comes alone.
+            Default: 64 MiB. If you set neither limit, both are up to four times as high on a
+            cluster, except for an outbox.
         lock_wait_s: Seconds to wait for a lock or an unavailable database. Default: 30.
         max_rows_per_window: Another name for `max_records_per_window`.
-        columns: The columns that the transform gets. Default: all, including those added later.
+        columns: The columns to read, which may include MySQL's invisible ones. The user then needs
+            rights only to these, the cursor and the key. Default: those of `SELECT *`, including
+            later ones.
         time_zone: The zone in which a cursor without a zone is written, such as "UTC". Default:
             unknown, so that a row's age counts from when the run first saw it.
         start: The first cursor value that a new log reads. Default: the lowest.
-        tables: Several tables to read without a cursor, from one snapshot. Each frame is called
-            TABLE, or SCHEMA_TABLE outside public and main if two names are equal. A dict has the
-            tables by other names for their frames. `find_tables` resolves patterns.
-        refresh_s: Without a cursor, the pause between two loads of a run that goes on. Default: 60,
-            but 0 for a dimension that is loaded only when another input has rows.
+        tables: Several tables to read without a cursor. Each frame has its table's name. If two
+            names are equal, as in public.users and auth.users, the frames are `users` and
+            `auth_users`. To choose the frames' names, pass a dict with them as keys.
+        refresh_s: Without a cursor, the seconds between two loads of a job that keeps running.
+            Default: 60, but 0 for a dimension that is loaded only when another input has rows.
         on_bad_record: "fail" (the default) stops at a value that the sinks cannot store.
             "set_aside" makes it NULL, and passes it on in a further frame, NAME_rejects.
-        max_connections: The connections on which a cluster reads a large full load from
-            PostgreSQL: one for the driver, and the others for tasks. Default: 5.
+        max_connections: The connections on which a cluster reads a large full load from PostgreSQL:
+            one for the driver, and the others for tasks. Default: 5. Spark's speculative execution
+            may open more. With 1, the driver reads alone.
         epoch_unit: "s", "ms", "us" or "ns", for a copy of SQLite's date and time columns that hold
-            numbers since 1970. Default: they stay numbers.
+            numbers since 1970. Default: they stay numbers. If you add it to an existing copy with a
+            cursor, start the copy over.
         exclude_columns: Patterns of columns that are not read, as COLUMN or TABLE.COLUMN. A cursor
             and its key are still read and recorded, but not passed on.
         rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
