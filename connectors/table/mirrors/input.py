@@ -104,18 +104,20 @@ class ChangeInput(
 
     Args:
         database: A URL or a SQLAlchemy engine, as for JdbcSink.
-        tables: Their names, as TABLE or SCHEMA.TABLE, or patterns such as "public.*". Each frame is
-            called TABLE. With a pattern, new tables join by themselves, a transform gets one dict
-            of frames, and if there are several schemas, frames outside public are SCHEMA_TABLE.
+        tables: Names such as TABLE or SCHEMA.TABLE, or patterns such as "public.*", with which new
+            tables join by themselves. Each frame is called TABLE. If patterns cover several
+            schemas, frames outside public are called SCHEMA_TABLE.
         exclude: Patterns of tables to leave out. Without a schema, they match in every schema.
         exclude_columns: Patterns of columns that are neither recorded nor passed on, as COLUMN or
             TABLE.COLUMN. A column stays excluded when it is renamed.
         rename: New names for columns, as in {"qty": "quantity", "orders.no": "number"}.
         password: Replaces the URL's password. A function is called for each connection.
-        slot: The replication slot, which is created if it is missing. Default: a name that is made
-            from the pipeline, the input and the window log.
-        publication: The publication, which is created if it is missing, but never altered. Default:
-            one with that name, which is kept equal to the tables.
+        slot: The replication slot, which is created if it is missing. A new pipeline copies the
+            tables, and skips the changes that an existing slot has collected. Default: a name that
+            is made from the pipeline, the input and the log.
+        publication: A publication to use. It is created if it is missing, but never altered, so an
+            administrator must add each new table to it. Default: the input creates its own, and
+            keeps it equal to the tables.
         max_records_per_window: The most rows of a copy in a window, and about the most changes.
             A larger transaction still comes whole. Default: 1,000,000.
         max_bytes_per_window: The same for the rows' size. Default: 64 MiB.
