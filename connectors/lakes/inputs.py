@@ -28,7 +28,8 @@ class DeltaInput(LakeInput):
 
     Args:
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`.
-        table: In place of `path`, the table's name in the Spark session's catalogs.
+        table: In place of `path`, the table's name in the Spark session's catalogs. Only that
+            lookup needs the format's jars.
         scope: What is read. "new" (default) is the table as it is, and then its appended rows.
             "changes" also has updates and deletes, for `apply_changes()` or `history()`. "all" is
             the whole table whenever it has changed, in one window, for `overwrite`.
@@ -37,8 +38,9 @@ class DeltaInput(LakeInput):
             are any, a mirror then loses that key. Default: False.
         on_change: With scope="new", what happens at an update or delete. "fail" (default) stops.
             "ignore" passes over deletes, and reads an updated row as a new one.
-        start: Where a new log starts: "earliest" (default) with the table as it is, "latest" with
-            the next commit, or with the commit of a version number or the first since a datetime.
+        start: Where the job's first run begins. "earliest" (default) copies the table as it is, and
+            "latest" waits for the next commit. A version number, or a time such as
+            "2026-06-01T00:00Z", names the first commit to read, and older rows are left out.
         columns: The columns to read, in this order. Default: all, including those added later.
         exclude_columns: Patterns of columns that are not read.
         rename: New names for columns, as in {"qty": "quantity"}.
@@ -49,7 +51,8 @@ class DeltaInput(LakeInput):
             that updates or deletes, still comes whole. Default: 10,000,000.
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set
             neither limit, windows grow with a cluster.
-        reader: "driver", "executors", or "auto" (default), which chooses by the window's size.
+        reader: Who reads the files: "driver", "executors", or "auto" (default), which chooses by
+            the window's size.
         storage_options: The endpoint and credentials of an object store; see
             docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
@@ -118,14 +121,15 @@ class IcebergInput(LakeInput):
         scope: What is read. "new" (default) is the table as it is, and then its appended rows.
             "changes" also has updates and deletes, for `apply_changes()` or `history()`. "all" is
             the whole table whenever it has changed, in one window, for `overwrite`.
-        key: The column or columns that identify a row. It implies scope="changes".
-            Default: the table's identifier fields.
+        key: The column or columns that identify a row. It implies scope="changes". Default with
+            that scope: the table's identifier fields.
         assume_unique_key: True skips the search for other rows with a deleted row's key. If there
             are any, a mirror then loses that key. Default: False.
         on_change: With scope="new", what happens at an update or delete. "fail" (default) stops.
             "ignore" passes over deletes, and reads an updated row as a new one.
-        start: Where a new log starts: "earliest" (default) with the table as it is, "latest" with
-            the next commit, or with the commit of a snapshot id or the first since a datetime.
+        start: Where the job's first run begins. "earliest" (default) copies the table as it is, and
+            "latest" waits for the next commit. A snapshot id, or a time such as
+            "2026-06-01T00:00Z", names the first commit to read, and older rows are left out.
         columns: The columns to read, in this order. Default: all, including those added later.
         exclude_columns: Patterns of columns that are not read.
         rename: New names for columns, as in {"qty": "quantity"}.
@@ -136,7 +140,8 @@ class IcebergInput(LakeInput):
             that updates or deletes, still comes whole. Default: 10,000,000.
         max_bytes_per_window: The same for the size of the files. Default: 64 MiB. If you set
             neither limit, windows grow with a cluster.
-        reader: "driver", "executors", or "auto" (default), which chooses by the window's size.
+        reader: Who reads the files: "driver", "executors", or "auto" (default), which chooses by
+            the window's size.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
 
     Raises:

@@ -1,20 +1,26 @@
-"""docs/connectors/lake_input.md: the program after its opening runs."""
+"""docs/connectors/lake_input.md: an IcebergInput with a key feeds a history, as the page says."""
 
 import pyarrow
 import pytest
 
-from tests.docs.blocks import module_of
 from tests.lake_sink.lakes import IcebergLake
 from tests.windowed_copy.gear import rows
+from windowed import IcebergInput, JdbcSink, Pipeline, history
 
 BEFORE = pyarrow.table({"id": [1, 2], "item": ["pen", "ink"]})
 AFTER = pyarrow.table({"id": [1], "item": ["nib"]})
 pytestmark = pytest.mark.slow
 
 
-def test_the_program_keeps_the_history_of_an_iceberg_table(tmp_path, monkeypatch):
+def test_a_pipeline_keeps_the_history_of_an_iceberg_table(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    pipeline = module_of("connectors/lake_input.md", with_opening=False).pipeline
+    catalog = {"uri": "sqlite:///catalog.db", "warehouse": "warehouse"}
+    pipeline = Pipeline(
+        "versions",
+        inputs={"orders": IcebergInput(catalog, table="shop.orders", key="id")},
+        sinks={"shop": JdbcSink("sqlite:///shop.db", table="order_versions", mode=history())},
+        log="state/versions",
+    )
     lake = IcebergLake(tmp_path)
     lake.create(BEFORE.schema)
     lake.append(BEFORE)
