@@ -51,23 +51,26 @@ class DeltaSink(LakeSink, WritesFiles):
         path: A local folder, or a URL such as `s3://BUCKET/FOLDER`, `gs://…` or `abfss://…`. With
             `{table}` or `{topic}` in its last part, a pipeline gives each frame its own table.
         table: In place of `path`, the table's name in the Spark session's catalogs.
-        mode: `append()` (default) adds the rows, `upsert("id")` replaces the row of each key,
-            `accumulate(…)` adds to its sums, and `overwrite()` replaces all rows.
-            `apply_changes()` mirrors a table of ChangeInput, and `history(…)` keeps every version.
+        mode: `append()` (default), `upsert(…)`, `accumulate(…)`, `overwrite()`, `apply_changes()`
+            or `history(…)`. See docs/connectors/sql.md#modes.
         key: Another spelling of the mode's `key`.
         order_by: Another spelling of the mode's `order_by`.
         add: Another spelling of the mode's `add`.
         insert_only: Another spelling of the mode's `insert_only`.
         by: Another spelling of the mode's `by`.
         allow_empty: Another spelling of the mode's `allow_empty`.
-        partition_by: The partition columns of a new table. Default: none.
-        properties: The table properties of a new table. Default: a checkpoint every 20 commits.
+        partition_by: The partition columns of a new table. deltalake can partition by strings,
+            integers, booleans and dates. Default: none.
+        properties: The properties of a new table that deltalake creates. The table also gets the
+            features that they need, such as deletion vectors. Default: a checkpoint every 20
+            commits.
         load: Who writes the data files: "driver", or "executors" unless the mode merges. The
             default, "auto", uses the driver for small windows, and for merges in a local session.
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
             Default: "fail", but a table that a copy has created follows its source.
-        compact_every: Join small data files after every so many windows. Default: see `upkeep`.
+        compact_every: Join small data files after every so many windows, with or without the
+            upkeep. Through Spark, it runs `OPTIMIZE` on the whole table. Default: see `upkeep`.
         upkeep: Whether to join small files, and to delete this sink's old files and the table's
             history after the retention. Default: only in a table that this copy has created; in
             others, only the expired part of the transaction log is deleted. False deletes nothing.

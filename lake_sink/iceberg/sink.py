@@ -58,15 +58,14 @@ class IcebergSink(LakeSink, WritesFiles):
     pyiceberg lacks. See docs/connectors/lake.md.
 
     Args:
-        catalog: A dict of pyiceberg's catalog properties, the name of a catalog in pyiceberg's
-            configuration, or a loaded catalog. A dict's "name" is "default" if it has none.
-            Default: the Spark session's catalogs.
+        catalog: A dict of pyiceberg's catalog properties, the name of a catalog in
+            `.pyiceberg.yaml`, or a loaded catalog, which cannot be sent to Spark Connect. A dict's
+            "name" is "default" if it has none. Default: the Spark session's catalogs.
         table: The name with its namespace, such as "shop.orders". Without `catalog`, it is the name
             in Spark's SQL, such as "lake.shop.orders". With `catalog`, and `{table}` or `{topic}`
             in the last part, a pipeline gives each frame its own table.
-        mode: `append()` (default) adds the rows, `upsert("id")` replaces the row of each key,
-            `accumulate(…)` adds to its sums, and `overwrite()` replaces all rows.
-            `apply_changes()` mirrors a table of ChangeInput, and `history(…)` keeps every version.
+        mode: `append()` (default), `upsert(…)`, `accumulate(…)`, `overwrite()`, `apply_changes()`
+            or `history(…)`. See docs/connectors/sql.md#modes.
         key: Another spelling of the mode's `key`.
         order_by: Another spelling of the mode's `order_by`.
         add: Another spelling of the mode's `add`.
@@ -75,20 +74,25 @@ class IcebergSink(LakeSink, WritesFiles):
         allow_empty: Another spelling of the mode's `allow_empty`.
         partition_by: The partitioning of a new table, as columns or transforms such as "day(at)"
             and "bucket(16, id)". Default: none.
-        properties: The table properties of a new table. Default: delete old metadata files.
+        properties: The properties of a new table that pyiceberg creates. Default: delete old
+            metadata files.
         load: Who writes the data files: "driver", or "executors" unless the mode merges. The
             default, "auto", uses the driver for small windows, and for merges in a local session.
         evolve: What to do with columns and struct fields that the table lacks: "fail" or
             "add_columns". "widen" adds them too, and gives narrower numbers the frame's types.
             Default: "fail", but a table that a copy has created follows its source.
-        compact_every: Join small data files after every so many windows. Default: see `upkeep`.
+        compact_every: Join small data files after every so many windows, with or without the
+            upkeep. Through Spark, it runs `rewrite_data_files` on the whole table. Default: see
+            `upkeep`.
         upkeep: Whether to join small files, and to delete this sink's old files and the table's
             history after the retention. Default: only in a table that this copy has created. False
             also keeps old metadata files, and turns `keep_snapshots` off.
         retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
             and makes True the default of `upkeep`. Default: the table's own, or else 5 days.
-        keep_snapshots: Expire the kit's earlier snapshots except so many, and except those that
-            the table's settings, branches and tags keep. Default: only `upkeep` expires any.
+        keep_snapshots: How many of the kit's earlier snapshots to keep, besides those that the
+            table's settings, branches and tags keep. A small number limits time travel, rollbacks
+            and a streaming reader's lag, and can make a running compaction fail. Default: only
+            `upkeep` expires any.
         patience_s: Seconds for which a request is repeated during an outage. Default: 60.
         other_rows: For `apply_changes` and `history`, whether to "keep" or "remove" data that may
             be from elsewhere, in a copy, truncation or migration. Default: the run asks.
