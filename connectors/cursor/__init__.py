@@ -1,4 +1,4 @@
-"""CursorInput, the base class for a source with a cursor. See docs/tasks/adding_an_input.md."""
+"""CursorInput, the base class for a source with a cursor. See docs/tasks/own_connectors.md."""
 
 from connectors.cursor.input import CursorInput
 

@@ -5,11 +5,8 @@ from pathlib import Path
 from setuptools import setup  # type: ignore[import-untyped]
 from setuptools.command.build_py import build_py  # type: ignore[import-untyped]
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-PAGE_AND_CLASS_BY_MODULE = {
-    "input.py": ("tasks/adding_an_input.md", "NumberedFiles"),
-    "sink.py": ("tasks/adding_a_sink.md", "SqliteSink"),
-}
+PAGE = Path(__file__).resolve().parents[2] / "docs/reference/connector_interface.md"
+CLASS_BY_MODULE = {"input.py": "NumberedFiles", "sink.py": "SqliteSink"}
 
 
 class BuildWithManual(build_py):  # type: ignore[misc]
@@ -18,9 +15,9 @@ class BuildWithManual(build_py):  # type: ignore[misc]
     def run(self) -> None:
         """Copy the package's own files, and write the two modules beside them."""
         super().run()
-        for module, (page, name) in PAGE_AND_CLASS_BY_MODULE.items():
-            text = (DOCS / page).read_text(encoding="utf-8")
-            blocks = [rest.partition("```")[0] for rest in text.split("```python\n")[1:]]
+        text = PAGE.read_text(encoding="utf-8")
+        blocks = [rest.partition("```")[0] for rest in text.split("```python\n")[1:]]
+        for module, name in CLASS_BY_MODULE.items():
             [code] = [block for block in blocks if f"class {name}(" in block]
             Path(self.build_lib, "example_connectors", module).write_text(code, encoding="utf-8")
 

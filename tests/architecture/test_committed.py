@@ -17,7 +17,7 @@ SAYS_HELD = re.compile(
     re.IGNORECASE,
 )
 # Authors of connectors and contributors meet the method `hold` on these pages.
-PAGES_ON_THE_METHOD = ("design/", "docs/tasks/adding_a_sink.md")
+PAGES_ON_THE_METHOD = ("design/", "docs/reference/connector_interface.md")
 
 
 def _sets_code(statement):

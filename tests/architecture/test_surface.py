@@ -91,10 +91,9 @@ def test_every_package_is_typed(package: str) -> None:
     assert (ROOT / package / "py.typed").is_file()
 
 
-@pytest.mark.parametrize("page", ["tasks/adding_an_input.md", "tasks/adding_a_sink.md"])
+@pytest.mark.parametrize("page", ["tasks/own_connectors.md", "reference/connector_interface.md"])
 def test_a_connector_needs_only_windowed(page: str) -> None:
     """The examples, which tests/docs runs, import no other package of the kit."""
-    imported = re.findall(
-        r"^(?:from|import) (\w+)", (ROOT / "docs" / page).read_text(), re.MULTILINE
-    )
+    connectors = (ROOT / "docs" / page).read_text().partition("\n## A package\n")[0]
+    imported = re.findall(r"^(?:from|import) (\w+)", connectors, re.MULTILINE)
     assert set(imported) & set(PRODUCT) == {"windowed"}

@@ -16,15 +16,15 @@ WITHOUT_OPENING = {
     "pipelines",
     "glossary",
     "reading_files",
+    "connector_interface",
     "spellings",
     "reference/once",
     "tested",
     "performance",
 }
-# Their own tests run these openings, which need a package, logical replication, Debezium or a
+# Their own tests run these openings, which need logical replication, Debezium or a
 # registry, or which the rest of their page continues.
 RUN_ELSEWHERE = {
-    "connector_packages",
     "change_input",
     "debezium",
     "kafka_avro",

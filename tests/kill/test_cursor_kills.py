@@ -12,7 +12,7 @@ from threading import Thread
 
 import pytest
 
-from tests.docs.test_adding_an_input import JOB, ORDERS_TESTS
+from tests.docs.test_own_input import JOB, ORDERS_TESTS
 
 pytestmark = [pytest.mark.kill, pytest.mark.slow]
 

@@ -17,7 +17,7 @@ from windowed.testing import RowsInput
 
 pytestmark = [pytest.mark.kill, pytest.mark.slow]
 
-PAGE = module_of("tasks/adding_a_sink.md")
+PAGE = module_of("tasks/own_connectors.md", with_opening=False)
 ROWS_IN_WINDOW = 3
 
 

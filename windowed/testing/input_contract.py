@@ -225,7 +225,7 @@ class InputPlace:
 class InputContract(InputPlace):
     """Tests an implementation of `windowed_base.contracts.Input`, with or without Spark.
 
-    Subclass it in a test module and define `make` and `add`. docs/tasks/adding_an_input.md has an
+    Subclass it in a test module and define `make` and `add`. docs/tasks/own_connectors.md has an
     example.
     """
 

@@ -148,7 +148,7 @@ class SinkContract(FencingContract):
     """Tests an implementation of `windowed_base.contracts.Sink` on rows of `word string, n bigint`.
 
     Subclass it in a test module and define the fixture `place` and the methods `sink` and `rows`.
-    docs/tasks/adding_a_sink.md has an example. Set `overwrites = True` if each window replaces all
+    docs/tasks/own_connectors.md has an example. Set `overwrites = True` if each window replaces all
     rows.
     """
 

@@ -137,7 +137,8 @@ def test_the_slower_of_two_calls_for_one_run_is_a_retry(place, step):
 
 @on("sqlite")
 def test_a_sink_for_the_released_contract_outlasts_a_lost_race(place):
-    kind, path = module_of("tasks/adding_a_sink.md").SqliteSink, place.removeprefix("sqlite:///")
+    kind = module_of("reference/connector_interface.md").SqliteSink
+    path = place.removeprefix("sqlite:///")
     slow = kind(path, table="t")
     before_first(slow, "hold", lambda: write(kind(path, table="t"), "quick", [2]))
     assert str(write(slow, "slow", [1])) == "job, run slow: wrote its rows to out"

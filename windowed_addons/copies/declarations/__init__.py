@@ -1,4 +1,4 @@
-"""What a connector tells `windowed copy` about itself. See docs/tasks/connector_packages.md."""
+"""What a connector tells `windowed copy` about itself. See docs/tasks/own_connectors.md."""
 
 from windowed_addons.copies.declarations.abilities import (
     DetectsFormat,

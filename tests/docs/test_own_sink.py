@@ -1,4 +1,4 @@
-"""docs/tasks/adding_a_sink.md: its sinks pass the contract that the page tells authors to use."""
+"""The manual's own sinks pass the contract that it tells authors to use."""
 
 from __future__ import annotations
 
@@ -8,13 +8,16 @@ import duckdb
 import pytest
 
 from tests.docs.blocks import DOCS, module_of
+from tests.docs.openings import opening_of, run_example
 from windowed import CommitUnknown, Pipeline, WindowLog
 from windowed.recovery.refusals import TargetLost
 from windowed.testing import CRASH, Crash, RowsInput, SinkContract
 from windowed.testing.sink_story import Story
 
-PAGE = module_of("tasks/adding_a_sink.md")
-EXAMPLE = re.findall(r"(?s)```python\n(.*?)```", (DOCS / "tasks/adding_a_sink.md").read_text())[0]
+PAGE = module_of("tasks/own_connectors.md", with_opening=False)
+SECTION = (DOCS / "tasks/own_connectors.md").read_text().partition("\n## A sink\n")[2]
+EXAMPLE = re.findall(r"(?s)```python\n(.*?)```", SECTION)[0]
+SqliteSink = module_of("reference/connector_interface.md").SqliteSink
 TestWordsSink = PAGE.TestWordsSink
 
 
@@ -24,12 +27,19 @@ class TestSqliteSink(SinkContract):
         return tmp_path / "x.sqlite"
 
     def sink(self, place):
-        return PAGE.SqliteSink(place, table="words")
+        return SqliteSink(place, table="words")
 
     def rows(self, place):
         if not place.exists() or not PAGE.query(place, "PRAGMA table_info(words)"):
             return []
         return PAGE.query(place, "SELECT word, n FROM words")
+
+
+def test_the_example_prints_what_the_page_shows(tmp_path, monkeypatch, capfd):
+    monkeypatch.chdir(tmp_path)
+    example = opening_of(SECTION)
+    assert EXAMPLE in example
+    run_example(example, capfd)
 
 
 def test_the_first_example_has_at_most_25_lines():
@@ -133,7 +143,7 @@ def test_a_pipeline_with_the_sink_continues_after_a_crash(tmp_path):
         "words",
         inputs={"lines": lines},
         transform=lambda lines: lines,
-        sinks={"words": PAGE.SqliteSink(path, table="words")},
+        sinks={"words": SqliteSink(path, table="words")},
         log=WindowLog.in_memory(),
     )
     with pytest.raises(Crash):

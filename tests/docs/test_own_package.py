@@ -1,4 +1,4 @@
-"""connector_packages.md: pip installs the sample package, and `copy` uses its connectors."""
+"""own_connectors.md: pip installs the sample package, and `copy` uses its connectors."""
 
 import os
 import re
@@ -14,7 +14,7 @@ from tests.docs.openings import opening_of, run_example
 from tests.windowed_copy.gear import FIRST, SHOP, Terminal, put, rows
 
 SAMPLE = "samples/connector_package"
-PAGE = (DOCS / "tasks/connector_packages.md").read_text()
+PAGE = (DOCS / "tasks/own_connectors.md").read_text().partition("\n## A package\n")[2]
 BOTH = "numbered://inbox litetable://lines.sqlite --table lines"
 LINES = "sqlite:///lines.sqlite"
 
@@ -56,14 +56,15 @@ def test_the_page_quotes_the_package(language, file):
     assert block in (DOCS.parent / SAMPLE / file).read_text()
 
 
-def test_the_opening_prints_what_the_page_shows(site, tmp_path, monkeypatch, capfd):
+def test_the_example_prints_what_the_page_shows(site, tmp_path, monkeypatch, capfd):
     monkeypatch.setenv("PYTHONPATH", str(site), prepend=os.pathsep)
     monkeypatch.chdir(tmp_path)
     run_example(opening_of(PAGE), capfd)
 
 
 def test_the_commands_copy_each_row_once_in_both_directions(copy):
-    _, from_package, into_package = re.findall(r"(?m)^windowed copy (.*)", PAGE)
+    from_package = "numbered://inbox shop.duckdb --table lines"
+    into_package = "shop.duckdb litetable://lines.sqlite --table lines --cursor number -s lag_s=0"
     copy(from_package)
     copy(into_package)
     assert lines_in(SHOP) == lines_in(LINES) == [(1, "hello")]

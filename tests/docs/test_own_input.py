@@ -1,4 +1,4 @@
-"""adding_an_input.md: its inputs pass the contract that the page tells authors to use."""
+"""The manual's own inputs pass the contract that it tells authors to use."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ import pytest
 from tests.docs.blocks import DOCS, module_of
 from tests.docs.terminal import BLOCK
 from windowed import SourceChanged
+from windowed.testing import InputContract
 from windowed.testing.input_contract import InputRun
 
-PAGE = "tasks/adding_an_input.md"
+PAGE = "tasks/own_connectors.md"
 JOB, TESTS = [code for _, code in BLOCK.findall((DOCS / PAGE).read_text())[:2]]
 
 
@@ -26,10 +27,19 @@ ORDERS = _run_block(JOB)
 with pytest.MonkeyPatch.context() as patch:
     patch.setitem(sys.modules, "orders", ORDERS)
     ORDERS_TESTS = _run_block(TESTS)
-FULL_INTERFACE = module_of(PAGE, with_opening=False)
+FULL_INTERFACE = module_of("reference/connector_interface.md")
 
 TestOrders = ORDERS_TESTS.TestOrders
-TestNumberedFiles = FULL_INTERFACE.TestNumberedFiles
+
+
+class TestNumberedFiles(InputContract):
+    def make(self, place):
+        return FULL_INTERFACE.NumberedFiles(place, files_per_window=15)
+
+    def add(self, place, count):
+        there = len(list(place.iterdir()))
+        for number in range(there + 1, there + count + 1):
+            (place / f"{number}.txt").write_text(f"line {number}")
 
 
 def test_the_rest_example_has_at_most_25_plain_lines():
