@@ -239,11 +239,13 @@ class KafkaInput(
     Args:
         bootstrap_servers: "HOST:PORT", several separated by commas, or a list. A prefix such as
             SSL:// sets the security protocol.
-        topics: A topic name or a list of names. Pass either this or `pattern`.
+        topics: A topic name or a list of names. Pass either this or `pattern`. For "debezium",
+            also a dict of topics by the names of their frames.
         pattern: A regular expression that matches whole topic names. Topics that appear later are
             read from their earliest offset.
         start: Where the first window starts: "earliest" (default), "latest", a datetime with a time
-            zone, {topic: {partition: offset}}, or "group" for the offsets of `group_id`.
+            zone, {topic: {partition: offset}}, or "group" for the offsets of `group_id`. To move
+            the position of an existing pipeline, use `windowed reset`.
         fallback: Where a partition starts if `start` has no offset for it: "earliest" (default) or
             "latest".
         stop_at: A datetime or {topic: {partition: offset}} before which reading stops.
@@ -254,16 +256,17 @@ class KafkaInput(
         group_id: A consumer group to which the position is committed, for lag monitoring. Recovery
             never reads it. Default: no group.
         reader: "driver" or "executors" (where kafka-python runs), "spark" (Spark's Kafka source,
-            which must be on the class path), or "auto" (default) to choose by window size.
+            which must be on the class path), or "auto" (default) to choose by window size. With
+            `primary_key` or `by_topic`, the driver always reads.
         stall_timeout_s: Seconds without an answer or progress before a call fails. Default: 60.
-            Any other value also replaces the policy's `silence_timeout_s`.
+            Any other value also replaces the RetryPolicy's `silence_timeout_s`.
         client: Options for kafka-python, such as security_protocol, sasl_* and ssl_*.
-        key: "bytes" (default), "utf8", "json" or "avro". With `primary_key`, also "int" for a
-            binary integer, and by default the form is recognised.
-        value: "bytes" (default), "utf8", "debezium", or "json" or "avro" for a struct of `schema`.
-            A value that does not fit its field is never replaced by null.
-        schema: DDL, a StructType or a pyarrow.Schema. Default for "json": from the records.
-            For "avro": the latest version of subject TOPIC-value when the first window is planned.
+        key: How keys are decoded: "bytes" (default), "utf8", "json" or "avro". With `primary_key`,
+            "int" reads a binary integer, and by default the input recognises the keys' form.
+        value: How values are decoded: "bytes" (default), "utf8", "json", "avro" or "debezium".
+            JSON and Avro give a struct with the fields of `schema`.
+        schema: The value's fields to read, as DDL, a StructType or a pyarrow.Schema. Default: from
+            the records for "json", and from the subject TOPIC-value for "avro".
         on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
             window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
         max_rejects: The most records that one window may set aside. A window that has grown with
@@ -275,29 +278,31 @@ class KafkaInput(
         epoch_unit: "s", "ms", "us" or "ns", for timestamps sent as numbers. Default: refuse them.
         time_zone: The zone of timestamps sent without one, such as "UTC". Default: refuse them.
         truncate_nanos: Drop a timestamp's digits below microseconds. Default: refuse them.
-        schema_registry: For "avro", "json", and "debezium" in Avro, the registry's URL, or a dict
-            with "url" and optionally "username", "password" and "ssl_cafile". With value="avro",
-            a topic whose subject has a JSON schema is read as JSON. See
-            docs/connectors/kafka_avro.md.
+        schema_registry: The registry's URL, or a dict with "url" and optionally "username",
+            "password" and "ssl_cafile". It is for Avro, also from Debezium, and for JSON that
+            begins with a schema id.
         key_schema: Like `schema`, or one type such as "bigint". Default: from the records, or
             from subject TOPIC-key.
         options: Another spelling of `epoch_unit`, `time_zone` and `truncate_nanos`.
         max_rows_per_window: Another name for `max_records_per_window`.
-        evolve: "add_columns" adds new fields of JSON, or of an Avro subject. Default: do that
-            without `schema` if a copy's target takes new columns, and otherwise name such fields.
-        flatten: Give the fields of a JSON or Avro value as the columns. A record without a value
-            is then a bad record. "all" also makes `item_price` of a nested field. Default: False.
+        evolve: "add_columns" adds new fields of JSON, or of an Avro subject. By default, only a
+            copy without `schema` adds them, if its target takes new columns. Other jobs leave them
+            out, and print their names.
+        flatten: Give the fields of a JSON or Avro value as the columns. A tombstone is then a bad
+            record, unless you pass `primary_key`. "all" also turns a nested field such as
+            `item.price` into a column `item_price`. Default: False.
         rename: New names for the value's fields, as in {"qty": "quantity"}.
         columns: The value's fields to keep, by their new names. Default: all.
         exclude_columns: With `flatten` or Debezium, patterns of columns to leave out, as COLUMN or
             TOPIC.COLUMN. A rejected record still has them.
         metadata: With `flatten`, the other columns to keep: a list of "key", "topic", "partition",
             "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
-        primary_key: The column that identifies a row, or a list of them. What a value lacks of it
-            comes from the record's key. "@record_key" stands for all fields of that key, which may
-            differ `by_topic`. It implies `flatten`. Default: records are not changes.
-        deletes: "apply" or "ignore", for tombstones and records with true in `__deleted`. Default:
-            such a record stops the window, unless bad records are set aside.
+        primary_key: The column that identifies a row, or a list of them. It implies `flatten`. If
+            the value lacks such a column, it comes from the record's key. "@record_key" stands for
+            all fields of the first record's key, with `by_topic` in each topic, and a later key
+            with other fields makes its record bad. Default: records are not changes.
+        deletes: With `primary_key`, "apply" makes a delete remove its row, and "ignore" keeps the
+            row. Default: a delete is a bad record.
         by_topic: Give each topic a frame with its name and its own columns. With `pattern`, a
             transform gets them as one dict. Default: False.
         missing_fields: With `primary_key`, "keep" leaves the stored value of a field that a record

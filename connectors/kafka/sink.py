@@ -121,17 +121,20 @@ class KafkaSink(Sink, TakesWideWindows):
         key: "bytes" (default) sends the column `key` as it is. "json" and "avro" encode it.
         metadata: Those of the columns "key", "headers", "partition" and "timestamp" that describe
             the record. Default: all that the frame has, with a warning if one may be a field.
-        schema_registry: The registry for "avro", as for KafkaInput.
-        avro_schema: The Avro schema of the values. Default: one derived from the columns.
+        schema_registry: The registry for "avro": a URL or a dict, as for KafkaInput.
+        avro_schema: The Avro record schema of the values, without references to other schemas. Each
+            column needs a field of a matching type, and each other field needs a default. Default:
+            a schema derived from the columns.
         avro_key_schema: The Avro schema of the keys. Default: one derived from the column `key`.
-        client: Options for kafka-python's connections, such as security_protocol, sasl_* and ssl_*.
+        client: kafka-python's options for TLS and SASL, as in docs/connectors/kafka.md#security.
         compression: "gzip", "snappy", "lz4" or "zstd". Default: none.
         producer: "kafka-python" or "confluent-kafka". The default, "auto", takes the second and
             faster one if it is installed and supports the login.
         transaction_timeout_s: Seconds within which a window must be sent. Default: 60 for up to
-            20,000 records and 16 MiB, and 900 for more or over a slow link.
+            20,000 records and 16 MiB, and 900 for more. If a slow link makes a small window time
+            out, the sink retries it with 900, provided that the brokers allow that.
         stall_timeout_s: Seconds without progress before a call fails. Default: 60.
-            Any other value also replaces the policy's `silence_timeout_s`.
+            Any other value also replaces the RetryPolicy's `silence_timeout_s`.
         ledger_prefix: The ledger topic and the transactional id are named PREFIX.PIPELINE.SINK.
             Default: "windowed".
         mode: `append()` (default). The sink has no other mode.

@@ -1,4 +1,4 @@
-"""docs/connectors/kafka.md: its Debezium example, on a real broker and a real PostgreSQL server.
+"""docs/connectors/debezium.md: its later examples, the first on a real broker and PostgreSQL.
 
 The events follow the documentation of Debezium's PostgreSQL connector. No connector runs.
 """
@@ -17,11 +17,8 @@ from tests.docs.blocks import DOCS, module_of
 from tests.servers import ask
 from windowed import drained
 
-SECTION = (
-    (DOCS / "connectors/kafka.md")
-    .read_text()
-    .partition("\n### Mirroring a table from Debezium\n")[2]
-)
+PAGE = (DOCS / "connectors/debezium.md").read_text()
+SECTION = PAGE.partition("\n### Events without schemas\n")[2]
 EXAMPLE = re.search(r"(?s)```python\n(.*?)```", SECTION)[1]
 
 

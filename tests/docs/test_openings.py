@@ -15,6 +15,7 @@ WITHOUT_OPENING = {
     "guarantees",
     "pipelines",
     "glossary",
+    "commands",
     "reading_files",
     "connector_interface",
     "spellings",
@@ -22,12 +23,11 @@ WITHOUT_OPENING = {
     "tested",
     "performance",
 }
-# Their own tests run these openings, which need logical replication, Debezium or a
-# registry, or which the rest of their page continues.
+# Their own tests run these openings, which need logical replication or Debezium, or which the
+# rest of their page continues.
 RUN_ELSEWHERE = {
     "change_input",
     "debezium",
-    "kafka_avro",
     "changing",
 }
 PAGES = [DOCS / "index.md", *sorted(DOCS.glob("*/*.md"))]
