@@ -121,18 +121,20 @@ class RabbitInput(
     docs/connectors/rabbitmq.md describes the columns, and how long ids are kept.
 
     Args:
-        url: amqp://USER:PASSWORD@HOST:PORT/VHOST or amqps://…, with any of pika's URL options.
-            For a cluster, several HOST:PORT with commas between them, or a list of URLs.
+        url: `amqp://USER:PASSWORD@HOST:PORT/VHOST`, with any of pika's URL options. `amqps://` uses
+            TLS, and verifies the broker's certificate. For a cluster, pass several HOST:PORT with
+            commas between them, or a list of URLs.
         queue: The name of an existing queue.
         id: What identifies a message: "message_id" (the default), "correlation_id",
             "headers.NAME", "value.FIELD" of a JSON body, "value" for the whole body, or a function
             that takes a `connectors.rabbit.Message`.
-        keep_ids: How many of the newest ids are kept. Default: 1,000,000.
-        max_records_per_window: The most messages in a window, up to 65,535. The driver holds up to
-            twice as many. Default: 10,000.
+        keep_ids: How many of the newest ids are kept. A million ids take up to 400 MB of the
+            driver's memory, and about a tenth of that in the log. Default: 1,000,000.
+        max_records_per_window: The most messages in a window, up to 65,535. The driver keeps up
+            to twice as many in memory, so lower it for bodies above about 10 kB. Default: 10,000.
         max_bytes_per_window: The bytes of bodies at which a window ends. Default: 256 MiB.
         stall_timeout_s: Seconds without an answer before a request fails. Default: 60.
-            Any other value also replaces the policy's `silence_timeout_s`.
+            Any other value also replaces the RetryPolicy's `silence_timeout_s`.
         value: How bodies are decoded: "bytes" (the default), "utf8" or "json".
         schema: For "json", DDL, a StructType or a pyarrow.Schema.
         on_bad_record: "fail" (the default), or "set_aside" to pass messages that have no id or
