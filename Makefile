@@ -137,6 +137,7 @@ kill: .venv/ready
 	$(PYTHON_WITH_JAVA) -m tests.kill --rounds $(ROUNDS) --seed $(SEED)
 	$(PYTHON_WITH_JAVA) -m tests.kill.orders --rounds $(ROUNDS) --seed $(SEED) --on-committed move
 	$(PYTHON_WITH_JAVA) -m tests.kill.backlog --rounds $(ROUNDS) --seed $(SEED)
+	$(PYTHON_WITH_JAVA) -m tests.kill.idle --rounds $(ROUNDS) --seed $(SEED)
 
 bench: .venv/ready
 	$(PYTHON_WITH_JAVA) -m benchmarks

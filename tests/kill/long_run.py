@@ -72,7 +72,9 @@ _OF_THE_GEARS = {
 _OF_THE_STORIES = {
     "csv-move": ("orders --on-committed move", 1600, 4),
     "csv-delete": ("orders --on-committed delete", 1600, 3),
-    "csv-keep": ("orders --on-committed keep", 1600, 3),
+    "csv-keep": ("orders --on-committed keep", 1000, 3),
+    "csv-backlog": ("backlog", 300, 0),
+    "csv-idle": ("idle", 300, 0),
     "changes-sqlite": ("changes --sink sqlite", 1300, 17),
     "changes-duckdb": ("changes --sink duckdb", 100, 6),
     "changes-postgresql": ("changes --sink postgresql", 200, 8),

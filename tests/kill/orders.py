@@ -52,11 +52,17 @@ class Delivery:
         return self.text.encode(self.encoding)
 
 
+def _split_into_tables(lines: "DataFrame", lines_rejects: "DataFrame"):  # noqa: F821
+    """The annotations make `run()` want Spark. With `run(None)`, these are Arrow tables."""
+    return {"shop": {"orders": lines.select(["path", "id", "note"]), "rejects": lines_rejects}}
+
+
 class Landing(Story):
     """A folder, a log and a database under `root`. `action` is one of ACTIONS."""
 
     delay_max_s = 0.05
     clock_starts = JdbcSink, "stage"
+    window_bytes = 400
 
     def __init__(self, root, rng, action, *, spark=False):
         super().__init__(root, rng, spark=spark)
@@ -125,7 +131,7 @@ class Landing(Story):
             on_bad_record="set_aside",
             on_committed=f"move:{self.root / 'done'}" if self.action == "move" else self.action,
             reader="executors" if self.spark else "driver",
-            max_bytes_per_window=400,
+            max_bytes_per_window=self.window_bytes,
             quiet_s=0,
         )
         tables = {"orders": append(), "rejects": append()}
@@ -133,9 +139,7 @@ class Landing(Story):
             "killed",
             # The moment "folded" knows the input by this name.
             inputs={"lines": orders},
-            transform=lambda lines, lines_rejects: {
-                "shop": {"orders": lines, "rejects": lines_rejects}
-            },
+            transform=_split_into_tables,
             sinks={"shop": JdbcSink(f"sqlite:///{self.root / 'counts.db'}", tables=tables)},
             log=str(self.root / "state"),
         )

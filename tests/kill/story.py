@@ -86,6 +86,9 @@ class Story:
         if delay_s is not None:
             kill = delay_s, os.killpg, (os.getpid(), signal.SIGKILL)
             moments.after(*self.clock_starts, lambda *_: threading.Timer(*kill).start())
+        self.run_pipeline()
+
+    def run_pipeline(self):
         self.pipeline().run(self._session() if self.spark else None, progress=False)
 
     def _session(self):

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from tests.kill.backlog import CACHED, EDITED, USED, Backlog
+from tests.kill.idle import IdleRuns
 from tests.kill.orders import REMOVED, Landing
 from tests.kill.plain_gear import RANDOM
 from tests.kill.source import Violation
@@ -43,3 +44,10 @@ def test_a_driver_is_killed_while_it_decodes_the_next_files(tmp_path):
     for moment in (CACHED, USED, EDITED, "log synced", "before commit", "after commit", RANDOM):
         backlog.kill_at(moment)
     backlog.finish()
+
+
+@pytest.mark.slow
+def test_a_run_that_needs_no_spark_is_killed_at_every_moment(tmp_path):
+    runs = IdleRuns(tmp_path, random.Random(1))
+    for moment in runs.moments:
+        runs.kill_at(moment)
