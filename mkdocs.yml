@@ -50,44 +50,30 @@ plugins:
 nav:
   - Home: index.md
   - Getting started:
-      - Choosing once, a pipeline or copy: start/choosing.md
       - Tutorial: start/tutorial.md
       - How the kit works: start/concepts.md
-      - Guarantees: start/guarantees.md
-      - Compared with other tools: start/why.md
+      - Choosing once, a pipeline or copy: start/choosing.md
   - Tasks:
       - Existing Spark jobs:
-          - Changing one line: tasks/once.md
+          - Batch jobs: tasks/once.md
           - Streaming queries: tasks/existing_jobs.md
-          - Batch jobs: tasks/batch_jobs.md
-          - saveAsTable: tasks/save_as_table.md
           - Notebooks: tasks/notebooks.md
       - Pipelines:
-          - Recipes: tasks/recipes.md
-          - Joining two inputs: tasks/two_inputs.md
-          - Top N: tasks/top_n.md
-          - Chaining two jobs: tasks/chains.md
-          - Row histories: tasks/history.md
+          - Recipes, joins and histories: tasks/recipes.md
           - Random values and web services: tasks/recordings.md
       - Copies:
           - Copying without code: tasks/copy.md
           - Many tables into a lake: tasks/many_tables.md
           - Moving from Kafka Connect: tasks/from_connect.md
-      - Unit tests:
-          - Pipelines and streams: tasks/testing_your_pipeline.md
-          - Batch jobs: tasks/testing_batch_jobs.md
-      - Your own connectors:
-          - An input: tasks/adding_an_input.md
-          - A sink: tasks/adding_a_sink.md
-          - A package: tasks/connector_packages.md
+      - Developing:
+          - Testing a job: tasks/testing.md
+          - Your own connectors: tasks/own_connectors.md
   - Connectors:
       - Files:
-          - Reading CSV, JSON and lines: connectors/file_input.md
-          - Reading Parquet, ORC and Avro: connectors/binary_input.md
+          - Reading files: connectors/file_input.md
           - Writing files: connectors/file_sink.md
       - Kafka and queues:
           - Reading topics: connectors/kafka.md
-          - Avro: connectors/kafka_avro.md
           - Debezium: connectors/debezium.md
           - Writing topics: connectors/kafka_sink.md
           - RabbitMQ: connectors/rabbitmq.md
@@ -95,12 +81,7 @@ nav:
           - Reading tables: connectors/table_input.md
           - Mirroring PostgreSQL: connectors/change_input.md
           - Writing tables: connectors/sql.md
-          - Large loads: connectors/sql_loads.md
-      - Database servers:
-          - Connecting: connectors/connecting.md
-          - PostgreSQL: connectors/postgresql.md
-          - MySQL and MariaDB: connectors/mysql.md
-          - Other databases: connectors/other_databases.md
+          - Connecting to each database: connectors/databases.md
       - Delta Lake and Iceberg:
           - Reading lake tables: connectors/lake_input.md
           - Writing lake tables: connectors/lake.md
@@ -108,35 +89,30 @@ nav:
           - Totals and seen ids: connectors/state.md
   - Operating:
       - Starting a job:
-          - Checking a job: operating/check.md
-          - Running: operating/running.md
-          - Running as a service: operating/service.md
+          - Checking and running: operating/running.md
           - Deploying: operating/deploy.md
-          - Changing a job: operating/changing.md
-      - Watching and sizing:
+          - Buckets, HDFS and the log's location: operating/storage.md
+      - A job in production:
           - Monitoring: operating/monitoring.md
-          - Memory: operating/memory.md
-          - Scaling: operating/scaling.md
-      - Repairing:
+          - Scaling and memory: operating/scaling.md
+          - Changing a job: operating/changing.md
           - Recovery: operating/recovery.md
-          - What the kit deletes: operating/deleting.md
-          - Computing past windows again: operating/redo.md
-      - Storage:
-          - Buckets: operating/cloud.md
-          - HDFS: operating/hdfs.md
-          - The log in a database: operating/database_log.md
-          - A second copy of the log: operating/log_copy.md
   - Reference:
       - Commands and terms:
           - Commands: reference/commands.md
           - Error codes: reference/errors.md
           - Glossary: reference/glossary.md
           - Other spellings: reference/spellings.md
-      - Types and formats:
-          - Column types: reference/column_types.md
-          - JSON values: reference/json_values.md
-          - File formats: reference/file_formats.md
-          - The log's format: reference/log_format.md
+      - Rules:
+          - Guarantees: reference/guarantees.md
+          - What the kit deletes: reference/deleting.md
+          - Types and formats: reference/types.md
+          - Rules for reading files: reference/reading_files.md
+          - Dimensions, chains and histories: reference/pipelines.md
+      - Interfaces:
+          - once in detail: reference/once.md
+          - write_once and exactly_once: reference/jobs.md
+          - The connector interface: reference/connector_interface.md
       - This release:
           - Versions: reference/versions.md
           - Speed: reference/performance.md

@@ -9,6 +9,7 @@ import pytest
 from typer.main import get_command
 
 from tests.architecture.source import ROOT, files, none_of
+from tests.docs.blocks import DOCS, MOVED
 from tests.docs.test_openings import OPENINGS
 from windowed.commands.app import app
 
@@ -19,12 +20,19 @@ CONNECTORS = [
     "sql", "file_sink", "kafka_sink", "lake", "state",
 ]  # fmt: skip
 SECTIONS = ["Example", "How it works", "Guarantees", "Options", "Limits", "Troubleshooting"]
-# Messages of released versions print these addresses in docs/. Each now has a page with a link.
-RELEASED_ADDRESSES = [
-    "change_input.md#existing-tables", "change_input.md#filtering", "cloud.md", "connecting.md",
-    "database_log.md", "debezium.md", "errors.md", "existing_jobs.md", "kafka_sink.md", "lake.md",
-    "other_databases.md", "recordings.md", "sql.md#types", "versions.md",
-]  # fmt: skip
+# The messages of released versions print these addresses in docs/.
+RELEASED_ADDRESSES = """
+    change_input.md#existing-tables change_input.md#filtering cloud.md connecting.md database_log.md
+    debezium.md errors.md existing_jobs.md kafka_sink.md lake.md mirror.md other_databases.md
+    recordings.md sql.md#types versions.md
+    connectors/change_input.md#existing-tables connectors/change_input.md#filtering
+    connectors/change_input.md#shared-tables connectors/connecting.md connectors/debezium.md
+    connectors/kafka_sink.md connectors/lake.md connectors/other_databases.md
+    connectors/sql.md#types connectors/sql_loads.md#a-key-twice-in-one-window
+    operating/cloud.md operating/database_log.md operating/redo.md#repairing-without-a-redo
+    reference/errors.md reference/json_values.md reference/versions.md
+    tasks/chains.md tasks/existing_jobs.md tasks/recordings.md
+""".split()  # noqa: SIM905 (a list would have a line for each)
 
 
 def _text(path: Path) -> str:
@@ -87,9 +95,21 @@ def test_every_example_is_tested() -> None:
 
 
 @pytest.mark.parametrize("address", RELEASED_ADDRESSES)
-def test_an_address_in_a_released_message_leads_to_the_moved_page(address: str) -> None:
+def test_an_address_in_a_released_message_leads_somewhere(address: str) -> None:
     assert _leads_somewhere(address, Path("docs/index.md"))
-    assert f"/{address})" in _text(Path("docs", address.partition("#")[0]))
+
+
+def test_only_released_messages_lead_to_a_page_that_has_moved() -> None:
+    """Such a page holds nothing but links, so today's pages must not send a reader there."""
+    assert MOVED <= {DOCS / address.partition("#")[0] for address in RELEASED_ADDRESSES}
+    none_of(
+        [
+            f"{document}: {target}"
+            for document in DOCUMENTS
+            for target in re.findall(r"\]\(([\w./]+\.md)", _text(document))
+            if (ROOT / document.parent / target).resolve() in MOVED
+        ]
+    )
 
 
 def test_the_code_names_only_pages_and_headings_of_todays_manual() -> None:
@@ -99,14 +119,14 @@ def test_the_code_names_only_pages_and_headings_of_todays_manual() -> None:
             for path in files()
             if path.suffix == ".py" and path.parts[0] != "tests"
             for address in re.findall(r"\bdocs/([\w/]+\.md(?:#[\w-]+)?)", _text(path))
-            if "/" not in address or not _leads_somewhere(address, Path("docs/index.md"))
+            if DOCS / address.partition("#")[0] in MOVED
+            or not _leads_somewhere(address, Path("docs/index.md"))
         ]
     )
 
 
 def test_every_page_is_in_the_navigation_and_the_contents() -> None:
-    moved = {address.partition("#")[0] for address in RELEASED_ADDRESSES}
-    pages = sorted({str(page.relative_to("docs")) for page in PAGES} - moved)
+    pages = sorted(str(page.relative_to("docs")) for page in PAGES if ROOT / page not in MOVED)
     listed = re.findall(r"^ +- .*: (\S+\.md)$", _text(Path("mkdocs.yml")), re.MULTILINE)
     assert sorted(listed) == pages
     contents = _text(Path("docs/index.md"))
