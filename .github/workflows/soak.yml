@@ -14,12 +14,19 @@ concurrency:
 jobs:
   soak:
     runs-on: ubuntu-latest
-    # GitHub ends a job after six hours, so several jobs share the parts of tests/soak.py.
+    # GitHub ends a job after six hours, so several jobs share the parts of a check.
     timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
+        check: [soak]
         share: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12]
+        shares: [12]
+        include:
+          - {check: server-versions, share: 1, shares: 1}
+          - {check: long-run, share: 1, shares: 3}
+          - {check: long-run, share: 2, shares: 3}
+          - {check: long-run, share: 3, shares: 3}
     # The tests install Debian's servers as root, and some keep their files in /dev/shm.
     container:
       image: python:3.11-bookworm
@@ -45,10 +52,10 @@ jobs:
           make warm
           .venv/bin/python -m pip install --constraint constraints.txt --editable '.[kerberos]'
       # The last part may take another hour. If parts are left over, the job fails: add shares above.
-      - run: make soak PARTS="--share ${{ matrix.share }}/${{ strategy.job-total }} --minutes 270"
+      - run: make ${{ matrix.check }} PARTS="--share ${{ matrix.share }}/${{ matrix.shares }} --minutes 270"
       - uses: actions/upload-artifact@v4
         if: always()
         with:
-          name: soak-${{ matrix.share }}
-          path: .run/parts/soak
+          name: ${{ matrix.check }}-${{ matrix.share }}
+          path: .run/parts/${{ matrix.check }}
           include-hidden-files: true

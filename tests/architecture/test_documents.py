@@ -101,7 +101,7 @@ def test_an_address_in_a_released_message_leads_somewhere(address: str) -> None:
 
 def test_only_released_messages_lead_to_a_page_that_has_moved() -> None:
     """Such a page holds nothing but links, so today's pages must not send a reader there."""
-    assert MOVED <= {DOCS / address.partition("#")[0] for address in RELEASED_ADDRESSES}
+    assert {DOCS / address.partition("#")[0] for address in RELEASED_ADDRESSES} >= MOVED
     none_of(
         [
             f"{document}: {target}"
