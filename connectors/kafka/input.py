@@ -252,7 +252,8 @@ class KafkaInput(
             Default: no end.
         max_records_per_window: The most offsets in a window, shared among the partitions in
             proportion to their lag. Default: 1,000,000, or 100,000 for "debezium".
-            If you set neither limit, windows grow with a cluster, except for "debezium".
+            Without this and `max_bytes_per_window`, windows grow with a cluster, except for
+            "debezium".
         group_id: A consumer group to which the position is committed, for lag monitoring. Recovery
             never reads it. Default: no group.
         reader: "driver" or "executors" (where kafka-python runs), "spark" (Spark's Kafka source,
@@ -299,8 +300,8 @@ class KafkaInput(
             "offset", "timestamp", "timestampType" and "headers", or a dict that renames them.
         primary_key: The column that identifies a row, or a list of them. It implies `flatten`. If
             the value lacks such a column, it comes from the record's key. "@record_key" stands for
-            all fields of the first record's key, with `by_topic` in each topic, and a later key
-            with other fields makes its record bad. Default: records are not changes.
+            all fields of the first record's key, so with `by_topic` each topic can have its own. A
+            later record whose key has other fields is then bad. Default: records are not changes.
         deletes: With `primary_key`, "apply" makes a delete remove its row, and "ignore" keeps the
             row. Default: a delete is a bad record.
         by_topic: Give each topic a frame with its name and its own columns. With `pattern`, a
