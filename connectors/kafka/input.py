@@ -268,8 +268,9 @@ class KafkaInput(
             JSON and Avro give a struct with the fields of `schema`.
         schema: The value's fields to read, as DDL, a StructType or a pyarrow.Schema. Default: from
             the records for "json", and from the subject TOPIC-value for "avro".
-        on_bad_record: What happens to a record that cannot be decoded. "fail" (default) stops the
-            window; "set_aside" passes it to the transform in a second frame, NAME_rejects.
+        on_bad_record: What happens to a bad record, which cannot be decoded or does not fit the
+            schema. "fail" (default) stops the run. "set_aside" passes it to the transform in a
+            second frame, NAME_rejects, which has the record's undecoded columns and a `reason`.
         max_rejects: The most records that one window may set aside. A window that has grown with
             a cluster may set aside proportionally more. Default: 100.
         max_bytes_per_window: The most uncompressed bytes in a window, as estimated from samples.

@@ -120,7 +120,8 @@ class KafkaSink(Sink, TakesWideWindows):
             that are not metadata.
         key: "bytes" (default) sends the column `key` as it is. "json" and "avro" encode it.
         metadata: Those of the columns "key", "headers", "partition" and "timestamp" that describe
-            the record. Default: all that the frame has, with a warning if one may be a field.
+            the record. Default: all that the frame has. The sink then warns if you may have meant
+            one of them as a field of the value.
         schema_registry: The registry for "avro": a URL or a dict, as for KafkaInput.
         avro_schema: The Avro record schema of the values, without references to other schemas. Each
             column needs a field of a matching type, and each other field needs a default. Default:

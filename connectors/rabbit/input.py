@@ -138,7 +138,8 @@ class RabbitInput(
         value: How bodies are decoded: "bytes" (the default), "utf8" or "json".
         schema: For "json", DDL, a StructType or a pyarrow.Schema.
         on_bad_record: "fail" (the default), or "set_aside" to pass messages that have no id or
-            cannot be decoded to the transform as NAME_rejects.
+            cannot be decoded to the transform as NAME_rejects. That frame has the undecoded columns
+            and a `reason`.
         max_rejects: The most messages that one window may set aside. Default: 100.
         unwrap: The key or dotted path of the JSON object that `schema` describes.
         epoch_unit: The unit of JSON timestamps sent as numbers: "s", "ms", "us" or "ns".
