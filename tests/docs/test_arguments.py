@@ -6,14 +6,15 @@ import re
 import pytest
 
 import windowed
+from tests.architecture.source import connector_names
 from tests.docs.arguments import MARKED, pages_with_tables, tables_of, with_current_tables
 from tests.docs.blocks import DOCS
 
-NO_CONNECTORS = {"Input", "Sink", "CursorInput", "TransactionalSink", "TargetState"}
+# `CursorInput` is a base class for connectors of one's own.
 CONNECTORS = [
     name
-    for name in windowed.__all__
-    if name.endswith(("Input", "Sink", "State")) and name not in NO_CONNECTORS
+    for name in connector_names()
+    if name.endswith(("Input", "Sink", "State")) and name != "CursorInput"
 ]
 
 
