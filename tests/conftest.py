@@ -62,6 +62,7 @@ os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
 isolation.keep_unpickled_classes_apart()
 speed.tune_python()
 speed.tune_spark()
+speed.tune_java_servers()
 
 # Groups of tests that stay on one worker, longest first. All other tests are grouped by file.
 _GROUPS = (
