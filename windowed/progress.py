@@ -635,7 +635,9 @@ class ProgressLines(_Reporter):
             self._print(text)
 
     def waiting(self, names: Sequence[str]) -> None:
-        """Print what the run waits for, if that has changed."""
+        """Print a commit that came too soon for a line, and any new names that the run awaits."""
+        if not self._awaits_next_window:
+            self._print_commit_if_due()
         if names and tuple(names) != self._waiting:
             self._print(f"{self._pipeline}: waiting for {_first_few(names)}")
         self._waiting = tuple(names)

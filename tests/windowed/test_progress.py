@@ -331,3 +331,15 @@ def test_a_command_leaves_its_last_commit_to_the_summary(follows, window_s, seco
     slow_windows = ["1", "2"] if follows else ["1"]
     printed = re.findall(r"window (\d) committed", capsys.readouterr().err)
     assert printed == (slow_windows if window_s > 10 else [])
+
+
+@pytest.mark.parametrize(("idle_s", "expected"), [(9, 0), (10, 1), (60, 1)])
+def test_an_idle_run_prints_the_commit_that_came_too_soon_for_a_line(seconds, idle_s, expected):
+    stream = io.StringIO()
+    lines = ProgressLines("counts", stream, 10.0)
+    lines.planned(_window(1), replay=False)
+    lines.committed(_window(1))
+    for _ in range(idle_s):
+        seconds.append(seconds[-1] + 1)
+        lines.waiting([])
+    assert stream.getvalue().count("counts: window 1 committed") == expected
