@@ -26,6 +26,9 @@ from windowed_base.messages.words import Fix
 TEXT_BYTES_MAX = 4 * 2**20
 _CHARACTERS_SHOWN = 40
 _NUMBER_OR_DATE = r"[-+]?\d[-+\d.,:/TZ ]*"
+# A leading zero, as in 00123, makes a text a code.
+_PLAIN_NUMBER = r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?"
+_TWO_MEANINGS = r"[-+]?[1-9]\d{0,2}[.,]\d{3}"
 _AMOUNT = rf"[-+(]?{CURRENCY_SIGN}[^\pL]+|[^\pL]+{CURRENCY_SIGN}"
 _DATE = r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](?:\d\d){1,2}"
 # A double has room for 15 digits.
@@ -186,6 +189,13 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
                 " like numbers or dates; if that stands for a missing value, pass"
                 f" {_passing('options.nullValue', word)}; if it is a mistake, declare the"
                 f" column's type, as in {declaration}"
+            )
+        place = _first(columns, _TWO_MEANINGS, matching=True)
+        if place and not matches(texts, _PLAIN_NUMBER).false_count:
+            return field, (
+                f"{subject} {place} can have a decimal mark or a thousands separator; to read"
+                f" numbers, pass {_passing('options.decimal', '.')} for a decimal point, or"
+                f" {_passing('options.decimal', ',')} for a decimal comma"
             )
         if len(texts) and not matches(texts, _DATE).false_count:
             return field, (
