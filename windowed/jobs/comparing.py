@@ -34,8 +34,8 @@ _MISSING_SOURCE = re.compile(
 _COLUMNS_SHOWN = 10
 # Two of the choices that a stop offers.
 ADD_FURTHER_ROWS = (
-    "If the frame has further rows, write only those, with another run. Then let this retry pass"
-    " as the last choice says"
+    "If the frame has further rows, write only those, with another run. Then repeat this retry once"
+    " with the last choice below"
 )
 KEEP_FIRST_ROWS = (
     "If the first attempt's rows are enough, as after a partial archive or with a new load time,"

@@ -57,7 +57,7 @@ class OnceWriter(OnceBatchWriter, OnceStreamWriter):
             setting="mergeInto",
             reason="no sink runs the clauses of a MERGE",
             remedy=f'To update rows by their key, use mode(upsert("id")).saveAsTable({table!r}),'
-            " with upsert from lake_sink.",
+            " with upsert from windowed.",
         )
 
 

@@ -72,7 +72,7 @@ _ALWAYS_WRITE = (
 )
 _REPLACE_DAY = (
     "If each attempt has the whole day, and no other job writes that day, use"
-    ' mode(overwrite(by=["day"])), with overwrite from jdbc_sink, file_sink or lake_sink'
+    ' mode(overwrite(by=["day"])), with overwrite from windowed'
 )
 _RUN_AGAIN = (
     "The rows of an interrupted attempt have only now become visible, so the job could not delete"

@@ -35,7 +35,7 @@ _UNFIT_MODES = {
     "complete": ("append", "accumulate"),
     "update": ("append", "overwrite"),
 }
-_USE_UPSERT = "mode(upsert(KEY)), with upsert from jdbc_sink or lake_sink"
+_USE_UPSERT = "mode(upsert(KEY)), with upsert from windowed"
 
 
 class OnceStreamWriter(WriterBase):
