@@ -74,7 +74,7 @@ class DeltaSink(LakeSink, WritesFiles):
         upkeep: Whether to join small files, and to delete this sink's old files and the table's
             history after the retention. Default: only in a table that this copy has created; in
             others, only the expired part of the transaction log is deleted. False deletes nothing.
-        retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
+        retention_s: Seconds for which past commits stay readable. It is stored in the table,
             and makes True the default of `upkeep`. Default: the table's own, or else 7 days.
         storage_options: The endpoint and credentials of an object store; see
             docs/operating/storage.md#buckets. Default: the cloud's usual variables and files.

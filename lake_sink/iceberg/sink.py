@@ -87,7 +87,7 @@ class IcebergSink(LakeSink, WritesFiles):
         upkeep: Whether to join small files, and to delete this sink's old files and the table's
             history after the retention. Default: only in a table that this copy has created. False
             also keeps old metadata files, and turns `keep_snapshots` off.
-        retention_s: Seconds for which earlier versions stay readable. It is stored in the table,
+        retention_s: Seconds for which past commits stay readable. It is stored in the table,
             and makes True the default of `upkeep`. Default: the table's own, or else 5 days.
         keep_snapshots: How many of the kit's earlier snapshots to keep, besides those that the
             table's settings, branches and tags keep. A small number limits time travel, rollbacks
