@@ -41,7 +41,7 @@ WEAK_MARKS = {".": "perhaps .", ",": "perhaps ,"}
 _MANY_AGAINST_ONE, _MANY_AGAINST_EACH = 3, 10
 _GROUPING = f"'\u2019{SPACES}"
 _NOT_FINITE = r"(?i:[+-]?(?:nan|inf|infinity))"
-_TWO_MEANINGS = r"[1-9]\d{0,2}[.,]\d{3}"
+TWO_MEANINGS = r"[1-9]\d{0,2}[.,]\d{3}"
 # Spreadsheets save numbers of twelve or more digits like this: 4.00638E+12.
 _SHORTENED = r"\d[.,]\d{1,5}E\+(?:1[1-9]|[2-9]\d)"
 # Codes such as 00123 and 12E4, and telephone numbers, would be altered in a numeric column.
@@ -291,7 +291,7 @@ class NumberParser(Parser):
         certain = (
             self._stated_mark
             or any_matches(texts[:GLANCE_ROWS], r".*\.(?:\d\d?|\d{4,})")
-            or not any_matches(texts, _signed(_TWO_MEANINGS))
+            or not any_matches(texts, _signed(TWO_MEANINGS))
             or self._mark(has_comma=False) == "."
         )
         return values if certain else None
@@ -311,7 +311,7 @@ class NumberParser(Parser):
 
     def _safe_marks(self, texts: pa.Array) -> str:
         """Return the decimal marks that misread none of the texts, the likelier one first."""
-        doubtful = texts.filter(matches(texts, _signed(_TWO_MEANINGS)))
+        doubtful = texts.filter(matches(texts, _signed(TWO_MEANINGS)))
         if not len(doubtful):
             return ",." if any_matches(texts[:GLANCE_ROWS], r".*,\d+") else ".,"
         kinds = pc.match_substring(doubtful, ",").unique().to_pylist()

@@ -12,7 +12,7 @@ import pyarrow.compute
 
 from connectors.decoding.inference import name_key
 from connectors.decoding.text.converter import Converter, Notation
-from connectors.decoding.text.numbers import CURRENCY_SIGN
+from connectors.decoding.text.numbers import CURRENCY_SIGN, TWO_MEANINGS
 from connectors.decoding.text.parser import any_matches, matches, trimmed
 from connectors.decoding.text.times import date_orders
 from connectors.files.filesystems.file_readers import Read
@@ -28,7 +28,6 @@ _CHARACTERS_SHOWN = 40
 _NUMBER_OR_DATE = r"[-+]?\d[-+\d.,:/TZ ]*"
 # A leading zero, as in 00123, makes a text a code.
 _PLAIN_NUMBER = r"[-+]?(?:0|[1-9]\d*)(?:[.,]\d+)?"
-_TWO_MEANINGS = r"[-+]?[1-9]\d{0,2}[.,]\d{3}"
 _AMOUNT = rf"[-+(]?{CURRENCY_SIGN}[^\pL]+|[^\pL]+{CURRENCY_SIGN}"
 _DATE = r"\d{4}-\d\d-\d\d|\d\d?[./]\d\d?[./](?:\d\d){1,2}"
 # A double has room for 15 digits.
@@ -190,7 +189,7 @@ def checked(field: pyarrow.Field, files: Mapping[str, Texts]) -> tuple[pyarrow.F
                 f" {_passing('options.nullValue', word)}; if it is a mistake, declare the"
                 f" column's type, as in {declaration}"
             )
-        place = _first(columns, _TWO_MEANINGS, matching=True)
+        place = _first(columns, f"[-+]?{TWO_MEANINGS}", matching=True)
         if place and not matches(texts, _PLAIN_NUMBER).false_count:
             return field, (
                 f"{subject} {place} can have a decimal mark or a thousands separator; to read"
