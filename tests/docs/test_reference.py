@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from tests.architecture.source import PRODUCT, none_of
+from tests.docs.arguments import arguments_in
 from tests.docs.blocks import DOCS
 from windowed_base.packages import SHARED
 
@@ -74,8 +75,7 @@ def test_an_arguments_text_has_its_numeric_default():
     wrong = []
     for name in ENTRIES:
         thing = pkgutil.resolve_name(name)
-        section = inspect.getdoc(thing).partition("\nArgs:\n")[2].partition("\n\n")[0]
-        for argument, text in re.findall(r"^ {4}(\w+): (.*(?:\n {8}.*)*)", section, re.MULTILINE):
+        for argument, text in arguments_in(inspect.getdoc(thing)).items():
             default = inspect.signature(thing).parameters[argument].default
             numbers = re.findall(r"(\d+(?:\.\d+)?)(\s+MiB)?", text.replace(",", ""))
             stated = [float(number) * (2**20 if unit else 1) for number, unit in numbers]
