@@ -34,6 +34,8 @@ class Job:
         """Take out of the ledger what the released versions did not store."""
         for sink, text in self.ask(f"SELECT sink, positions FROM {ledger}"):
             old = json.dumps({key: value for key, value in json.loads(text).items() if key})
+            if self.database == "mariadb":
+                old = old.replace("\\", "\\\\")  # Its literals take a backslash for an escape.
             self.ask(f"UPDATE {ledger} SET positions = '{old}' WHERE sink = '{sink}'")
 
 
