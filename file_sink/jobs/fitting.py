@@ -13,7 +13,7 @@ from pyarrow import types
 
 from file_sink.errors import FolderUnsuitable
 from file_sink.layout import join_path
-from file_sink.publishing.columns import inspect_file
+from file_sink.publishing.columns import FolderColumns, inspect_file
 from file_sink.publishing.existing_files import is_data, visible_files
 from file_sink.settings import FORMATS
 from windowed_base.rows.conversion import leaves, normalized
@@ -27,8 +27,8 @@ _INSIST = "To write the rows as they are, pass sink_arguments={'evolve': 'any'}.
 
 def find_columns_to_fit(
     tree: Tree, path: str, settings: Settings, sink: str, given: pyarrow.Schema
-) -> pyarrow.Schema | None:
-    """Return those given columns that the file has, with its types, or None if it does not tell.
+) -> FolderColumns:
+    """Return those given columns that the file has, with its types, if the file tells them.
 
     Raises FolderUnsuitable if the file has another format or another CSV header.
     """
@@ -40,23 +40,26 @@ def find_columns_to_fit(
 
     name = next((name for name in visible_files(tree, path) if _format_of(name, settings)), None)
     if name is None:
-        return None
+        return FolderColumns()
     if (file_format := _format_of(name, settings)) != settings.format:
         finding = f"is {file_format}, which readers cannot read together with {settings.format}"
         raise refuse(finding, f"Write {file_format}, or choose another folder")
     with_header = replace(settings, options={"header": "true"}).with_defaults(settings.options)
     found = inspect_file(tree, join_path(path, name), with_header).schema
     if not found:
-        return None
+        return FolderColumns()
     fields = [field for field in given if field.name not in settings.partition_by]
     if settings.format != "csv":
         stored = {field.name.lower(): normalized(field.type) for field in found}
         shared = (field for field in fields if field.name.lower() in stored)
-        return pyarrow.schema(_as_stored(field, stored[field.name.lower()]) for field in shared)
+        fitted = pyarrow.schema(_as_stored(field, stored[field.name.lower()]) for field in shared)
+        # The rows are converted to the file's types, so only the names are left to compare.
+        names_only = pyarrow.schema((field.name, pyarrow.null()) for field in found)
+        return FolderColumns(fitted, foreign=names_only)
     has_header = settings.is_enabled("header")
     if conflict := _find_header_conflict(found.names, fields, has_header=has_header):
         raise refuse(*conflict)
-    return pyarrow.schema(fields[: len(found)]) if has_header else None
+    return FolderColumns(pyarrow.schema(fields[: len(found)]) if has_header else None)
 
 
 def _format_of(path: str, settings: Settings) -> str | None:

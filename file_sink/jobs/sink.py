@@ -114,13 +114,13 @@ class _FittedColumns(RunColumns):
     def _find_columns(self, recorded: Json, schema: pyarrow.Schema) -> FolderColumns:
         folder = self._folder
         settings = folder.settings
-        columns = None
+        columns = FolderColumns()
         if schema and settings.evolve != ANY and not settings.overwrites:
             path = folder.places.path
             columns = find_columns_to_fit(folder.tree, path, settings, folder.context.sink, schema)
-        if settings.evolve == FAIL:
-            columns = super()._find_columns(recorded, schema).schema or columns
-        return FolderColumns(columns)
+        if settings.evolve == FAIL and (kept := super()._find_columns(recorded, schema).schema):
+            return FolderColumns(kept)
+        return columns
 
 
 class _SparkOverwrites(BatchOverwrites):

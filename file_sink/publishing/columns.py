@@ -50,7 +50,8 @@ if TYPE_CHECKING:
 class FolderColumns:
     """The columns inside a folder's files, and the Spark options that keep new files like them.
 
-    `foreign` has the columns of another program's file, while the sink has published none.
+    `foreign` has the columns of another program's file, while the sink has published none. For
+    `once`, it has only the names in the folder's first file.
     `typed_partitions` says that a copy began the partition folders with `TargetColumns.is_typed`.
     """
 
@@ -230,6 +231,11 @@ _FOREIGN = (
     " Readers take one file's types, and may round the other values or fail. Cast the column"
     " before the write, or use another folder"
 )
+_OTHER_CASE = (
+    "column {name} is spelled {foreign} in the files that were there before. Spark ignores the"
+    " letter case, but pandas and pyarrow take one file's spelling, and read NULL from the other"
+    " files. For such readers, copy the rows to a new folder with Spark, and keep to one spelling"
+)
 _NEW = "column {name} is not in the published files (pass {add} to add it)"
 _ADD = Fix("add the new columns", target={"evolve": ADD_COLUMNS})
 _ANY = Fix("write the rows as they are, for readers that merge schemas", target={"evolve": ANY})
@@ -294,16 +300,24 @@ class Conforming:
             raise self._refused(raised) from error
 
     def compare(self, schema: pyarrow.Schema, foreign: pyarrow.Schema | None) -> None:
-        """Warn of columns that have another type in the files of another program."""
-        if self._settings.evolve == ANY:
+        """Warn of columns that have another type or letter case in the files that were there."""
+        if foreign is None or self._settings.evolve == ANY:
             return
-        theirs = {each.name.lower(): normalized(each.type) for each in foreign or ()}
+        if self._settings.format in COUNTED:
+            self._warn_of_letter_case(schema.names, foreign.names)
+        theirs = {each.name.lower(): normalized(each.type) for each in foreign}
         for name, given in _kinds(schema).items():
             pair = normalized(given), theirs.get(name.lower(), pyarrow.null())
             # Writers store times in different ways, which readers reconcile.
             vague = (types.is_null(k) or types.is_temporal(k) for one in pair for k in leaves(one))
             if pair[0] != pair[1] and not any(vague):
                 self._warn(_FOREIGN.format(name=name, given=pair[0], foreign=pair[1]))
+
+    def _warn_of_letter_case(self, names: list[str], foreign_names: list[str]) -> None:
+        missing = {name.lower(): name for name in foreign_names if name not in names}
+        for name in names:
+            if name.lower() in missing:
+                self._warn(_OTHER_CASE.format(name=name, foreign=missing[name.lower()]))
 
     def _for_spark(
         self, table: Frame, schema: pyarrow.Schema, published: pyarrow.Schema | None

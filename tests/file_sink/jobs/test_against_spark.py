@@ -4,10 +4,12 @@ import ast
 import gzip
 import os
 import re
+import warnings
 from pathlib import Path
 from types import SimpleNamespace
 from uuid import uuid4
 
+import pyarrow.dataset
 import pyarrow.orc
 import pyarrow.parquet
 import pytest
@@ -140,11 +142,34 @@ def test_another_type_is_converted_or_refused_before_the_commit(spark, tmp_path,
     with pytest.raises(FrameUnsuitable, match="column n is") as stop:
         once(unfit, "job", run=1).save(out, kind, "append")
     with pytest.warns(ReadersMayDiffer, match="column m is new") as caught:
-        once(spark.sql(f"SELECT 0 m, {fitting} N"), "job", run=1).save(out, kind, "append")
+        once(spark.sql(f"SELECT 0 m, {fitting} n"), "job", run=1).save(out, kind, "append")
     advised(spark.sql(f"SELECT 0 k, {old} n"), caught[0].message).save(out, kind, "append")
     assert sorted(int(row.n) for row in spark.read.load(out, kind).collect()) == [1, 1, 2]
     advised(unfit, stop.value).save(out, kind, "append")
     assert spark.read.load(out, kind).count() == 4
+
+
+def values_in_pyarrow(folder, kind):
+    return set(pyarrow.dataset.dataset(folder, format=kind).to_table()[0].to_pylist())
+
+
+@pytest.mark.parametrize("name", ["id", "ID"])
+@variants(("once", "parquet"), ("sink", "orc"), writer=("once", "sink"), kind=("parquet", "orc"))
+def test_an_append_warns_if_its_letter_case_hides_values(spark, tmp_path, writer, kind, name):
+    out = f"{tmp_path}/out"
+    spark.sql("SELECT 1 AS id").write.save(out, kind)
+    with warnings.catch_warnings(record=True, action="always", category=ReadersMayDiffer) as caught:
+        if writer == "once":
+            new_run(spark.sql(f"SELECT 2D AS {name}")).save(out, kind, "append")
+        else:
+            sink = FileSink(out, format=kind, layout="files")
+            write_once(spark.sql(f"SELECT 2 AS {name}"), "job", run=1, sinks={"out": sink})
+    has_warned = any(f"column {name} is spelled id" in str(each.message) for each in caught)
+    assert has_warned == (None in values_in_pyarrow(out, kind))
+
+    # This is the warning's remedy.
+    spark.read.load(out, kind).write.save(f"{tmp_path}/new", kind)
+    assert values_in_pyarrow(f"{tmp_path}/new", kind) == {1, 2}
 
 
 @pytest.mark.soak
