@@ -11,6 +11,7 @@ from pathlib import Path
 
 from jdbc_sink import append
 from tests.windowed.jobs.targets import numbers, sink_at, write
+from windowed.model.run_errors import RetryDiffers
 
 HANG_S = 400
 FORK = multiprocessing.get_context("fork")
@@ -87,7 +88,15 @@ def kills(folder, story, step):
     def successor(places):
         assert all(numbers(place) in (old, new) for place in places)
         call(places, "other", [9])
-        call(places, "day", new)
+        try:
+            call(places, "day", new)
+        except RetryDiffers:
+            # Only a sink that the killed redo did not reach may stop the retry.
+            assert redo
+            assert [*old, 9] in map(numbers, places)
+        else:
+            # A retry without rows is skipped, whatever the sinks have.
+            assert not new or [numbers(place) for place in places] == [[*new, 9]] * 2
         if redo:
             assert all(numbers(place)[:-1] in (old, new) for place in places)
             call(places, "day", new, redo=True)
