@@ -7,7 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pyarrow
-import pyarrow.compute as compute
 import pyarrow.types as arrow
 
 from jdbc_sink.databases.parts.ddl import Spelling
@@ -32,6 +31,7 @@ from windowed_base.clients.sql.databases.names import fold, quote
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import ColumnBecomesText, warn
 from windowed_base.model.previews import Preview
+from windowed_base.rows import text_keys
 from windowed_base.rows.conversion import is_number, is_text, shape_of
 from windowed_base.rows.guesses import Fit, is_needless, may_retype
 from windowed_base.rows.pieces import slices
@@ -46,8 +46,6 @@ _RETYPE = (
     "Column {} must become {}. If a view uses it, drop the view for this run. Otherwise create a"
     " table with that type and the same key, copy the rows into it, and give it this table's name."
 )
-# Numbers and times that a stored value is never spelled like, such as 1.50 and 2026-01-02T03:04.
-_OTHER_SPELLING = r"^[-\d :]+\.\d*0($|\+)|^[-\d]{10}T\d|:\d\d(\.\d+)?(Z|\+00)$"
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,12 +143,10 @@ class Altering:
         if is_asked and is_code and field.name not in target.declared:
             return  # The user has corrected a guess, as with types.zip=string.
         remark = ""
-        if field.name in (*target.mode.key, *target.mode.by) and not arrow.is_integer(stored):
+        is_key = field.name in (*target.mode.key, *target.mode.by)
+        if is_key and text_keys.has_several_spellings(stored):
             self._refuse_other_spellings(field, column)
-            remark = (
-                " Its stored keys are spelled like 1.5 or 2026-01-02 03:04:05. If the source spells"
-                " them differently, start over, or their rows will be stored twice."
-            )
+            remark = text_keys.REMARK
         target.printed.append(field.name)
         warn(ColumnBecomesText.of(f"table {target.name}", column.name, column.type, remark))
 
@@ -160,15 +156,13 @@ class Altering:
         if is_text(field.type):
             if rows is None or field.name not in rows.column_names:
                 return
-            is_other = compute.match_substring_regex(rows[field.name], _OTHER_SPELLING)
-            if not compute.any(is_other).as_py():
+            if not text_keys.shows_other_spelling(rows[field.name]):
                 return
         raise TargetUnsuitable(
             table=str(self.target.name),
             sink=self.target.sink,
-            findings=f"key column {column.name} must become text, and the stored keys would then"
-            " be spelled differently from the source's",
-            remedy="Start over to copy all keys as text.",
+            findings=text_keys.FINDING.format(name=column.name),
+            remedy=text_keys.REMEDY,
             outgrown=True,
         )
 

@@ -42,7 +42,8 @@ from windowed_base.rows.conversion import (
 )
 from windowed_base.rows.guesses import is_needless, may_retype
 from windowed_base.rows.pieces import slices
-from windowed_base.rows.widening import common_type, holds_type, widen_values
+from windowed_base.rows.text_keys import has_several_spellings
+from windowed_base.rows.widening import common_type, holds_type, makes_text, widen_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -265,6 +266,17 @@ class Following:
             columns=pyarrow.schema([*final, *added]),
             obstacles=tuple(obstacles),
         )
+
+    def respelled_keys(self, before: pyarrow.Schema, after: pyarrow.Schema) -> list[str]:
+        """Return the key columns that become text, and whose source may spell them differently."""
+        mode = self._table.mode.spelled_as_in(before)
+        stored = {name: known_type(before.field(name)) for name in (*mode.key, *mode.by)}
+        return [
+            field.name
+            for field in after
+            if makes_text(stored.get(field.name), known_type(field))
+            and has_several_spellings(stored[field.name])
+        ]
 
     def _fields_for(
         self, stored: pyarrow.Field, given: pyarrow.DataType

@@ -75,6 +75,8 @@ from windowed_base.model.previews import Preview
 from windowed_base.model.wiring import Held, SinkIdentity, TargetColumns
 from windowed_base.retries.retry import Backoff
 from windowed_base.retries.waiting import pause
+from windowed_base.rows import text_keys
+from windowed_base.rows.conversion import is_text
 from windowed_base.rows.declared import tell_of_decimals_as_text
 from windowed_base.rows.widening import makes_text
 from windowed_base.spark.batches import collected
@@ -388,12 +390,25 @@ class Run:
         if self._previewed and self._derived is None:
             window, preview = self._previewed
             if preview.rows is not None:
+                self._refuse_other_spellings(preview.rows, evolution.columns)
                 self.try_rows(window, preview.rows)
         self._is_loaded = False
         remark = self.patiently(lambda: self._evolve(allowed))
         self.load()
         self._tell_of_columns(before, self.table.columns, remark)
         return self._plan(allowed).columns if waits else None
+
+    def _refuse_other_spellings(self, rows: pyarrow.Table, after: pyarrow.Schema) -> None:
+        """Stop if the rows show that the source's keys would not find the stored ones."""
+        for name in self._following.respelled_keys(self.table.columns, after):
+            given = find_field(rows.schema, name)
+            if given and is_text(given.type) and text_keys.shows_other_spelling(rows[given.name]):
+                raise TableUnsuitable(
+                    table=self._where,
+                    reason=text_keys.FINDING.format(name=name),
+                    remedy=text_keys.REMEDY,
+                    outgrown=True,
+                )
 
     def _evolve(self, frame: pyarrow.Schema) -> str:
         """Do what no earlier attempt has, and return a remark for the user.
@@ -424,9 +439,11 @@ class Run:
         ]
         if changes:
             tell(f"{self._where} follows its source: column {', '.join(changes)}.{more}", logger)
+        keys = self._following.respelled_keys(before, after)
         for name, kind in changed.items():
             if name in known and makes_text(known[name], kind):
-                warn(ColumnBecomesText.of(self._where, name, known[name]))
+                remark = text_keys.REMARK if name in keys else ""
+                warn(ColumnBecomesText.of(self._where, name, known[name], remark))
 
     def _load_for(self, given: pyarrow.Schema) -> pyarrow.Schema:
         """Load the table, settle its mode, and return the columns that the mode gets."""
