@@ -160,13 +160,13 @@ class Life(RuleBasedStateMachine):
     def restore_databases(self, names: set[str], take: int) -> None:
         """Rows and ledger together: healed by a replay, or refused when the plans are gone."""
         now = self._copy()
-        self.stores |= {name: copy.deepcopy(self.backup[1][name]) for name in names}
+        self._restore({name: self.backup[1][name] for name in names})
         refusal = self._refusal_of_databases()
         if refusal is None:
             self._run_well(take)
         else:
             self._refused(refusal, take)
-            self.stores = now[1]
+            self._restore(now[1])
 
     @rule(take=TAKES)
     def restore_log(self, take: int) -> None:
@@ -238,6 +238,12 @@ class Life(RuleBasedStateMachine):
 
     def _copy(self) -> tuple[ForgetfulStorage, dict[str, ListStore]]:
         return copy.deepcopy(self.storage), copy.deepcopy(self.stores)
+
+    def _restore(self, backups: dict[str, ListStore]) -> None:
+        """Restore in place, because paused drivers go on writing to the same databases."""
+        for name, backup in copy.deepcopy(backups).items():
+            self.stores[name].windows = backup.windows
+            self.stores[name].memory = backup.memory
 
     def _refusal_of_databases(self) -> type[Refused] | None:
         kept, newest = self._plans()
