@@ -194,7 +194,12 @@ class BucketTree(ObjectTree, FlatTree):
     def replace(self, source: str, target: str) -> None:
         """Like `rename`, but over any object that is there. Readers get one or the other."""
         wanted = self.fingerprint(source)
-        self._end_move(source, target, wanted, self._copy(source, target))
+        found = self._copy(source, target)
+        if found != wanted:
+            # Another driver may have finished this move, and replaced the object again since.
+            # The source is gone in that case, so this raises RecordNotFound.
+            self._size(source)
+        self._end_move(source, target, wanted, found)
 
     def _copy(self, source: str, target: str) -> str:
         self._ask("copying", source, lambda store, key: store.copy(key, self.key(target)))

@@ -153,7 +153,7 @@ class _BatchWrite(_OnceRun):
         assert self._attempt is not None, "stage() comes first"
         return describe_files(self.folder.tree, self.folder.places, self._attempt.staged)
 
-    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+    def _check_adoption(self, held: Held | None, after: Held) -> None:
         """Accept any change of mode. `prepare` checks whether the folder suits the new one."""
 
     def _write(self, window: Window, frame: Frame) -> tuple[Staged, FolderColumns]:
@@ -235,8 +235,8 @@ class _StreamWrite(_OnceRun):
         super().__init__(folder, guard)
         self._log = log
 
-    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
-        super()._check_adoption(newest, held, after)
+    def _check_adoption(self, held: Held | None, after: Held) -> None:
+        super()._check_adoption(held, after)
         last_batch = self._log.find_last_batch()
         if last_batch is not None and last_batch >= after.window_id:
             raise self.folder.taken(

@@ -44,7 +44,7 @@ class BatchRun(SinkRun):
         self._job = folder.of_batch_run(None).open_manifests()
         self._staging.number = 0
 
-    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+    def _check_adoption(self, held: Held | None, after: Held) -> None:
         """The folder was checked when the id was handed out. Later windows may exist by now."""
 
     def _job_manifest(self) -> Manifest:

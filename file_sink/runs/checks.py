@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pyarrow
 
-from file_sink.errors import FolderTaken, FrameUnsuitable, RollUpRefused
+from file_sink.errors import FrameUnsuitable, RollUpRefused
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.tree import ExchangingTree
 from file_sink.manifests import Manifest, Manifests, entry_of
@@ -116,7 +116,7 @@ class FolderChecks:
         }
         return TargetState(True, tuple(others), tuple(others.values()))
 
-    def check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+    def check_adoption(self, held: Held | None, after: Held) -> None:
         """Raise FolderTaken if the folder has files of another kind, or of later windows."""
         sink = self._context.sink
         if held is None or held.identity != after.identity:
@@ -125,13 +125,7 @@ class FolderChecks:
         goes_on = held and held.run_id == after.run_id and held.window_id < after.window_id
         if self._settings.overwrites or (goes_on and self._has_sought_later_windows):
             return
-        try:
-            refuse_published(self._tree, self._places, self._settings.layout, sink, after.window_id)
-        except FolderTaken as refused:
-            if self._read_newest() != newest:
-                evidence = "it changed the sink's ledger while this driver was checking the folder"
-                raise self._folder.fenced(evidence) from refused
-            raise
+        refuse_published(self._tree, self._places, self._settings.layout, sink, after.window_id)
         self._has_sought_later_windows = True
 
     def make_folders(self) -> None:

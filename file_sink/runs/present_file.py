@@ -9,7 +9,7 @@ from dataclasses import replace
 import pyarrow
 
 from file_sink.errors import FolderTaken
-from file_sink.manifests import Manifest, Overwrite, Staged, WholeFile, entry_of
+from file_sink.manifests import Manifest, Overwrite, Staged, WholeFile
 from file_sink.publishing.columns import FolderColumns, inspect_file
 from file_sink.runs.checks import FolderChecks
 from file_sink.runs.columns import RunColumns
@@ -113,16 +113,13 @@ class FileChecks(FolderChecks):
         is_free = self._settings.overwrites or find_size(self._folder) is None
         return 1 if is_free else self.read_written().window_id + 1
 
-    def check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
+    def check_adoption(self, held: Held | None, after: Held) -> None:
         """Raise FolderTaken if the file is another program's, or has later windows."""
         if self._settings.overwrites:
             return
         if not self.has_rows(after):
             self.check_file(WholeFile())
         elif after.window_id < (last := self.free_from() - 1):
-            now = entry_of(self._read_newest(), self._context.sink)
-            if now != held:
-                raise self._folder.fenced(self._folder.describe_ledger(now))
             last_window = self._folder.name_window(last)
             raise self._foreign(f"the file already has the rows up to {last_window}")
 

@@ -40,7 +40,7 @@ from dataclasses import dataclass, replace
 
 import pyarrow
 
-from file_sink.errors import FolderNotReplaced, RowsLost
+from file_sink.errors import FolderNotReplaced, FolderTaken, RowsLost
 from file_sink.filesystems.buckets import BucketTree
 from file_sink.filesystems.tree import ExchangingTree
 from file_sink.manifests import Manifest, Staged, entry_of
@@ -166,12 +166,19 @@ class SinkRun:
         if newest is not None and newest.run is not None:
             # A batch run's overwrite must be published before its job gets another manifest.
             self.committed(newest.held.window_id)
-        self._check_adoption(newest, held, after)
+        try:
+            self._check_adoption(held, after)
+        except FolderTaken as refused:
+            # What looks like another program's files may be those of this job's other driver.
+            if self.newest() != newest:
+                evidence = "it changed the sink's ledger while this driver was checking the target"
+                raise folder.fenced(evidence) from refused
+            raise
         self.columns.known = None
         self._move_by_adoption(newest, after)
 
-    def _check_adoption(self, newest: Manifest | None, held: Held | None, after: Held) -> None:
-        self.checks.check_adoption(newest, held, after)
+    def _check_adoption(self, held: Held | None, after: Held) -> None:
+        self.checks.check_adoption(held, after)
 
     def _move_by_adoption(self, newest: Manifest | None, after: Held) -> None:
         columns: Json = {}
