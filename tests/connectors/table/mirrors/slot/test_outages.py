@@ -97,14 +97,21 @@ def test_a_server_that_is_busy_decoding_keeps_its_connection(mirror, source, hid
     mirror.change("INSERT INTO orders VALUES (2), (3)")
     mirror.options["max_records_per_window"] = 1
     mirror.run()
-    with mirror.pipeline(retry=IMPATIENT).open(None) as run, servers.connect(source) as other:
+    with (
+        mirror.pipeline(retry=IMPATIENT).open(None) as run,
+        servers.connect(source) as locker,
+        servers.connect(source) as writer,
+    ):
         step(run)
         sender = mirror.change(SENDER)
+        # Autovacuum may do this at any time. The next new session then opens every cached catalog
+        # and would wait for the lock, so nobody may connect while the lock is held.
+        locker.execute("ANALYZE pg_class")
         # The sender needs this catalog for the first change, and answers nothing meanwhile.
-        other.execute("BEGIN; LOCK pg_publication_rel")
-        mirror.change(insert(1))
-        until(lambda: mirror.change(SENDER_WAITS) == [("relation",)])
-        unlock = threading.Timer(2 * IMPATIENT.silence_timeout_s, other.execute, ["COMMIT"])
+        locker.execute("BEGIN; LOCK pg_publication_rel")
+        writer.execute(insert(1))
+        until(lambda: servers.run(writer, SENDER_WAITS) == [("relation",)])
+        unlock = threading.Timer(2 * IMPATIENT.silence_timeout_s, locker.execute, ["COMMIT"])
         unlock.start()
         assert until(lambda: step(run)) == [1]
         unlock.join()
