@@ -55,6 +55,8 @@ def settings(folder: Path, rpc_port: int, http_port: int) -> dict[str, str]:
         "dfs.datanode.synconclose": "true",
         # Hadoop waits 400 ms before it asks again whether a file's last block has arrived.
         "dfs.client.block.write.locateFollowingBlock.initial.delay.ms": "10",
+        # The delay doubles each time. Hadoop's five retries would give up after 0.3 seconds.
+        "dfs.client.block.write.locateFollowingBlock.retries": "11",
         # A data node is dead after 2 rechecks and 10 heartbeats.
         "dfs.heartbeat.interval": "1",
         "dfs.namenode.heartbeat.recheck-interval": "500",

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.windowlog.storage.hdfs_world import ask
 from windowed.testing.services import HdfsService, ServiceFailed
 from windowed.testing.services.hdfs import settings, write
 
@@ -32,6 +33,15 @@ def test_logs_are_kept(hdfs: HdfsService) -> None:
     """Of each daemon, in its folder."""
     assert "namenode" in (hdfs.folder / "namenode.log").read_text().lower()
     assert (hdfs.folder / "datanode.log").exists()
+
+
+@pytest.mark.usefixtures("hdfs")  # It skips the test on a machine that cannot run HDFS.
+def test_a_write_waits_for_a_data_node_that_reports_its_block_late() -> None:
+    """A busy machine delays the report. Here it comes only with the next heartbeat."""
+    with HdfsService(more={"dfs.blockreport.incremental.intervalMsec": "60000"}) as slow:
+        for number in range(4):
+            ask(f"{slow.webhdfs_url}/{number}", "PUT", "CREATE", b"one")
+        assert slow.metrics("NameNode", "FSNamesystemState")["BlocksTotal"] == 4
 
 
 def test_making_one_touches_nothing() -> None:
