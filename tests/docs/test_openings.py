@@ -23,11 +23,12 @@ WITHOUT_OPENING = {
     "tested",
     "performance",
 }
-# Their own tests run these openings, which need logical replication or Debezium, or which the
-# rest of their page continues.
+# Their own tests run these openings, which need logical replication or Debezium, which print from
+# another thread, or which the rest of their page continues.
 RUN_ELSEWHERE = {
     "change_input",
     "debezium",
+    "notebooks",
     "changing",
 }
 PAGES = sorted(set(DOCS.glob("*/*.md")) - MOVED)
