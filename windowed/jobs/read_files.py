@@ -14,8 +14,9 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-from windowed.spark.plans import list_items, plans_of
+from windowed.spark.plans import plans_of
 from windowed_base.hadoop.paths import split_path
+from windowed_base.spark.reads import list_items
 
 # These keep their listing. A lake table's index would read its log again, and its rows can change
 # while its files stay the same.

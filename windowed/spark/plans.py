@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from windowed.model.run_errors import NotDeterministic
 from windowed_base.messages.errors import warn
+from windowed_base.spark.reads import list_items
 from windowed_base.spark.versions import frame_of_plan, is_classic
 
 if TYPE_CHECKING:
@@ -97,11 +98,6 @@ def _causes(expression: Any) -> list[str]:
     inner = [name for child in list_items(expression.children()) for name in _causes(child)]
     is_udf = "UDF" in expression.nodeName()
     return inner or ["a user-defined function" if is_udf else f"{expression.prettyName()}"]
-
-
-def list_items(sequence: Any) -> list[Any]:
-    """Return the items of a Scala sequence."""
-    return [sequence.apply(number) for number in range(sequence.size())]
 
 
 def shared_parts(frames: Sequence[Frame]) -> list[DataFrame]:

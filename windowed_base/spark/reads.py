@@ -9,7 +9,7 @@ from __future__ import annotations
 import posixpath
 import re
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from contextlib import suppress
 from copy import deepcopy
 from dataclasses import dataclass, field
@@ -83,11 +83,11 @@ def find_reads(frame: Any) -> Reads:
         elif is_classic(frame):
             # Unlike `inputFiles`, the plan also shows the folder of a cached frame.
             plan = frame._jdf.queryExecution().analyzed()
-            subqueries = list(_iterate(plan.subqueriesAll()))
+            subqueries = list_items(plan.subqueriesAll())
             are_known = [
                 _note_leaf(reads, leaf)
                 for part in (plan, *subqueries)
-                for leaf in _iterate(part.collectLeaves())
+                for leaf in list_items(part.collectLeaves())
             ]
             reads.shows_all_files = all(are_known) and not subqueries
     return reads
@@ -131,7 +131,7 @@ def _list_spark_writes(frame: Any) -> list[tuple[str, Reads]]:
     with suppress(Exception):  # Spark Connect and some platforms do not show past queries.
         store = frame.sparkSession._jsparkSession.sharedState().statusStore()
         first = max(0, store.executionsCount() - _QUERIES_SEARCHED)
-        for query in _iterate(store.executionsList(first, _QUERIES_SEARCHED)):
+        for query in list_items(store.executionsList(first, _QUERIES_SEARCHED)):
             text = query.physicalPlanDescription() or ""
             if written := _WRITTEN_PATH.search(text):
                 reads = Reads(_FIRST_PATH.findall(text))
@@ -213,5 +213,6 @@ def _note_leaf(reads: Reads, leaf: Any) -> bool:
     return kind in ("CTERelationRef", "HadoopFsRelation", "JDBCRelation", "OneRowRelation", "Range")
 
 
-def _iterate(sequence: Any) -> Iterator[Any]:
-    return map(sequence.apply, range(sequence.size()))
+def list_items(sequence: Any) -> list[Any]:
+    """Return the items of a Scala sequence."""
+    return [sequence.apply(number) for number in range(sequence.size())]
