@@ -39,6 +39,7 @@ KitError
 ├── AppendInDoubt           WD70  the rows of a repeated append may or may not be there
 ├── TargetExists            WD71  the mode `errorifexists` has found its target
 ├── RunNeeded               WD72  an append of `once` lacks its name or run
+├── LedgerLeftBehind        WD79  a table was moved away from its ledger
 ├── WindowLacksSource       WD74  an overwrite would lack the rows of a whole source
 ├── DimensionNotReady       WD75  a dimension is empty, or is still being written
 ├── RetryDiffers            WD76  the retry of a batch run has other rows than its first attempt
@@ -146,6 +147,7 @@ if TYPE_CHECKING:
     from windowed.jobs.writers.refusals import (
         AppendInDoubt,
         AppendRepeated,
+        LedgerLeftBehind,
         RunNeeded,
         TargetExists,
     )
@@ -169,6 +171,7 @@ else:
             "windowed.jobs.writers.refusals": [
                 "AppendInDoubt",
                 "AppendRepeated",
+                "LedgerLeftBehind",
                 "RunNeeded",
                 "TargetExists",
             ],
@@ -197,6 +200,7 @@ __all__ = [
     "JobNameTaken",
     "JobSinkChanged",
     "KitError",
+    "LedgerLeftBehind",
     "LedgerLost",
     "LogCorrupted",
     "LogMismatch",

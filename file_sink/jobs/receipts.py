@@ -85,6 +85,12 @@ def find_files(
     return Presence.UNKNOWN if may_have_copy else Presence.GONE
 
 
+def find_partitions(tree: Tree, folder: str, receipts: Mapping[int, Receipt]) -> set[str]:
+    """Return the folders that have files of these writes. "" is the folder itself."""
+    paths = (path for path, _ in visible_entries(tree, folder))
+    return {parent_of(path) for path in paths if _find_writer(path, receipts) is not None}
+
+
 def _find_writer(path: str, receipts: Mapping[int, Receipt]) -> int | None:
     """Return the window whose receipt covers the file, if any."""
     file = published_file(FILES, path)

@@ -71,7 +71,7 @@ class OnceSink(FileSink, TracesRows):
 
     def _choose_run(self, context: SinkContext) -> Callable[[OpenFolder, Guard], SinkRun]:
         if self._settings.spark_writer == "batch":
-            return _BatchWrite
+            return BatchWrite
         return _OnceRun if self._settings.overwrites else partial(_StreamWrite, self._stream_log())
 
     def adopt(self, before: Held | None, after: Held) -> None:
@@ -117,7 +117,7 @@ class OnceSink(FileSink, TracesRows):
 
     def make_receipt(self, run: str) -> str:
         """Describe the staged files."""
-        assert isinstance(self._run, _BatchWrite), "only batch writes have receipts"
+        assert isinstance(self._run, BatchWrite), "only batch writes have receipts"
         return self._run.make_receipt().encode()
 
     def check_receipt(
@@ -148,7 +148,7 @@ class _FittedColumns(RunColumns):
         return columns
 
 
-class _SparkOverwrites(BatchOverwrites):
+class SparkOverwrites(BatchOverwrites):
     """Leaves `_SUCCESS` where Spark's overwrite would."""
 
     def _leaves_success(self) -> bool:
@@ -164,14 +164,14 @@ class _OnceRun(SinkRun):
     _columns_kind = _FittedColumns
 
 
-class _BatchWrite(_OnceRun):
+class BatchWrite(_OnceRun):
     """One batch write. The write before it may have had any mode, and may be unpublished.
 
     Programs delete, move and refill such folders between their writes. So the names of appended
     files are random, as Spark's are, and files of any window may be in the folder already.
     """
 
-    _overwrites_kind = _SparkOverwrites
+    _overwrites_kind = SparkOverwrites
 
     def make_receipt(self) -> Receipt:
         """Describe the staged files."""
@@ -217,11 +217,15 @@ class _BatchWrite(_OnceRun):
     def _publish(self, manifest: Manifest) -> None:
         if manifest.writer.run_id == self._context.run_id:
             super()._publish(manifest)
-        elif isinstance(self.folder.tree, BucketTree) or self.folder.tree.kind(
-            self.folder.places.path
-        ):
+        elif not self._is_of_deleted_folder(manifest):
             self._finish_earlier_write(manifest)
-        # Otherwise the folder was deleted after that commit, and its rows went with it.
+
+    def _is_of_deleted_folder(self, manifest: Manifest) -> bool:
+        """Tell whether the folder was deleted after another call's commit, and its rows with it."""
+        tree = self.folder.tree
+        if manifest.writer.run_id == self._context.run_id or isinstance(tree, BucketTree):
+            return False
+        return tree.kind(self.folder.places.path) is None
 
     def _finish_earlier_write(self, manifest: Manifest) -> None:
         # A retried overwrite may start from the rows before its first attempt.

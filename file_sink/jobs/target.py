@@ -126,15 +126,6 @@ def translate_file_write(request: WriteRequest, frame: DataFrame) -> FolderTarge
 
 
 def _require_path(request: WriteRequest) -> str:
-    if request.table is not None:
-        method = "toTable" if request.is_stream else "saveAsTable"
-        raise NotHonoured(
-            setting=f"{'insertInto' if request.is_insert else method}({request.table!r})",
-            reason=f"a catalog cannot commit together with {request.format} files",
-            remedy="Choose format('delta') or format('iceberg'), or write to the table's path. If"
-            " the table has partitions, also pass their columns to partitionBy, and register new"
-            f" ones after each write with spark.catalog.recoverPartitions({request.table!r}).",
-        )
     path = request.get_option("path")
     if not path:
         allowed = f"Pass the folder to {'start' if request.is_stream else 'save'}()"

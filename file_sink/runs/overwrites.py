@@ -68,7 +68,7 @@ class Overwrites:
             staging.drop(staged)
             return Staged()
         if self._way is None:
-            self._warn_of_kept_files(staged)
+            self._look_for_kept_files(staged)
             self._warn_of_spellings(staged)
             is_atomic = self._can_exchange(staging, window.id)
             self._way = Overwrite(len(self._settings.mode.by), is_atomic, self._leaves_success())
@@ -122,25 +122,27 @@ class Overwrites:
             raise self._folder.not_replaced(reason, remedy).fixed_by(fix)
         return not mode.by
 
-    def _warn_of_kept_files(self, staged: Staged) -> None:
+    def _look_for_kept_files(self, staged: Staged) -> None:
         for below in replaced_folders(staged.files, len(self._settings.mode.by)):
             folder = join_path(self._places.path, below)
             kept = contents_of(self._tree, folder, self._settings).other_files
             if names := [name for name in kept if all(map(is_read, name.split("/")))]:
-                more = f" and {len(names) - 1:,} more" if names[1:] else ""
-                is_spared = self._settings.spares_other_files
-                deleted = "its own and Spark's files" if is_spared else "the folder's data files"
-                text = (
-                    f"{sink_title(self._context.sink)}: the overwrite keeps"
-                    f" {folder}/{names[0]}{more}, because it deletes only {deleted}. Readers may"
-                    " take such files for rows, or fail. Move them away, or begin their names"
-                    " with '_'."
-                )
-                if is_spared and words().has_flags:
-                    flags = f"--take-over {self._places.path.rpartition('/')[2]} --apply"
-                    text += f" To delete those in {self._settings.format} format, pass {flags}."
-                warn(ReadersMayDiffer(text))
+                self._report_kept_files(folder, names)
                 return
+
+    def _report_kept_files(self, folder: str, names: list[str]) -> None:
+        more = f" and {len(names) - 1:,} more" if names[1:] else ""
+        is_spared = self._settings.spares_other_files
+        deleted = "its own and Spark's files" if is_spared else "the folder's data files"
+        text = (
+            f"{sink_title(self._context.sink)}: the overwrite keeps {folder}/{names[0]}{more},"
+            f" because it deletes only {deleted}. Readers may take such files for rows, or fail."
+            " Move them away, or begin their names with '_'."
+        )
+        if is_spared and words().has_flags:
+            flags = f"--take-over {self._places.path.rpartition('/')[2]} --apply"
+            text += f" To delete those in {self._settings.format} format, pass {flags}."
+        warn(ReadersMayDiffer(text))
 
     def _warn_of_spellings(self, staged: Staged) -> None:
         path = self._places.path

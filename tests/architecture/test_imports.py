@@ -51,6 +51,7 @@ WITH_FALLBACK = (
     Path("windowed_base/spark/sessions.py"),
     Path("windowed_base/spark/batches.py"),
     Path("windowed_base/spark/reads.py"),
+    Path("file_sink/jobs/tables/catalog.py"),
     Path("windowed_base/spark/versions.py"),
 )
 

@@ -5,15 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from enum import Enum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from windowed_base.contracts.abilities import Ability, has_ability
 from windowed_base.contracts.base import required
 from windowed_base.contracts.sink import Sink
 from windowed_base.model.window import Window
-
-if TYPE_CHECKING:
-    pass
 
 
 class Rehearses(Ability):
@@ -97,6 +94,22 @@ class TracesRows(Ability):
     def has_published_earlier_rows(self) -> bool:
         """Tell whether `committed` has made rows visible that another call had committed."""
         return False
+
+
+class HasCatalogEntry(Ability):
+    """The sink of a table whose ledger lies beside its folder, and stays behind if it moves."""
+
+    @required
+    def read_ledger_name(self) -> str | None:
+        """Return what `name_ledger` has stored with the table, or None if it has no name."""
+
+    @required
+    def name_ledger(self, name: str) -> None:
+        """Store this text with the table before the next commit, or when the table is created."""
+
+    @required
+    def show_rows(self, window_id: int, receipt: str) -> None:
+        """Register the files of a published window again, if the catalog has lost them."""
 
 
 def has_unpartitioned_files(sink: Sink) -> bool:

@@ -98,8 +98,6 @@ def test_the_sink_gets_the_address_and_login_of_the_session(path, settings, acce
 @pytest.mark.parametrize(
     ("named", "path", "arguments"),
     [
-        ("saveAsTable", "/a", {"table": "t"}),
-        ("toTable", "/a", {"table": "t", "is_stream": True}),
         ("retention", "/a", {"options": {"retention": "1d"}, "is_stream": True}),
         ("replaceWhere", "/a", {"options": {"REPLACEWHERE": "n = 1"}}),
         ("summary", "/a", {"settings": {"parquet.summary.metadata.level": "ALL"}}),

@@ -42,13 +42,13 @@ class OnceBatchWriter(WriterBase):
         partitionBy: Columns | None = None,
         **options: OptionValue,
     ) -> None:
-        """Write a Delta or Iceberg table by its name, and create it if it is missing."""
+        """Write a table of Spark's catalog, and create it if it is missing."""
         self.mode(mode)
         self._apply_arguments(format, partitionBy, options)
         self._write_frame(self._frame, self._build_request(is_stream=False, table=name))
 
     def insertInto(self, tableName: str, overwrite: bool | None = None) -> None:
-        """Write an existing Delta or Iceberg table. Columns are matched by their positions."""
+        """Write an existing table of Spark's catalog. Columns are matched by their positions."""
         if self._partition_by:
             allowed = "insertInto uses the table's own partitions. Remove partitionBy"
             raise BadArgument(argument="partitionBy", value=self._partition_by, allowed=allowed)

@@ -34,13 +34,15 @@ _LONG_NAMES = {
 
 def translate_write(request: WriteRequest, frame: DataFrame) -> WriteTarget:
     """Let the connector of the request's format translate it."""
-    if request.format not in _DECLARATIONS:
+    is_hive_table = request.format == "hive" and request.table is not None
+    if request.format not in _DECLARATIONS and not is_hive_table:
         raise NotHonoured(
             setting=f"format({request.format!r})",
             reason="no connector writes that format",
             remedy=f"Choose one of {', '.join(_DECLARATIONS)}, or keep Spark's writer.",
         )
-    declaration: TakesSparkWrites = pkgutil.resolve_name(_DECLARATIONS[request.format])()
+    name = _FILES if is_hive_table else _DECLARATIONS[request.format]
+    declaration: TakesSparkWrites = pkgutil.resolve_name(name)()
     return declaration.translate_write(request, frame)
 
 

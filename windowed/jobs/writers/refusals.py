@@ -34,6 +34,14 @@ class RunNeeded(KitError):
     code = "WD72"
 
 
+class LedgerLeftBehind(KitError):
+    """The table {target} has another folder than when once last wrote it, as after RENAME or SET
+    LOCATION. Its ledger has stayed behind, so once cannot tell whether the table has the rows of
+    {run}. Nothing was written."""
+
+    code = "WD79"
+
+
 def build_target_exists(target: str) -> TargetExists:
     """Return a TargetExists that is also an AnalysisException, which Spark's writer raises."""
     from pyspark.errors import AnalysisException

@@ -30,6 +30,7 @@ from windowed.jobs.writers.committing import BatchCommit, Rules, Write
 from windowed.jobs.writers.history import History, WrittenRun
 from windowed.jobs.writers.job import OnceJob
 from windowed.jobs.writers.ledger import TargetLedger
+from windowed.jobs.writers.ledger_name import LedgerName
 from windowed.jobs.writers.losses import Loss, Partitions, find_loss
 from windowed.jobs.writers.refusals import (
     AppendInDoubt,
@@ -160,6 +161,8 @@ def _build_overwrite_key(mode: str, settings: OnceSettings) -> str | None:
 class _Rules(Rules):
     """The decisions of one call. Each attempt makes them anew, from what the ledger says."""
 
+    _ledger_name: LedgerName
+
     def __init__(
         self,
         job: Job,
@@ -213,6 +216,7 @@ class _Rules(Rules):
             self._leave_existing_target()
             return None
         self._ledger_id = ledger.history.ledger_id
+        self._ledger_name = LedgerName(ledger, self._label)
         return ledger
 
     def plan_write(self, ledger: TargetLedger) -> Write | None:
@@ -224,6 +228,9 @@ class _Rules(Rules):
             return None
         if ledger.entry is not None and ledger.has_published_earlier_rows():
             _published_late.add((self._ledger_id, ledger.entry.window_id))
+        if self._ledger_name.is_of_other_ledger() and not self._may_write_without_ledger():
+            tell(f"Skipped {self._label}: {self._run_text} was written before.", logger)
+            return None
         self._first_rows = self._first_rows or history.find_fingerprints(self._key or "")
         former_job = ledger.find_former_job() if self._key else None
         # Every write asks, because its own rows would hide the loss from the next one.
@@ -245,6 +252,16 @@ class _Rules(Rules):
         _finished_runs.discard((self._ledger_id, self._key))
         is_whole_run = self._key is not None and write.completes is None
         return replace(write, needs_fingerprints=is_whole_run and self._settings.on_retry != "skip")
+
+    def _may_write_without_ledger(self) -> bool:
+        """Ask the user, if only the table's former ledger could tell a retry from a new run."""
+        key = self._key if self._mode == "append" else None
+        if self._overwrite_key is not None and self._reads_target():
+            key = self._overwrite_key
+        if key is None or self._settings.on_retry == "write":
+            return True
+        answer = self._settings.adopt
+        return self._ledger_name.require_answer(answer, key, self._run_text, self._job.name)
 
     def _may_repeat_own_rows(self, history: History) -> bool:
         """Rows that come from the target matter only if a retry could add them a second time."""
@@ -292,6 +309,8 @@ class _Rules(Rules):
             history = replace(history.remove_runs(), removed_at=window_id)
         elif mode.by:
             history = self._record_partitions(ledger, history, mode, window_id)
+        replaces_all = mode.replaces_all and history.removed_at == window_id
+        self._ledger_name.renew(window_id, replaces_all=replaces_all)
         if fingerprints is None or count_rows(fingerprints):
             self._warn_of_copy()
             history = history.forget_removed_run(self._key or self._overwrite_key)
@@ -314,6 +333,9 @@ class _Rules(Rules):
         """Note that the target is complete, so that the next `errorifexists` is refused."""
         if self._mode == "errorifexists" and ledger.history.creation == "committed":
             ledger.store_history(replace(ledger.history, creation=None))
+        run = ledger.history.runs.get(self._key or "")
+        if run is not None and run.window_id != self._staged_window_id:
+            self._ledger_name.show_rows(run)
 
     def _record_partitions(
         self, ledger: TargetLedger, history: History, mode: WriteMode, window_id: int

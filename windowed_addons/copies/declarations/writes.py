@@ -71,7 +71,7 @@ class WriteRequest:
 
 
 class WriteTarget(ABC):
-    """The target of one write. It holds no session or connection, so it can be pickled.
+    """The target of one write. That of a stream is pickled, so it holds no session or connection.
 
     Attributes:
         appends_by_default: Spark appends to it in the mode `errorifexists`, as it does to a topic.

@@ -58,19 +58,6 @@ def test_the_second_version_of_sparks_writer_is_refused_by_name(spark):
         once(spark.range(1)).mergeInto("orders", "id = 1")
 
 
-def test_a_parquet_table_shows_the_rows_that_are_written_as_advised(spark, tmp_path, request):
-    request.addfinalizer(lambda: spark.sql("DROP TABLE advised"))
-    definition = f"USING parquet PARTITIONED BY (day) LOCATION '{tmp_path}/orders'"
-    spark.sql(f"CREATE TABLE advised (id INT, day INT) {definition}")
-    writer = once(spark.sql("SELECT 7 AS id, 1 AS day"), "eu", run=1).mode("append")
-    with pytest.raises(NotHonoured, match=r"table's path.*partitionBy") as refusal:
-        writer.insertInto("advised")
-    writer.partitionBy("day").parquet(tmp_path / "orders")
-    name = re.search(r"spark\.catalog\.recoverPartitions\('(.*?)'\)", str(refusal.value))[1]
-    spark.catalog.recoverPartitions(name)
-    assert spark.table("advised").collect() == [(7, 1)]
-
-
 def test_run_job_rounds_unasked_only_in_a_table_of_the_user(spark):
     def append(table, value, **settings):
         def job():

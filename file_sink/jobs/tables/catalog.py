@@ -1,0 +1,300 @@
+"""Asks Spark how it would write a table of files, and changes that table's entry in the catalog.
+
+Plans and the catalog's commands are internals of Spark, and no other module of the sink uses them.
+None of these commands deletes a file, because a paused driver may send it at any later time.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from windowed_addons.copies.declarations.writes import NotHonoured
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.reads import list_items
+from windowed_base.spark.versions import frame_of_plan
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+_SESSION_CATALOG = "spark_catalog"
+
+
+class Column(NamedTuple):
+    """A column's name, its type as in `varchar(8)`, and its text in CREATE TABLE."""
+
+    name: str
+    data_type: str
+    declaration: str
+
+
+@dataclass(frozen=True)
+class Definition:
+    """A table of files. `columns` end with those of the partitions."""
+
+    folder: str
+    format: str
+    columns: tuple[Column, ...]
+    partition_by: tuple[str, ...]
+    is_managed: bool
+    options: Mapping[str, str] = field(repr=False)
+
+    @property
+    def data_columns(self) -> tuple[Column, ...]:
+        """The columns that the files contain."""
+        return self.columns[: len(self.columns) - len(self.partition_by)]
+
+    def has_form_of(self, other: Definition) -> bool:
+        """Tell whether both tables read the same rows from the same files."""
+        types = [(column.name, column.data_type) for column in self.columns]
+        other_types = [(column.name, column.data_type) for column in other.columns]
+        is_alike = self.format == other.format and self.partition_by == other.partition_by
+        return is_alike and types == other_types
+
+
+class CatalogTable:
+    """A table in the session's catalog, which may not exist. Partitions are named as their folders.
+
+    Attributes:
+        name: The database and the table, as messages show them.
+        sql_name: The same for a statement.
+    """
+
+    def __init__(self, spark: Any, given_name: str) -> None:
+        self._spark = spark
+        self._session = spark._jsparkSession
+        self._jvm = spark._jvm
+        self._state = self._session.sessionState()
+        self._catalog = self._state.catalog()
+        self._commands = self._jvm.org.apache.spark.sql.execution.command
+        self._partitioning = self._jvm.org.apache.spark.sql.execution.datasources.PartitioningUtils
+        self.name = given_name
+        database, table = self._resolve_name(given_name)
+        self.name = f"{database}.{table}"
+        self.sql_name = f"{_SESSION_CATALOG}.{quoted(database)}.{quoted(table)}"
+        self._database = database
+        parser = self._state.sqlParser()
+        self._identifier = parser.parseTableIdentifier(f"{quoted(database)}.{quoted(table)}")
+
+    def _resolve_name(self, given_name: str) -> tuple[str, str]:
+        *above, table = list_items(self._state.sqlParser().parseMultipartIdentifier(given_name))
+        catalog = self._spark.catalog.currentCatalog()
+        if above and self._state.catalogManager().isCatalogRegistered(above[0]):
+            catalog = above.pop(0)
+        if catalog.lower() != _SESSION_CATALOG or len(above) > 1:
+            raise self.refuse(
+                "it is not in the session's own catalog",
+                "For a lake table, choose format('delta') or format('iceberg'). For a table in a"
+                " database, use jdbc(url, table).",
+            )
+        database = above[0] if above else self._catalog.getCurrentDatabase()
+        return database.lower(), table.lower()
+
+    def refuse(self, reason: str, remedy: str) -> NotHonoured:
+        """Return the error for a write to this table."""
+        return NotHonoured(setting=f"the write to table {self.name}", reason=reason, remedy=remedy)
+
+    # ------------------------------------------------------------------------
+    # What Spark would write
+
+    def exists(self) -> bool:
+        """Ask the catalog. A temporary view of the same name does not count."""
+        return bool(self._catalog.tableExists(self._identifier))
+
+    def is_hidden_by_view(self, given_name: str) -> bool:
+        """Tell whether `insertInto` would take the name for that of a temporary view."""
+        parts = self._state.sqlParser().parseMultipartIdentifier(given_name)
+        return bool(self._catalog.isTempView(parts))
+
+    def describe(self) -> Definition:
+        """Return the definition by which Spark writes. Its options say what an overwrite keeps."""
+        metadata = self._read_metadata()
+        # Spark would refuse to plan an overwrite with a frame that reads the table.
+        no_rows = self._spark.createDataFrame([], self._spark.table(self.sql_name).schema)
+        command = self._plan_insert(no_rows, f"INSERT OVERWRITE {self.sql_name}")
+        options = {pair._1(): pair._2() for pair in list_items(command.options().toList())}
+        replaced = ("path", "partitionoverwritemode")
+        options = {name: text for name, text in options.items() if name.lower() not in replaced}
+        is_dynamic = command.dynamicPartitionOverwrite()
+        return Definition(
+            folder=self._qualify(command.outputPath()),
+            format=command.fileFormat().shortName(),
+            columns=self._list_columns(metadata.schema()),
+            partition_by=tuple(column.name() for column in list_items(command.partitionColumns())),
+            is_managed=metadata.tableType().name() == "MANAGED",
+            options={**options, "partitionOverwriteMode": "dynamic" if is_dynamic else "static"},
+        )
+
+    def convert_rows(self, frame: DataFrame, *, by_name: bool) -> DataFrame:
+        """Return the rows that Spark would insert, after its own matching, casts and checks."""
+        command = self._plan_insert(frame, f"INSERT INTO {self.sql_name} {'BY NAME' * by_name}")
+        rows: DataFrame = frame_of_plan(self._spark, command.query())
+        return rows
+
+    def _plan_insert(self, frame: DataFrame, insert: str) -> Any:
+        """Analyse the statement without running it. Its errors are Spark's own."""
+        statement = self._state.sqlParser().parsePlan(f"{insert} SELECT 1")
+        rows = self._to_sequence([frame._jdf.queryExecution().analyzed()])
+        skip = self._jvm.org.apache.spark.sql.execution.CommandExecutionMode.SKIP()
+        command = self._state.executePlan(statement.withNewChildren(rows), skip).analyzed()
+        if command.nodeName() == "InsertIntoHiveTable":
+            raise self.refuse(
+                "Spark would write it with one of Hive's serdes, as it does for TEXTFILE",
+                "Write a table that is STORED AS PARQUET or ORC, and leave the settings"
+                " spark.sql.hive.convert* at true. Or keep Spark's writer.",
+            )
+        if command.nodeName() != "InsertIntoHadoopFsRelationCommand":
+            raise self.refuse(
+                f"Spark would write it with {command.nodeName()}, and not as plain files",
+                "For a Delta or Iceberg table, remove format(…). Otherwise keep Spark's writer.",
+            )
+        if command.bucketSpec().isDefined():
+            raise self.refuse(
+                "it is bucketed", "Write a table without CLUSTERED BY, or keep Spark's writer."
+            )
+        return command
+
+    def list_columns_of(self, frame: DataFrame) -> tuple[Column, ...]:
+        """Return the columns that `saveAsTable` would give a new table."""
+        return self._list_columns(frame._jdf.schema())
+
+    def _list_columns(self, schema: Any) -> tuple[Column, ...]:
+        utilities = self._jvm.org.apache.spark.sql.catalyst.util.CharVarcharUtils
+        fields = utilities.getRawSchema(schema).asNullable().fields()
+        return tuple(
+            Column(one.name(), one.dataType().catalogString(), one.toDDL()) for one in fields
+        )
+
+    def choose_folder(self, path: str | None) -> str:
+        """Return the folder of a new table. A relative path lies in its database's folder."""
+        if not path:
+            return self._qualify(self._catalog.defaultTablePath(self._identifier))
+        folder = self._make_path(path)
+        if not folder.isAbsolute():
+            database = self._catalog.getDatabaseMetadata(self._database).locationUri()
+            folder = self._make_path(self._make_path(database), folder)
+        return self._qualify(folder)
+
+    def _make_path(self, *parts: Any) -> Any:
+        return self._jvm.org.apache.hadoop.fs.Path(*parts)
+
+    def _qualify(self, place: Any) -> str:
+        path = self._make_path(place) if place.getClass().getSimpleName() == "URI" else place
+        return str(path.getFileSystem(self._state.newHadoopConf()).makeQualified(path).toString())
+
+    # ------------------------------------------------------------------------
+    # The table's entry
+
+    def _read_metadata(self) -> Any:
+        return self._catalog.getTableMetadata(self._identifier)
+
+    def find_folder(self) -> str:
+        """Return the folder that the catalog has now, whatever the session has cached."""
+        return self._qualify(self._read_metadata().location())
+
+    def read_property(self, name: str) -> str | None:
+        """Return a property of the table, or None if it lacks that."""
+        value = self._read_metadata().properties().get(name)
+        return str(value.get()) if value.isDefined() else None
+
+    def set_property(self, name: str, value: str) -> None:
+        """Set a property of the table."""
+        pair = _list_pairs({name: value})
+        self._spark.sql(f"ALTER TABLE {self.sql_name} SET TBLPROPERTIES ({pair})")
+
+    def create(self, definition: Definition, properties: Mapping[str, str]) -> None:
+        """Create the table, unless another driver is faster."""
+        columns = ", ".join(column.declaration for column in definition.columns)
+        statement = f"CREATE TABLE {self.sql_name} ({columns}) USING {definition.format}"
+        if definition.options:
+            statement += f" OPTIONS ({_list_pairs(definition.options)})"
+        if definition.partition_by:
+            statement += f" PARTITIONED BY ({', '.join(map(quoted, definition.partition_by))})"
+        if not definition.is_managed:
+            statement += f" LOCATION {quote_text(definition.folder)}"
+        if properties:
+            statement += f" TBLPROPERTIES ({_list_pairs(properties)})"
+        try:
+            self._spark.sql(statement)
+        except Exception:
+            if not self.exists():
+                raise
+
+    def add_columns(self, columns: Sequence[Column]) -> None:
+        """Add those of these columns that the table lacks."""
+        if missing := self._select_missing(columns):
+            declarations = ", ".join(column.declaration for column in missing)
+            try:
+                self._spark.sql(f"ALTER TABLE {self.sql_name} ADD COLUMNS ({declarations})")
+            except Exception:
+                if self._select_missing(columns):  # Otherwise another driver was faster.
+                    raise
+
+    def _select_missing(self, columns: Sequence[Column]) -> list[Column]:
+        names = {name.lower() for name in self._read_metadata().schema().fieldNames()}
+        return [column for column in columns if column.name.lower() not in names]
+
+    def refresh(self) -> None:
+        """Make the session forget the table's files and definition, and renew a cache of it."""
+        self._spark.catalog.refreshTable(self.sql_name)
+
+    def clear_statistics(self) -> None:
+        """Drop the statistics, or update the size if the session asks for that."""
+        self._commands.CommandUtils.updateTableStats(self._session, self._read_metadata())
+
+    # ------------------------------------------------------------------------
+    # Partitions
+
+    def list_partitions(self) -> set[str] | None:
+        """Return the registered partitions, or None if Spark finds them by listing the folder."""
+        metadata = self._read_metadata()
+        is_tracked = metadata.tracksPartitionsInCatalog()
+        is_tracked &= self._state.conf().manageFilesourcePartitions()
+        if metadata.partitionColumnNames().isEmpty() or not is_tracked:
+            return None
+        names = self._catalog.listPartitionNames(self._identifier, self._jvm.scala.Option.empty())
+        # A table may have many thousands, so they cross to Python in one call.
+        return set(names.mkString("\n").split("\n")) - {""}
+
+    def find_own_location(self, partition: str, folder: str) -> str | None:
+        """Return where a registered partition lies, unless that is its place in this folder."""
+        spec = self._partitioning.parsePathFragment(partition)
+        location = self._qualify(self._catalog.getPartition(self._identifier, spec).location())
+        return None if location == f"{folder}/{partition}" else location
+
+    def register(self, partitions: Iterable[str]) -> None:
+        """Add these partitions, unless the table has them."""
+        no_location = self._jvm.scala.Option.empty()
+        pairs = [self._jvm.scala.Tuple2(spec, no_location) for spec in self._parse(partitions)]
+        if pairs:
+            if_not_exists = True
+            self._commands.AlterTableAddPartitionCommand(
+                self._identifier, self._to_sequence(pairs), if_not_exists
+            ).run(self._session)
+
+    def unregister(self, partitions: Iterable[str]) -> None:
+        """Remove these partitions from the catalog, and keep their files."""
+        if specs := self._parse(partitions):
+            if_exists = True
+            purge = False
+            retain_data = True
+            self._catalog.dropPartitions(
+                self._identifier, self._to_sequence(specs), if_exists, purge, retain_data
+            )
+
+    def _parse(self, partitions: Iterable[str]) -> list[Any]:
+        return [self._partitioning.parsePathFragment(name) for name in sorted(partitions)]
+
+    def _to_sequence(self, items: list[Any]) -> Any:
+        return self._jvm.PythonUtils.toSeq(items)
+
+
+def quote_text(text: str) -> str:
+    """Return a literal of Spark's SQL. The parser would replace a variable such as `${day}`."""
+    escaped = text.replace("\\", "\\\\").replace("'", "\\'").replace("${", "$\\u007b")
+    return f"'{escaped}'"
+
+
+def _list_pairs(pairs: Mapping[str, str]) -> str:
+    return ", ".join(f"{quote_text(name)} = {quote_text(text)}" for name, text in pairs.items())

@@ -1,0 +1,278 @@
+"""Translates `saveAsTable` and `insertInto` for a table of files into a sink for its folder."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+
+from file_sink.jobs.tables.catalog import CatalogTable, Column, Definition
+from file_sink.jobs.tables.sink import TableChange, TableSink
+from file_sink.jobs.target import FolderTarget, translate_file_write
+from file_sink.settings import ANY
+from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest, WriteTarget
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.modes import WriteMode
+from windowed_base.spark.casts import quoted
+from windowed_base.spark.versions import is_classic
+
+if TYPE_CHECKING:
+    from pyspark.sql import DataFrame
+
+_SCOPE = "partitionOverwriteMode"
+# Readers of these formats need none of the writer's options.
+_SELF_DESCRIBING = ("parquet", "orc", "avro")
+
+
+@dataclass(frozen=True)
+class TableTarget(WriteTarget):
+    """A table in the session's catalog. `rows` are what Spark would put into its files."""
+
+    folder: FolderTarget
+    change: TableChange
+    rows: DataFrame = field(repr=False)
+
+    @property
+    def label(self) -> str:
+        """The database and the table."""
+        return self.change.table.name
+
+    def build_sink(self) -> TableSink:
+        """Return the folder's sink, which also keeps the catalog up to date."""
+        return TableSink(self.change, self.folder.url, **self.folder.arguments)
+
+    def find_sink_name(self, frame: DataFrame) -> str:
+        """Return the folder's name for it, since writes by path share the ledger."""
+        return self.folder.find_sink_name(frame)
+
+    def exists(self, frame: DataFrame) -> bool:
+        """Ask the catalog."""
+        return self.change.table.exists()
+
+    def adapt_frame(self, frame: DataFrame) -> DataFrame:
+        """Return the rows with the table's names and types."""
+        return self.rows
+
+    def is_read_by(self, frame: DataFrame) -> bool:
+        """Look for the table's folder in the frame's plan."""
+        return self.folder.is_read_by(frame)
+
+
+def translate_table_write(request: WriteRequest, frame: DataFrame) -> TableTarget:
+    """Implement `TakesSparkWrites.translate_write` for a request with a table."""
+    assert request.table is not None, "a folder has its own translation"
+    _refuse_unsupported(request, frame)
+    table = CatalogTable(frame.sparkSession, request.table)
+    if request.is_insert and table.is_hidden_by_view(request.table):
+        raise table.refuse("a temporary view has that name", "Pass the table as DATABASE.TABLE.")
+    mode = request.mode.name if isinstance(request.mode, WriteMode) else request.mode
+    if not table.exists():
+        return _translate_creation(request, frame, table)
+    found = table.describe()
+    if found.folder != table.find_folder():  # The session has cached an outdated definition.
+        table.refresh()
+        found = table.describe()
+    if request.is_insert or mode == "append":
+        return _translate_insert(request, frame, table, found)
+    return _translate_replacement(request, frame, table, found)
+
+
+def _refuse_unsupported(request: WriteRequest, frame: DataFrame) -> None:
+    remedy = "Choose format('delta') or format('iceberg'), or write a folder with {}(path)."
+    if request.is_stream:
+        raise NotHonoured(
+            setting=f"toTable({request.table!r})",
+            reason="it writes a table of plain files only from a batch",
+            remedy=remedy.format("start"),
+        )
+    if not is_classic(frame):
+        raise NotHonoured(
+            setting=f"the write to table {request.table}",
+            reason="Spark Connect does not show how Spark would write a table of plain files",
+            remedy=remedy.format("save") + " Or run the job in a session without Spark Connect.",
+        )
+
+
+# ----------------------------------------------------------------------------
+# The three kinds of writes
+
+
+def _translate_creation(
+    request: WriteRequest, frame: DataFrame, table: CatalogTable
+) -> TableTarget:
+    if request.format == "hive":
+        raise table.refuse(
+            "it creates no tables with format('hive')",
+            "Choose format('parquet'), or first run CREATE TABLE … STORED AS PARQUET.",
+        )
+    wanted = _define_table(request, frame, table)
+    may_keep_files = request.mode != "errorifexists" and not wanted.is_managed
+    change = TableChange(table, wanted, creates_table=True, may_keep_files=may_keep_files)
+    return _build_target(request, _select_columns(frame, wanted), change, _choose_scope(wanted))
+
+
+def _translate_insert(
+    request: WriteRequest, frame: DataFrame, table: CatalogTable, found: Definition
+) -> TableTarget:
+    """Spark writes with the table's own format and options, and ignores those of the writer."""
+    if not request.is_insert:
+        given = replace(
+            found,
+            format=request.format,
+            folder=table.choose_folder(path) if (path := request.get_option("path")) else "",
+            partition_by=request.partition_by or found.partition_by,
+        )
+        if difference := _compare_layouts(found, given):
+            raise table.refuse(difference, "Remove format, partitionBy and the option path.")
+        if len(frame.columns) != len(found.columns):
+            names = ", ".join(column.name for column in found.columns)
+            allowed = f"Select the columns of {table.name}: {names}"
+            raise BadArgument(argument="frame", value=frame.columns, allowed=allowed)
+    rows = table.convert_rows(frame, by_name=not request.is_insert)
+    return _build_target(request, rows, TableChange(table, found), dict(found.options))
+
+
+def _translate_replacement(
+    request: WriteRequest, frame: DataFrame, table: CatalogTable, found: Definition
+) -> TableTarget:
+    """Spark would drop the table and create it again. The kit keeps it, so that no kill loses it.
+
+    The modes `errorifexists` and `ignore` write an existing table only to finish their attempt.
+    """
+    wanted = _define_table(request, frame, table)
+    if difference := _compare_definitions(found, wanted):
+        refusal = table.refuse(
+            f"{difference}, and an overwrite can only add columns at the end",
+            "To keep the table's definition, select its columns in their order, and use"
+            f" insertInto({table.name!r}, overwrite=True). To replace the definition, first run"
+            f" DROP TABLE {table.name}, unless the frame reads that table.",
+        )
+        if request.mode not in ("errorifexists", "ignore"):
+            raise refusal
+        change = TableChange(table, found, refusal=refusal)
+        return _build_target(replace(request, mode="append"), frame, change, {})
+    added = wanted.data_columns[len(found.data_columns) :]
+    partitions = found.columns[len(found.data_columns) :]
+    widened = replace(found, columns=(*found.data_columns, *added, *partitions))
+    # The table's own scope of an overwrite would have been dropped with it.
+    options = {**_without_scope(found), **_choose_scope(wanted)}
+    change = TableChange(table, widened, added_columns=added)
+    return _build_target(request, _select_columns(frame, wanted, widened), change, options)
+
+
+def _build_target(
+    request: WriteRequest, rows: DataFrame, change: TableChange, options: dict[str, str]
+) -> TableTarget:
+    definition = change.definition
+    by = request.mode.by if isinstance(request.mode, WriteMode) else ()
+    if _lower(by) != _lower(definition.partition_by[: len(by)]):
+        raise change.table.refuse(
+            f"overwrite(by={list(by)}) does not name its first partition columns, which are"
+            f" {list(definition.partition_by)}",
+            "Name those, or overwrite the whole table.",
+        )
+    options = {**options, "path": definition.folder}
+    # Spark ignores these options in some table writes, and then deletes all other rows.
+    if (request.get_option(_SCOPE) or "").lower() == "dynamic":
+        options[_SCOPE] = "dynamic"
+    if (condition := request.get_option("replaceWhere")) is not None:
+        options["replaceWhere"] = condition
+    folder_request = replace(
+        request,
+        format=definition.format,
+        options=options,
+        partition_by=definition.partition_by,
+        table=None,
+        # Readers take the columns from the catalog, and not from the folder's first file.
+        sink_arguments={"evolve": ANY, **request.sink_arguments},
+    )
+    return TableTarget(translate_file_write(folder_request, rows), change, rows)
+
+
+# ----------------------------------------------------------------------------
+# Definitions
+
+
+def _define_table(request: WriteRequest, frame: DataFrame, table: CatalogTable) -> Definition:
+    """Return the table that Spark's `saveAsTable` would create."""
+    columns = {column.name.lower(): column for column in table.list_columns_of(frame)}
+    if len(columns) < len(frame.columns):
+        allowed = "Give each column a name of its own"
+        raise BadArgument(argument="frame", value=frame.columns, allowed=allowed)
+    by = request.mode.by if isinstance(request.mode, WriteMode) else ()
+    partition_by = request.partition_by or by
+    if not set(_lower(partition_by)) <= set(columns):
+        allowed = f"Pass some of the frame's columns: {', '.join(frame.columns)}"
+        raise BadArgument(argument="partitionBy", value=partition_by, allowed=allowed)
+    partitions = [columns.pop(name) for name in dict.fromkeys(_lower(partition_by))]
+    path = request.get_option("path")
+    return Definition(
+        folder=table.choose_folder(path),
+        format=request.format,
+        columns=(*columns.values(), *partitions),
+        partition_by=tuple(column.name for column in partitions),
+        is_managed=not path,
+        options={name: text for name, text in request.options.items() if name.lower() != "path"},
+    )
+
+
+def _choose_scope(wanted: Definition) -> dict[str, str]:
+    """Return the writer's options. Spark drops a managed table with all of its partitions."""
+    if wanted.is_managed:
+        return {**_without_scope(wanted), _SCOPE: "static"}
+    return dict(wanted.options)
+
+
+def _without_scope(definition: Definition) -> dict[str, str]:
+    options = definition.options.items()
+    return {name: text for name, text in options if name.lower() != _SCOPE.lower()}
+
+
+def _select_columns(
+    frame: DataFrame, wanted: Definition, spelled_as: Definition | None = None
+) -> DataFrame:
+    """Put the frame's columns in the table's order, and spell them as the table does."""
+    rows = frame.select(*(quoted(column.name) for column in wanted.columns))
+    return rows.toDF(*(column.name for column in (spelled_as or wanted).columns))
+
+
+def _compare_layouts(found: Definition, wanted: Definition) -> str | None:
+    """Say in a clause how the files would differ. "hive" and an empty folder fit any table."""
+    if wanted.format not in (found.format, "hive"):
+        return f"its format is {found.format}, and not {wanted.format}"
+    if wanted.folder not in (found.folder, ""):
+        return f"its folder is {found.folder}, and not {wanted.folder}"
+    if _lower(wanted.partition_by) != _lower(found.partition_by):
+        return (
+            f"its partition columns are {list(found.partition_by)}, and not"
+            f" {list(wanted.partition_by)}"
+        )
+    return None
+
+
+def _compare_definitions(found: Definition, wanted: Definition) -> str | None:
+    """Say in a clause how the tables differ, other than by further columns at the end."""
+    if found.is_managed != wanted.is_managed:
+        if found.is_managed:
+            return "it is managed, but the option path would make it external"
+        return f"it is external, which needs option('path', {found.folder!r})"
+    if difference := _compare_layouts(found, wanted):
+        return difference
+    kept = wanted.data_columns[: len(found.data_columns)]
+    partitions = wanted.columns[len(wanted.data_columns) :]
+    if _show_columns((*kept, *partitions)).lower() != _show_columns(found.columns).lower():
+        theirs = _show_columns(wanted.columns)
+        return f"it has the columns ({_show_columns(found.columns)}), the frame has ({theirs})"
+    ours = {name.lower(): text for name, text in _without_scope(found).items()}
+    given = {name.lower(): text for name, text in _without_scope(wanted).items()}
+    if found.format not in _SELF_DESCRIBING and ours != given:
+        names = sorted({name for name, _ in ours.items() ^ given.items()})
+        return f"it has other values for the options {', '.join(names)}"
+    return None
+
+
+def _show_columns(columns: tuple[Column, ...]) -> str:
+    return ", ".join(f"{column.name} {column.data_type}" for column in columns)
+
+
+def _lower(names: tuple[str, ...]) -> list[str]:
+    return [name.lower() for name in names]

@@ -1,0 +1,81 @@
+"""Notices that a table has left its ledger behind, as after RENAME or SET LOCATION.
+
+The ledger lies beside the table's folder, and a property of the table names it as `ID:WINDOW`. The
+property is set before a commit. A window above 0 is that of an overwrite which replaces the rows of
+another ledger's runs, so the name holds only once that overwrite is committed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from typing import TYPE_CHECKING
+
+from windowed.jobs.writers.refusals import LedgerLeftBehind
+from windowed_addons.jobs.abilities import HasCatalogEntry
+from windowed_base.contracts import has_ability
+from windowed_base.contracts.asking import written_folders
+from windowed_base.messages.errors import Fenced
+
+if TYPE_CHECKING:
+    from windowed.jobs.writers.history import WrittenRun
+    from windowed.jobs.writers.ledger import TargetLedger
+
+_MOVE = (
+    "To keep all retries exact, find the hidden folder .NAME.staging beside the table's former"
+    " folder, and move it to {staging}, in place of any folder there"
+)
+_WRITE = (
+    'If the table lacks the rows of this run, pass adopt="write-{token}" to once. The table then'
+    " gets the ledger of its new folder, so a retry of an earlier run would add its rows again"
+)
+_SKIP = 'If the table has the rows of this run, pass adopt="skip-{token}" to once'
+_CHOICES = (_MOVE, _WRITE, _SKIP)
+
+
+class LedgerName:
+    """The name as one attempt has read it. A target that is no such table needs none."""
+
+    def __init__(self, ledger: TargetLedger, label: str) -> None:
+        self._ledger = ledger
+        self._label = label
+        self._sink = ledger.sink if has_ability(ledger.sink, HasCatalogEntry) else None
+        self._name = None if self._sink is None else self._sink.read_ledger_name()
+        self._is_adopted = False
+
+    def is_of_other_ledger(self) -> bool:
+        """Tell whether the table may have rows of runs that the folder's ledger lacks."""
+        if self._name is None:
+            return False
+        ledger_id, _, window = self._name.partition(":")
+        history = self._ledger.history
+        is_reached = window.isdecimal() and int(window) <= history.removed_at
+        return ledger_id != history.ledger_id or not is_reached
+
+    def require_answer(self, answer: object, key: str, run: str, job: str) -> bool:
+        """Return whether the user wants the run written. Raises an error if they have not said."""
+        token = hashlib.sha256(f"{self._name} {key}".encode()).hexdigest()[:8]
+        if answer in (f"write-{token}", f"skip-{token}"):
+            self._is_adopted = answer == f"write-{token}"
+            return self._is_adopted
+        if self._ledger.sink.held() != self._ledger.entry:
+            # The name may be that of a ledger which was begun after this attempt had looked.
+            raise Fenced(pipeline=job, evidence=f"it wrote to {self._label} first")
+        staging = written_folders(self._ledger.sink)[-1]
+        choices = [(text.format(staging=staging, token=token), "") for text in _CHOICES]
+        raise LedgerLeftBehind(run=run, target=self._label, choices=choices)
+
+    def renew(self, window_id: int, *, replaces_all: bool) -> None:
+        """Have the table name this ledger before the window is committed, if that is true then."""
+        if self._sink is None:
+            return
+        ledger_id = self._ledger.history.ledger_id
+        if self._name is None or self._is_adopted:
+            self._sink.name_ledger(f"{ledger_id}:0")
+        elif replaces_all and self.is_of_other_ledger():
+            self._sink.name_ledger(f"{ledger_id}:{window_id}")
+
+    def show_rows(self, run: WrittenRun) -> None:
+        """Make sure that the table shows the files of a run that is not written again."""
+        if self._sink is not None and not self.is_of_other_ledger():
+            self.renew(run.window_id, replaces_all=False)
+            self._sink.show_rows(run.window_id, run.receipt)
