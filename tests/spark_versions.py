@@ -97,6 +97,10 @@ _CORE = {
         "test_sparks_file_stream_is_taken_over_without_a_stop[committed]"
     ],
     "file_sink/jobs/test_against_spark.py": ["test_once_and_sparks_writer_can_take_turns"],
+    "file_sink/jobs/tables/test_against_spark.py": [
+        "test_programs_leave_the_table_that_spark_would[hive-0]",
+        "test_programs_leave_the_table_that_spark_would[memory-1]",
+    ],
     "windowed/model/test_dimensions.py": [
         "test_spark_gets_the_types_and_values_of_the_plain_input"
     ],
