@@ -12,6 +12,7 @@ import duckdb
 import pytest
 
 from tests.docs.blocks import DOCS, module_of
+from tests.file_sink.jobs.tables.world import Database
 from windowed.jobs.writers.rules import forget_appends
 from windowed.testing import run_job
 
@@ -55,6 +56,15 @@ def test_the_append_and_the_upsert_survive_a_crash(spark):
     with run_job(job, crash_after=1) as database:
         assert database.sql("FROM orders ORDER BY id").fetchall() == [(1, "mon"), (2, "tue")]
         assert database.sql("FROM customers").fetchall() == [(1, "bob")]
+
+
+def test_the_tables_get_a_retried_day_once(spark, tmp_path):
+    with Database(spark, f"file:{tmp_path}", {}) as database:
+        spark.sql("CREATE TABLE totals (day STRING, orders BIGINT) USING parquet")
+        for day in (1, 2, 2):
+            forget_appends()
+            page.save_day(spark, database.days(day), day)
+        assert sorted(spark.table("totals").collect()) == [("d1", 2), ("d2", 2)]
 
 
 def test_the_overwrite_keeps_other_days(spark, tmp_path):
