@@ -22,11 +22,11 @@ _SESSION_CATALOG = "spark_catalog"
 
 
 class Column(NamedTuple):
-    """A column's name, its type as in `varchar(8)`, and its text in CREATE TABLE."""
+    """A column's name, its type as in `varchar(8)`, and its StructField in the JVM."""
 
     name: str
     data_type: str
-    declaration: str
+    in_jvm: Any
 
 
 @dataclass(frozen=True)
@@ -44,13 +44,6 @@ class Definition:
     def data_columns(self) -> tuple[Column, ...]:
         """The columns that the files contain."""
         return self.columns[: len(self.columns) - len(self.partition_by)]
-
-    def has_form_of(self, other: Definition) -> bool:
-        """Tell whether both tables read the same rows from the same files."""
-        types = [(column.name, column.data_type) for column in self.columns]
-        other_types = [(column.name, column.data_type) for column in other.columns]
-        is_alike = self.format == other.format and self.partition_by == other.partition_by
-        return is_alike and types == other_types
 
 
 class CatalogTable:
@@ -110,6 +103,7 @@ class CatalogTable:
     def describe(self) -> Definition:
         """Return the definition by which Spark writes. Its options say what an overwrite keeps."""
         metadata = self._read_metadata()
+        self._refuse_special_layout(metadata)
         # Spark would refuse to plan an overwrite with a frame that reads the table.
         no_rows = self._spark.createDataFrame([], self._spark.table(self.sql_name).schema)
         command = self._plan_insert(no_rows, f"INSERT OVERWRITE {self.sql_name}")
@@ -126,6 +120,19 @@ class CatalogTable:
             options={**options, "partitionOverwriteMode": "dynamic" if is_dynamic else "static"},
         )
 
+    def _refuse_special_layout(self, metadata: Any) -> None:
+        """Ask the catalog, because the plan for a Hive table may lack its buckets."""
+        is_transactional = (self.read_property("transactional") or "").lower() == "true"
+        layouts = {
+            "bucketed": metadata.bucketSpec().isDefined(),
+            "skewed": metadata.unsupportedFeatures().contains("skewed columns"),
+            "transactional": is_transactional,
+        }
+        for layout, applies in layouts.items():
+            if applies:
+                remedy = f"Write a table that is not {layout}, or keep your present writer."
+                raise self.refuse(f"it is {layout}", remedy)
+
     def convert_rows(self, frame: DataFrame, *, by_name: bool) -> DataFrame:
         """Return the rows that Spark would insert, after its own matching, casts and checks."""
         command = self._plan_insert(frame, f"INSERT INTO {self.sql_name} {'BY NAME' * by_name}")
@@ -136,8 +143,7 @@ class CatalogTable:
         """Analyse the statement without running it. Its errors are Spark's own."""
         statement = self._state.sqlParser().parsePlan(f"{insert} SELECT 1")
         rows = self._to_sequence([frame._jdf.queryExecution().analyzed()])
-        skip = self._jvm.org.apache.spark.sql.execution.CommandExecutionMode.SKIP()
-        command = self._state.executePlan(statement.withNewChildren(rows), skip).analyzed()
+        command = self._analyse(statement.withNewChildren(rows))
         if command.nodeName() == "InsertIntoHiveTable":
             raise self.refuse(
                 "Spark would write it with one of Hive's serdes, as it does for TEXTFILE",
@@ -149,22 +155,21 @@ class CatalogTable:
                 f"Spark would write it with {command.nodeName()}, and not as plain files",
                 "For a Delta or Iceberg table, remove format(…). Otherwise keep Spark's writer.",
             )
-        if command.bucketSpec().isDefined():
-            raise self.refuse(
-                "it is bucketed", "Write a table without CLUSTERED BY, or keep Spark's writer."
-            )
         return command
+
+    def _analyse(self, statement: Any) -> Any:
+        skip = self._jvm.org.apache.spark.sql.execution.CommandExecutionMode.SKIP()
+        return self._state.executePlan(statement, skip).analyzed()
 
     def list_columns_of(self, frame: DataFrame) -> tuple[Column, ...]:
         """Return the columns that `saveAsTable` would give a new table."""
-        return self._list_columns(frame._jdf.schema())
+        utilities = getattr(self._jvm, "org.apache.spark.sql.catalyst.util.package")
+        return self._list_columns(utilities.removeInternalMetadata(frame._jdf.schema()))
 
     def _list_columns(self, schema: Any) -> tuple[Column, ...]:
         utilities = self._jvm.org.apache.spark.sql.catalyst.util.CharVarcharUtils
         fields = utilities.getRawSchema(schema).asNullable().fields()
-        return tuple(
-            Column(one.name(), one.dataType().catalogString(), one.toDDL()) for one in fields
-        )
+        return tuple(Column(one.name(), one.dataType().catalogString(), one) for one in fields)
 
     def choose_folder(self, path: str | None) -> str:
         """Return the folder of a new table. A relative path lies in its database's folder."""
@@ -189,6 +194,15 @@ class CatalogTable:
     def _read_metadata(self) -> Any:
         return self._catalog.getTableMetadata(self._identifier)
 
+    def fits(self, definition: Definition) -> bool:
+        """Tell whether the table would read such files now. It may have further columns."""
+        metadata = self._read_metadata()
+        if self._qualify(metadata.location()) != definition.folder:
+            return False
+        data = self._list_columns(metadata.dataSchema())[: len(definition.data_columns)]
+        partitions = self._list_columns(metadata.partitionSchema())
+        return are_same_columns((*data, *partitions), definition.columns)
+
     def find_folder(self) -> str:
         """Return the folder that the catalog has now, whatever the session has cached."""
         return self._qualify(self._read_metadata().location())
@@ -203,9 +217,18 @@ class CatalogTable:
         pair = _list_pairs({name: value})
         self._spark.sql(f"ALTER TABLE {self.sql_name} SET TBLPROPERTIES ({pair})")
 
+    def set_option(self, name: str, value: str) -> None:
+        """Set an option of the table's format, unless it has that value."""
+        pairs = list_items(self._read_metadata().storage().properties().toList())
+        stored = {pair._1(): pair._2() for pair in pairs}
+        name = next((other for other in stored if other.lower() == name.lower()), name)
+        if stored.get(name) != value:
+            pair = _list_pairs({name: value})
+            self._spark.sql(f"ALTER TABLE {self.sql_name} SET SERDEPROPERTIES ({pair})")
+
     def create(self, definition: Definition, properties: Mapping[str, str]) -> None:
         """Create the table, unless another driver is faster."""
-        columns = ", ".join(column.declaration for column in definition.columns)
+        columns = ", ".join(column.in_jvm.toDDL() for column in definition.columns)
         statement = f"CREATE TABLE {self.sql_name} ({columns}) USING {definition.format}"
         if definition.options:
             statement += f" OPTIONS ({_list_pairs(definition.options)})"
@@ -216,17 +239,32 @@ class CatalogTable:
         if properties:
             statement += f" TBLPROPERTIES ({_list_pairs(properties)})"
         try:
-            self._spark.sql(statement)
+            self._run_creation(statement, definition.columns)
         except Exception:
             if not self.exists():
                 raise
 
+    def _run_creation(self, statement: str, columns: Sequence[Column]) -> None:
+        """Put the columns into the plan, since SQL has no words for a vector or for metadata."""
+        command = self._analyse(self._state.sqlParser().parsePlan(statement))
+        if command.nodeName() != "CreateDataSourceTableCommand":
+            reason = f"Spark would create it with {command.nodeName()}, and not for plain files"
+            raise self.refuse(reason, "Create the table first, or keep Spark's writer.")
+        schema = self._jvm.org.apache.spark.sql.types.StructType()
+        for column in columns:
+            schema = schema.add(column.in_jvm)
+        entry = command.table()
+        values = list_items(entry.productIterator().toList())
+        values[entry.productIterator().indexOf(entry.schema())] = schema
+        command.copy(entry.copy(*values), command.ignoreIfExists()).run(self._session)
+
     def add_columns(self, columns: Sequence[Column]) -> None:
         """Add those of these columns that the table lacks."""
         if missing := self._select_missing(columns):
-            declarations = ", ".join(column.declaration for column in missing)
+            fields = self._to_sequence([column.in_jvm for column in missing])
+            command = self._commands.AlterTableAddColumnsCommand(self._identifier, fields)
             try:
-                self._spark.sql(f"ALTER TABLE {self.sql_name} ADD COLUMNS ({declarations})")
+                command.run(self._session)
             except Exception:
                 if self._select_missing(columns):  # Otherwise another driver was faster.
                     raise
@@ -288,6 +326,16 @@ class CatalogTable:
 
     def _to_sequence(self, items: list[Any]) -> Any:
         return self._jvm.PythonUtils.toSeq(items)
+
+
+def show_columns(columns: Iterable[Column]) -> str:
+    """Return a text such as "id int, day string"."""
+    return ", ".join(f"{column.name} {column.data_type}" for column in columns)
+
+
+def are_same_columns(first: Iterable[Column], second: Iterable[Column]) -> bool:
+    """Compare the names, types and order. Hive does not keep the case of names."""
+    return show_columns(first).lower() == show_columns(second).lower()
 
 
 def quote_text(text: str) -> str:

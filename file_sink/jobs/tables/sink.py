@@ -45,6 +45,7 @@ logger = logging.getLogger("file_sink.once.tables")
 
 # Tables store this name, so never change it.
 LEDGER_PROPERTY = "windowed.ledger"
+SCOPE = "partitionOverwriteMode"
 _NULL = "__HIVE_DEFAULT_PARTITION__"
 
 
@@ -57,6 +58,7 @@ class TableChange:
         creates_table: The table was missing when the call began.
         may_keep_files: The table may be created in a folder that has files.
         added_columns: The columns that an overwrite adds.
+        scope: The option partitionOverwriteMode, which an overwrite stores with the table.
         refusal: Why the rows do not fit the table, if the call will probably not write them.
     """
 
@@ -65,6 +67,7 @@ class TableChange:
     creates_table: bool = False
     may_keep_files: bool = False
     added_columns: tuple[Column, ...] = ()
+    scope: str | None = None
     refusal: NotHonoured | None = None
 
 
@@ -184,6 +187,8 @@ class _TableWrite(BatchWrite):
     def hold(self, window: Window, *, redo: bool = False) -> None:
         """Prepare the table's entry, then commit."""
         assert self._attempt is not None, "stage() comes first"
+        # A driver that was overtaken must not store an outdated name of the ledger.
+        self._check_ledger(self.newest(), window, window.previous_id)
         if not self._must_follow_files(self._attempt.staged):
             self._create_missing_table()
         if self.table.exists():
@@ -219,21 +224,29 @@ class _TableWrite(BatchWrite):
 
     def _update_entry(self) -> None:
         """Computing the rows may have taken hours, in which the table may have changed."""
-        if self.table.find_folder() != self._definition.folder:
+        change = self._change
+        self.table.add_columns(change.added_columns)
+        if not self.table.fits(self._definition):
             raise self._refuse_changed_table()
-        if self._change.creates_table and not self.table.describe().has_form_of(self._definition):
+        if change.creates_table and self.table.describe().format != self._definition.format:
             raise self._refuse_changed_table()
-        self.table.add_columns(self._change.added_columns)
+        if change.scope is not None:
+            self.table.set_option(SCOPE, change.scope)
         for name, value in self.properties.items():
             if self.table.read_property(name) != value:
                 self.table.set_property(name, value)
 
     def _refuse_changed_table(self) -> NotHonoured:
-        reason = "another program has created, dropped or moved it since this write began"
+        reason = "another program has created, changed, dropped or moved it since this write began"
         return self.table.refuse(reason, "Run the job again.")
 
     # ------------------------------------------------------------------------
     # Publishing
+
+    def committed(self, window_id: int) -> None:
+        """Leave an unfinished write to a call that knows the table's definition."""
+        if self._change.refusal is None:
+            super().committed(window_id)
 
     def _publish(self, manifest: Manifest) -> None:
         staged = manifest.staged
@@ -277,19 +290,20 @@ class _TableWrite(BatchWrite):
     def _unregister_emptied(self, replaced: Collection[str]) -> None:
         """A later append may refill a folder at any time, and may find it still registered."""
         prefixes = tuple(f"{folder}/" if folder else "" for folder in replaced)
-        registered = self.table.list_partitions() or ()
+        registered = self.table.list_partitions() or set()
         concerned = (partition for partition in registered if f"{partition}/".startswith(prefixes))
         emptied = {partition for partition in concerned if not self._has_files(partition)}
         if emptied:
             self.table.unregister(emptied)
-            self._register(emptied)
+            # Hive takes a value for a pattern, so 2024.01 has also unregistered 2024-01.
+            self._register(registered)
 
     def _has_files(self, partition: str) -> bool:
         return any(visible_files(self.folder.tree, join_path(self.folder.places.path, partition)))
 
     def show_partitions(self, partitions: set[str]) -> None:
         """Make the table show these partitions of its folder again."""
-        if not self._fits_table(partitions):
+        if self._change.refusal is not None or not self._fits_table(partitions):
             return
         was_missing = not self.table.exists()
         self._create_missing_table()

@@ -5,20 +5,20 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
-from file_sink.jobs.tables.catalog import CatalogTable, Column, Definition
-from file_sink.jobs.tables.sink import TableChange, TableSink
+from file_sink.jobs.tables.catalog import CatalogTable, Definition, are_same_columns, show_columns
+from file_sink.jobs.tables.sink import SCOPE, TableChange, TableSink
 from file_sink.jobs.target import FolderTarget, translate_file_write
 from file_sink.settings import ANY
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowed_base.messages.errors import BadArgument
-from windowed_base.rows.modes import WriteMode
+from windowed_base.rows.modes import WriteMode, check_supported
 from windowed_base.spark.casts import quoted
 from windowed_base.spark.versions import is_classic
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame
 
-_SCOPE = "partitionOverwriteMode"
+_CREATING_MODES = ("errorifexists", "ignore")
 # Readers of these formats need none of the writer's options.
 _SELF_DESCRIBING = ("parquet", "orc", "avro")
 
@@ -61,17 +61,34 @@ def translate_table_write(request: WriteRequest, frame: DataFrame) -> TableTarge
     """Implement `TakesSparkWrites.translate_write` for a request with a table."""
     assert request.table is not None, "a folder has its own translation"
     _refuse_unsupported(request, frame)
+    if isinstance(request.mode, WriteMode):
+        check_supported(request.mode, "A table of files", ("append", "overwrite"))
     table = CatalogTable(frame.sparkSession, request.table)
     if request.is_insert and table.is_hidden_by_view(request.table):
         raise table.refuse("a temporary view has that name", "Pass the table as DATABASE.TABLE.")
-    mode = request.mode.name if isinstance(request.mode, WriteMode) else request.mode
     if not table.exists():
         return _translate_creation(request, frame, table)
+    try:
+        return _translate_existing(request, frame, table)
+    except NotHonoured as refusal:
+        if request.mode not in _CREATING_MODES:
+            raise
+        # These modes write an existing table only to finish their own attempt.
+        unknown = Definition(table.find_folder(), "parquet", (), (), is_managed=False, options={})
+        change = TableChange(table, unknown, refusal=refusal)
+        return _build_target(request, frame, change, {})
+
+
+def _translate_existing(
+    request: WriteRequest, frame: DataFrame, table: CatalogTable
+) -> TableTarget:
+    mode = request.mode
+    keeps_rows = (mode.name == "append" or mode.by) if isinstance(mode, WriteMode) else False
     found = table.describe()
     if found.folder != table.find_folder():  # The session has cached an outdated definition.
         table.refresh()
         found = table.describe()
-    if request.is_insert or mode == "append":
+    if request.is_insert or mode == "append" or keeps_rows:
         return _translate_insert(request, frame, table, found)
     return _translate_replacement(request, frame, table, found)
 
@@ -125,7 +142,10 @@ def _translate_insert(
             raise table.refuse(difference, "Remove format, partitionBy and the option path.")
         if len(frame.columns) != len(found.columns):
             names = ", ".join(column.name for column in found.columns)
-            allowed = f"Select the columns of {table.name}: {names}"
+            allowed = (
+                f"Select the columns of {table.name}: {names}. To add one, first run ALTER TABLE"
+                f" {table.name} ADD COLUMNS (NAME TYPE)"
+            )
             raise BadArgument(argument="frame", value=frame.columns, allowed=allowed)
     rows = table.convert_rows(frame, by_name=not request.is_insert)
     return _build_target(request, rows, TableChange(table, found), dict(found.options))
@@ -134,28 +154,21 @@ def _translate_insert(
 def _translate_replacement(
     request: WriteRequest, frame: DataFrame, table: CatalogTable, found: Definition
 ) -> TableTarget:
-    """Spark would drop the table and create it again. The kit keeps it, so that no kill loses it.
-
-    The modes `errorifexists` and `ignore` write an existing table only to finish their attempt.
-    """
+    """Spark would drop the table and create it again. The kit keeps it, so no kill loses it."""
     wanted = _define_table(request, frame, table)
     if difference := _compare_definitions(found, wanted):
-        refusal = table.refuse(
-            f"{difference}, and an overwrite can only add columns at the end",
-            "To keep the table's definition, select its columns in their order, and use"
-            f" insertInto({table.name!r}, overwrite=True). To replace the definition, first run"
-            f" DROP TABLE {table.name}, unless the frame reads that table.",
+        raise table.refuse(
+            f"{difference}, and an overwrite keeps the table's definition",
+            f"To keep it, cast the frame to ({show_columns(found.columns)}), put any new columns"
+            f" last, and write it with {_show_calls(found)}. To replace it, first run DROP TABLE"
+            f" {table.name}, unless the frame reads that table.",
         )
-        if request.mode not in ("errorifexists", "ignore"):
-            raise refusal
-        change = TableChange(table, found, refusal=refusal)
-        return _build_target(replace(request, mode="append"), frame, change, {})
     added = wanted.data_columns[len(found.data_columns) :]
     partitions = found.columns[len(found.data_columns) :]
     widened = replace(found, columns=(*found.data_columns, *added, *partitions))
     # The table's own scope of an overwrite would have been dropped with it.
     options = {**_without_scope(found), **_choose_scope(wanted)}
-    change = TableChange(table, widened, added_columns=added)
+    change = TableChange(table, widened, added_columns=added, scope=request.get_option(SCOPE))
     return _build_target(request, _select_columns(frame, wanted, widened), change, options)
 
 
@@ -172,8 +185,8 @@ def _build_target(
         )
     options = {**options, "path": definition.folder}
     # Spark ignores these options in some table writes, and then deletes all other rows.
-    if (request.get_option(_SCOPE) or "").lower() == "dynamic":
-        options[_SCOPE] = "dynamic"
+    if (request.get_option(SCOPE) or "").lower() == "dynamic":
+        options[SCOPE] = "dynamic"
     if (condition := request.get_option("replaceWhere")) is not None:
         options["replaceWhere"] = condition
     folder_request = replace(
@@ -218,13 +231,13 @@ def _define_table(request: WriteRequest, frame: DataFrame, table: CatalogTable) 
 def _choose_scope(wanted: Definition) -> dict[str, str]:
     """Return the writer's options. Spark drops a managed table with all of its partitions."""
     if wanted.is_managed:
-        return {**_without_scope(wanted), _SCOPE: "static"}
+        return {**_without_scope(wanted), SCOPE: "static"}
     return dict(wanted.options)
 
 
 def _without_scope(definition: Definition) -> dict[str, str]:
     options = definition.options.items()
-    return {name: text for name, text in options if name.lower() != _SCOPE.lower()}
+    return {name: text for name, text in options if name.lower() != SCOPE.lower()}
 
 
 def _select_columns(
@@ -252,16 +265,13 @@ def _compare_layouts(found: Definition, wanted: Definition) -> str | None:
 def _compare_definitions(found: Definition, wanted: Definition) -> str | None:
     """Say in a clause how the tables differ, other than by further columns at the end."""
     if found.is_managed != wanted.is_managed:
-        if found.is_managed:
-            return "it is managed, but the option path would make it external"
-        return f"it is external, which needs option('path', {found.folder!r})"
+        return "it is managed" if found.is_managed else "it is external"
     if difference := _compare_layouts(found, wanted):
         return difference
     kept = wanted.data_columns[: len(found.data_columns)]
     partitions = wanted.columns[len(wanted.data_columns) :]
-    if _show_columns((*kept, *partitions)).lower() != _show_columns(found.columns).lower():
-        theirs = _show_columns(wanted.columns)
-        return f"it has the columns ({_show_columns(found.columns)}), the frame has ({theirs})"
+    if not are_same_columns((*kept, *partitions), found.columns):
+        return f"its columns are not ({show_columns(wanted.columns)})"
     ours = {name.lower(): text for name, text in _without_scope(found).items()}
     given = {name.lower(): text for name, text in _without_scope(wanted).items()}
     if found.format not in _SELF_DESCRIBING and ours != given:
@@ -270,8 +280,14 @@ def _compare_definitions(found: Definition, wanted: Definition) -> str | None:
     return None
 
 
-def _show_columns(columns: tuple[Column, ...]) -> str:
-    return ", ".join(f"{column.name} {column.data_type}" for column in columns)
+def _show_calls(definition: Definition) -> str:
+    """Return the writer's calls that agree with a table."""
+    calls = f"format({definition.format!r})"
+    if definition.partition_by:
+        calls += f".partitionBy({', '.join(map(repr, definition.partition_by))})"
+    if definition.is_managed:
+        return f"{calls} and no path"
+    return f"{calls}.option('path', {definition.folder!r})"
 
 
 def _lower(names: tuple[str, ...]) -> list[str]:

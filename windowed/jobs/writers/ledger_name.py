@@ -1,13 +1,16 @@
 """Notices that a table has left its ledger behind, as after RENAME or SET LOCATION.
 
-The ledger lies beside the table's folder, and a property of the table names it as `ID:WINDOW`. The
-property is set before a commit. A window above 0 is that of an overwrite which replaces the rows of
-another ledger's runs, so the name holds only once that overwrite is committed.
+The ledger lies beside the table's folder, and a property of the table names it as
+`ID:WINDOW:FOLDER`. The property is set before a commit. A window above 0 is that of an overwrite
+which replaces the rows of another ledger's runs, so the name holds only once that overwrite is
+committed. The ledger's folder is there only for the message.
 """
 
 from __future__ import annotations
 
 import hashlib
+import uuid
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from windowed.jobs.writers.refusals import LedgerLeftBehind
@@ -17,19 +20,18 @@ from windowed_base.contracts.asking import written_folders
 from windowed_base.messages.errors import Fenced
 
 if TYPE_CHECKING:
-    from windowed.jobs.writers.history import WrittenRun
+    from windowed.jobs.writers.history import History, WrittenRun
     from windowed.jobs.writers.ledger import TargetLedger
 
 _MOVE = (
-    "To keep all retries exact, find the hidden folder .NAME.staging beside the table's former"
-    " folder, and move it to {staging}, in place of any folder there"
+    "If no other table has taken the former folder, keep all retries exact: move {former} to"
+    " {staging}, in place of any folder there"
 )
 _WRITE = (
     'If the table lacks the rows of this run, pass adopt="write-{token}" to once. The table then'
     " gets the ledger of its new folder, so a retry of an earlier run would add its rows again"
 )
-_SKIP = 'If the table has the rows of this run, pass adopt="skip-{token}" to once'
-_CHOICES = (_MOVE, _WRITE, _SKIP)
+_SKIP = 'If the table has the rows of this run, skip only this run with adopt="skip-{token}"'
 
 
 class LedgerName:
@@ -46,7 +48,7 @@ class LedgerName:
         """Tell whether the table may have rows of runs that the folder's ledger lacks."""
         if self._name is None:
             return False
-        ledger_id, _, window = self._name.partition(":")
+        ledger_id, window, _ = _split_name(self._name)
         history = self._ledger.history
         is_reached = window.isdecimal() and int(window) <= history.removed_at
         return ledger_id != history.ledger_id or not is_reached
@@ -60,22 +62,44 @@ class LedgerName:
         if self._ledger.sink.held() != self._ledger.entry:
             # The name may be that of a ledger which was begun after this attempt had looked.
             raise Fenced(pipeline=job, evidence=f"it wrote to {self._label} first")
-        staging = written_folders(self._ledger.sink)[-1]
-        choices = [(text.format(staging=staging, token=token), "") for text in _CHOICES]
+        *_, former = _split_name(self._name or "")
+        staging = self._find_staging()
+        # If the ledger was lost or replaced where it is, there is nothing to move.
+        texts = (_WRITE, _SKIP) if former == staging else (_MOVE, _WRITE, _SKIP)
+        choices = [(text.format(former=former, staging=staging, token=token), "") for text in texts]
         raise LedgerLeftBehind(run=run, target=self._label, choices=choices)
+
+    def choose_id(self, history: History) -> History:
+        """Give the ledger a new id if its runs may be those of a table that was renamed away.
+
+        That table still has the old id, and must not take the ledger for its own again.
+        """
+        stored = self._ledger.history
+        if self._sink is None or self._name is not None or not (stored.runs or stored.overwrites):
+            return history
+        return replace(history, ledger_id=uuid.uuid4().hex)
 
     def renew(self, window_id: int, *, replaces_all: bool) -> None:
         """Have the table name this ledger before the window is committed, if that is true then."""
         if self._sink is None:
             return
         ledger_id = self._ledger.history.ledger_id
-        if self._name is None or self._is_adopted:
-            self._sink.name_ledger(f"{ledger_id}:0")
-        elif replaces_all and self.is_of_other_ledger():
-            self._sink.name_ledger(f"{ledger_id}:{window_id}")
+        if self._is_adopted or not self.is_of_other_ledger():
+            self._sink.name_ledger(f"{ledger_id}:0:{self._find_staging()}")
+        elif replaces_all:
+            self._sink.name_ledger(f"{ledger_id}:{window_id}:{self._find_staging()}")
+
+    def _find_staging(self) -> str:
+        return written_folders(self._ledger.sink)[-1]
 
     def show_rows(self, run: WrittenRun) -> None:
         """Make sure that the table shows the files of a run that is not written again."""
         if self._sink is not None and not self.is_of_other_ledger():
             self.renew(run.window_id, replaces_all=False)
             self._sink.show_rows(run.window_id, run.receipt)
+
+
+def _split_name(name: str) -> tuple[str, str, str]:
+    ledger_id, _, rest = name.partition(":")
+    window, _, folder = rest.partition(":")
+    return ledger_id, window, folder

@@ -35,9 +35,8 @@ class RunNeeded(KitError):
 
 
 class LedgerLeftBehind(KitError):
-    """The table {target} has another folder than when once last wrote it, as after RENAME or SET
-    LOCATION. Its ledger has stayed behind, so once cannot tell whether the table has the rows of
-    {run}. Nothing was written."""
+    """The ledger of table {target} is not beside the table's folder, as after RENAME or SET
+    LOCATION. So once cannot tell whether the table has the rows of {run}. Nothing was written."""
 
     code = "WD79"
 

@@ -250,6 +250,8 @@ class _Rules(Rules):
         if write is None:
             return None
         _finished_runs.discard((self._ledger_id, self._key))
+        write = replace(write, history=self._ledger_name.choose_id(write.history))
+        self._ledger_id = write.history.ledger_id
         is_whole_run = self._key is not None and write.completes is None
         return replace(write, needs_fingerprints=is_whole_run and self._settings.on_retry != "skip")
 

@@ -82,7 +82,8 @@ class Program:
 
         def create(database, table, _):
             location = f"LOCATION '{database.external(table)}'" if self.is_external else ""
-            database.sql(f"CREATE TABLE {table} ({columns}) {self.storage} {partitions} {location}")
+            definition = f"({columns}) {self.storage} {partitions} {location}"
+            database.sql(f"CREATE TABLE IF NOT EXISTS {table} {definition}")
 
         return create
 
@@ -128,7 +129,7 @@ def compare_program(database, catalog, seed):
         if number and program.rng.random() < 0.2:  # The two writers may take turns at a table.
             step(database, "ours", lambda frame: frame.write)
         else:
-            for _ in range(1 + number % 2):  # The second call is a retry.
+            for _ in range(2 - number % 2):  # The second call is a retry.
                 forget_appends()
                 step(database, "ours", lambda frame, run=number: once(frame, "job", run=run))
         assert database.describe("ours") == database.describe("theirs"), (program, number)
@@ -194,6 +195,39 @@ def test_a_new_table_has_sparks_columns_and_options(database):
     theirs, ours = try_both(database, write)
     assert theirs[0] is None
     assert ours == theirs
+
+
+@pytest.mark.parametrize("catalog", ["hive", "memory"])
+def test_new_columns_keep_their_vectors_and_metadata(database):
+    from pyspark.ml.functions import array_to_vector
+
+    rows = database.sql("SELECT 1 + 1, array(1d) AS a").withColumn("a", array_to_vector("a"))
+    rows = rows.withMetadata("a", {"unit": "m"})
+    for frame in (rows, rows.select("*", rows.a.alias("b"))):
+        frame.write.saveAsTable("theirs", mode="overwrite")
+        once(frame).saveAsTable("ours", mode="overwrite")
+        theirs, ours = map(database.spark.table, ("theirs", "ours"))
+        assert (ours.schema, ours.collect()) == (theirs.schema, theirs.collect())
+
+
+def test_an_overwrite_stores_its_scope_for_later_inserts(database):
+    def write(table, get_writer):
+        database.create(table)
+        writer = get_writer(database.days(1, 2)).option("partitionOverwriteMode", "dynamic")
+        writer.saveAsTable(table, mode="overwrite", partitionBy="day")
+        get_writer(database.days(2)).insertInto(table, overwrite=True)
+
+    theirs, ours = try_both(database, write)
+    assert ours == theirs
+    assert database.ids("ours") == [10, 11, 20, 21]
+
+
+@pytest.mark.parametrize("catalog", ["hive"])
+def test_a_dot_in_an_emptied_partition_hides_no_other(database):
+    database.create("t")
+    database.sql("INSERT INTO t VALUES (1, '2024.01')")
+    once(database.sql("SELECT 2, '2024-01'")).insertInto("t", overwrite=True)
+    assert database.spark.table("t").collect() == [(2, "2024-01")]
 
 
 @pytest.mark.parametrize("catalog", ["hive", "memory"])

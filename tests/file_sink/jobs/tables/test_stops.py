@@ -10,10 +10,11 @@ import pytest
 from file_sink.errors import FolderNotReplaced, ReadersMayDiffer
 from file_sink.jobs.tables.sink import TableSink
 from file_sink.jobs.tables.translation import translate_table_write
-from windowed import once, overwrite
+from windowed import once, overwrite, upsert
 from windowed.errors import LedgerLeftBehind
 from windowed.jobs.writers.rules import forget_appends
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest
+from windowed_base.messages.errors import BadArgument
 
 pytestmark = pytest.mark.slow
 
@@ -30,6 +31,8 @@ def find(pattern, raised):
     ("catalog", "definition", "named"),
     [
         ("memory", "USING parquet CLUSTERED BY (id) INTO 2 BUCKETS", "bucketed"),
+        ("hive", "CLUSTERED BY (id) INTO 2 BUCKETS STORED AS PARQUET", "bucketed"),
+        ("memory", "USING orc TBLPROPERTIES ('transactional' = 'true')", "transactional"),
         ("hive", "STORED AS TEXTFILE", "serdes"),
     ],
 )
@@ -38,6 +41,7 @@ def test_a_table_that_the_sink_cannot_write_is_refused(database, definition, nam
     before = set(tmp_path.rglob("*"))
     with pytest.raises(NotHonoured, match=named):
         database.append("t", 1)
+    once(database.days(1)).mode("ignore").saveAsTable("t")
     assert set(tmp_path.rglob("*")) == before
 
 
@@ -47,6 +51,10 @@ def test_a_stream_a_view_and_other_partitions_are_refused(database):
         once(database.spark.readStream.format("rate").load()).toTable("t", checkpointLocation="c")
     with pytest.raises(NotHonoured, match="first partition columns"):
         once(database.days(2)).mode(overwrite(by="id")).insertInto("t")
+    with pytest.raises(BadArgument, match="mode='upsert' cannot be used"):
+        once(database.days(2)).mode(upsert("id")).saveAsTable("t")
+    with pytest.raises(NotHonoured, match="first partition columns"):
+        once(database.days(2)).mode(overwrite(by="id")).saveAsTable("t")
     with pytest.raises(NotHonoured, match="replaceWhere"):
         once(database.days(2)).option("replaceWhere", "id = 20").insertInto("t", overwrite=True)
     with pytest.raises(NotHonoured, match="format is parquet, and not orc"):
@@ -110,7 +118,7 @@ def test_an_overwrite_is_refused_while_the_table_would_read_old_files(database, 
 
 
 @pytest.mark.sample(4)
-@pytest.mark.parametrize("remedy", ["insert", "drop"])
+@pytest.mark.parametrize("remedy", ["keep", "drop"])
 @pytest.mark.parametrize("change", ["type", "order", "partitions", "format", "path"])
 def test_an_overwrite_with_another_definition_has_two_remedies(database, change, remedy):
     database.create("t", 1)
@@ -122,12 +130,14 @@ def test_an_overwrite_with_another_definition_has_two_remedies(database, change,
     arguments = {"mode": "overwrite", "partitionBy": None if change == "partitions" else "day"}
     arguments |= {"format": "orc"} if change == "format" else {}
     arguments |= {"path": database.external("t")} if change == "path" else {}
-    with pytest.raises(NotHonoured, match="can only add columns") as raised:
+    with pytest.raises(NotHonoured, match="keeps the table's definition") as raised:
         once(rows).saveAsTable("t", **arguments)
     assert database.ids("t") == [10, 11]
-    if remedy == "insert":
-        name = find(r"insertInto\('(.*?)', overwrite=True\)", raised)
-        once(rows.select("id", "day")).insertInto(name, overwrite=True)
+    if remedy == "keep":
+        columns = [column.split() for column in find(r"frame to \((.*?)\)", raised).split(", ")]
+        writer = once(rows.select(*(rows[name].cast(kind) for name, kind in columns)))
+        assert "format('parquet').partitionBy('day') and no path" in str(raised.value)
+        writer.format("parquet").partitionBy("day").saveAsTable("t", mode="overwrite")
     else:
         database.sql(find("run (DROP TABLE .*?),", raised))
         once(rows).saveAsTable("t", **arguments)
@@ -168,6 +178,19 @@ def test_a_table_that_is_renamed_during_the_write_gets_no_commit(database, monke
             database.append("t", 2)
     database.append("u", 2)
     assert database.ids("u") == [10, 11, 20, 21]
+
+
+def test_an_overwrite_stops_if_another_driver_has_added_other_columns(database, monkeypatch):
+    def add_then_hold(sink, window):
+        database.sql("ALTER TABLE t ADD COLUMNS (theirs STRING)")
+        hold(sink, window)
+
+    database.sql("SELECT 1 AS id").write.saveAsTable("t", "csv")
+    hold = TableSink.hold
+    monkeypatch.setattr(TableSink, "hold", add_then_hold)
+    with pytest.raises(NotHonoured, match="changed"):
+        once(database.sql("SELECT 2 AS id, 'x' AS ours")).saveAsTable("t", mode="overwrite")
+    assert database.ids("t") == [1]
 
 
 # ----------------------------------------------------------------------------
@@ -232,7 +255,8 @@ def test_an_append_stops_in_a_moved_table(database, move, remedy):
     assert database.ids(table) == [20, 21]
     adopt = None
     if remedy == "move":
-        destination = find("move it to (.*?), in place", raised)
+        assert find("exact: move (.*?) to", raised) == str(staging)
+        destination = find("exact: move .*? to (.*?), in place", raised)
         shutil.rmtree(destination, ignore_errors=True)
         staging.rename(destination)
     elif remedy == "overwrite":
@@ -249,6 +273,19 @@ def test_an_append_stops_in_a_moved_table(database, move, remedy):
     else:
         database.append(table, 4, adopt=adopt)
         assert database.ids(table) == [*expected, 40, 41]
+
+
+@pytest.mark.filterwarnings("ignore::file_sink.errors.ReadersMayDiffer")
+@pytest.mark.parametrize("mode", ["append", "overwrite"])
+def test_a_table_that_gets_its_name_back_does_not_trust_the_ledger_of_its_successor(database, mode):
+    table, _ = move_table(database, "rename")
+    once(database.days(3), "job", run=3).saveAsTable("t", mode=mode)
+    database.sql("DROP TABLE t")
+    database.sql(f"ALTER TABLE {table} RENAME TO t")
+    with pytest.raises(LedgerLeftBehind) as raised:
+        database.append("t", 2)
+    assert "move" not in str(raised.value)
+    assert database.ids("t") == [20, 21]
 
 
 @pytest.mark.parametrize("overwritten_by", ["compaction", "failure"])
