@@ -13,6 +13,7 @@ from tests.file_sink.outputs import Pause, unwatched
 from tests.file_sink.variants import variants
 from tests.file_sink.world import WatchedTree
 from windowed import once
+from windowed.jobs.writers import rules
 from windowed.jobs.writers.rules import forget_appends
 from windowed.testing.faults import Crash, Fuse
 
@@ -74,6 +75,7 @@ def write_with_spark(frame):
 def write_once(database, run, moment, frame):
     """Return the writer of a new process, whose steps on the file system go through `moment`."""
     forget_appends()
+    rules._target_locks.clear()  # Unlike threads, processes do not wait for each other.
     tree = WatchedTree(moment)
     if database.folder.startswith("hdfs"):
         address = database.spark.conf.get("dfs.namenode.http-address")
