@@ -13,6 +13,7 @@ from tests.file_sink.outputs import Pause, unwatched
 from tests.file_sink.variants import variants
 from tests.file_sink.world import WatchedTree
 from windowed import once
+from windowed.errors import TargetExists
 from windowed.jobs.writers import rules
 from windowed.jobs.writers.rules import forget_appends
 from windowed.testing.faults import Crash, Fuse
@@ -204,14 +205,24 @@ def test_a_paused_driver_takes_nothing_from_a_later_append(database, name, strid
     """The overwrite empties the partition d1, which the other driver fills again."""
     prepare, write = WRITES[name]
     tables = map("t{}".format, count())
-    orders = [write, write_next_day], [write_next_day, write]
-    expected = [make_model(database, next(tables), prepare, *writes) for writes in orders]
+    first = make_model(database, next(tables), prepare, write, write_next_day)
+    last = make_model(database, next(tables), prepare, write_next_day, write)
+
+    def let_other_driver_append(table):
+        nonlocal expected
+        write_next_day(database, table, partial(write_once, database, "next", unwatched))
+        # The other driver has published the paused one's rows, if those were committed.
+        was_committed = database.describe(table) is not None and 30 in database.ids(table)
+        expected = [first] if was_committed else [first, last]
+
     for step in choose_steps(database, name, stride):
         table = next(tables)
+        expected = []
         if prepare:
             prepare(database, table)
-        other_driver = partial(write_once, database, "next", unwatched)
-        pause = Pause(step, partial(write_next_day, database, table, other_driver))
-        interrupt(database, table, write, pause)
-        assert pause.happened
-        assert database.describe(table) in expected, step
+        try:
+            interrupt(database, table, write, Pause(step, partial(let_other_driver_append, table)))
+        except TargetExists:  # The other driver was the first to put rows into the new table.
+            assert (name, database.ids(table)) == ("create", [10, 11])
+        else:
+            assert database.describe(table) in expected, step
