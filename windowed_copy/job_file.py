@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+from windowed.copies.saved_copies import hide_copies_from_git
 from windowed.own_packages import SAVED_JOB_HEADER
 from windowed.pipeline import LOCATED, Pipeline
 from windowed_addons.copies.declarations import Call
@@ -106,10 +107,11 @@ class JobFile:
         """Replace the file in one step if it differs. Return whether it was written."""
         path = self.path
         content = (SAVED_JOB_HEADER + self.text).encode()
+        path.parent.mkdir(parents=True, exist_ok=True)
+        hide_copies_from_git()
         with suppress(FileNotFoundError):
             if path.read_bytes() == content:
                 return False
-        path.parent.mkdir(parents=True, exist_ok=True)
         temporary = path.with_name(f".{path.name}.{os.getpid()}")
         temporary.write_bytes(content)
         temporary.replace(path)

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import ast
 from collections import Counter
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 JOB_FILE = "job.py"
 # FileInput ignores this name, so the working directory can be the source.
 COPIES_FOLDER = Path(".windowed")
+_GITIGNORE = "# Written by `windowed copy`. The logs here may contain rows of the source.\n*\n"
 
 
 @dataclass(frozen=True)
@@ -30,6 +32,15 @@ class JobOutline:
 def list_saved_jobs() -> list[Path]:
     """Return the job's file of each copy that has run in this working directory."""
     return sorted(COPIES_FOLDER.glob(f"*/{JOB_FILE}"))
+
+
+def hide_copies_from_git() -> None:
+    """Keep the logs, which may hold a source's rows, out of commits. A user's own file stays."""
+    path = COPIES_FOLDER / ".gitignore"
+    # An empty file is what a kill leaves, and a folder that is read-only gets no new rows.
+    with suppress(OSError):
+        if not path.exists() or not path.stat().st_size:
+            path.write_text(_GITIGNORE)
 
 
 def is_locator(word: str) -> bool:
