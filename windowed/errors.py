@@ -40,6 +40,7 @@ KitError
 ├── TargetExists            WD71  the mode `errorifexists` has found its target
 ├── RunNeeded               WD72  an append of `once` lacks its name or run
 ├── LedgerLeftBehind        WD79  a table was moved away from its ledger
+├── LooksLikeCopy           WD80  a copy of a job would take what its original needs
 ├── WindowLacksSource       WD74  an overwrite would lack the rows of a whole source
 ├── DimensionNotReady       WD75  a dimension is empty, or is still being written
 ├── RetryDiffers            WD76  the retry of a batch run has other rows than its first attempt
@@ -103,6 +104,7 @@ from windowed.model.run_errors import (
     WrongCheckpoint,
     WrongOutputs,
 )
+from windowed.recovery.originals import LooksLikeCopy, MayBeCopy
 from windowed.recovery.refusals import (
     InputChanged,
     LedgerLost,
@@ -205,7 +207,9 @@ __all__ = [
     "LogCorrupted",
     "LogMismatch",
     "LogServesOther",
+    "LooksLikeCopy",
     "LostWithContainer",
+    "MayBeCopy",
     "MemoryLost",
     "NewSink",
     "NotAdopted",

@@ -29,6 +29,7 @@ from windowed.own_packages import SAVED_JOB_HEADER, describe_name_clash, importi
 from windowed.pipeline import LOCATED, Pipeline, locator_in_process, locator_note
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
+from windowed.recovery.originals import describe_taking, find_original
 from windowed.recovery.table import TABLE
 from windowed.spark.annotations import annotated_kind
 from windowed.spark.session import open_session_for_yarn, pipeline_session
@@ -499,4 +500,12 @@ def record_move(
     opened: Opened, name: str, identity: InputIdentity | None, end: Json, reason: str | None
 ) -> None:
     """Log the move of an input; see `moves.record_move`."""
-    moves.record_move(opened.parts, opened.facts, opened.run_id, name, identity, end, reason)
+    parts = opened.parts
+    facts = opened.facts
+    # Whoever points an input that takes at another source has also decided where its rows go.
+    is_changed = identity not in (None, facts.recorded_inputs().get(name))
+    is_decided = is_changed and describe_taking(parts.inputs[name]) is not None
+    original = find_original(parts, facts)
+    is_decided = is_decided and not (original and original.has_same_input)
+    locations = parts.locate_sinks() if is_decided else None
+    moves.record_move(parts, facts, opened.run_id, name, identity, end, reason, locations=locations)

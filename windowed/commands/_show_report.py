@@ -9,6 +9,7 @@ from windowed.copies.anew import Way, way_after_refusal
 from windowed.copies.surveys import IMPATIENT, Survey
 from windowed.engine import lifecycle
 from windowed.recovery.naming import sink_location
+from windowed.recovery.originals import LooksLikeCopy, refuse_copy
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed_base.contracts import OwnsResources, has_ability
 from windowed_base.contracts.asking import inferred_schema
@@ -91,6 +92,10 @@ def _refused(row: str | None, error: Exception) -> dict[str, Any]:
 
 def _start(opened: Opened, decision: Decision) -> dict[str, Any]:
     facts = opened.facts
+    try:
+        refuse_copy(opened.parts, facts)
+    except LooksLikeCopy as stop:
+        return _refused(None, stop)
     if decision.refused and (way := way_after_refusal(opened.parts, facts)) is not None:
         text = "begins anew, since no committed row depends on the log"
         if way is Way.MOVED:

@@ -31,9 +31,11 @@ from windowed.commands._common import (
     windows_text,
 )
 from windowed.copies.surveys import Survey
+from windowed.engine.moves import record_new_targets
 from windowed.recovery.fences import retired_digest
 from windowed.recovery.naming import continue_command, sink_location
 from windowed.recovery.offers import unfinished_window_for_changes, unfinished_window_for_rejects
+from windowed.recovery.originals import Original, find_original
 from windowed.recovery.refusals import (
     LogMismatch,
     NewSink,
@@ -290,6 +292,9 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
     """Propose that a new or moved input starts at `where`: same, beginning, end or a position."""
     identity = opened.parts.inputs[name].identity()
     recorded = opened.facts.recorded_inputs().get(name)
+    original = find_original(opened.parts, opened.facts)
+    if recorded == identity and where == "same" and original is not None:
+        return _take_over_source(opened, original, words)
     if recorded == identity:
         if where != "same":
             _seek_input(opened, name, where, words)  # Still reject an invalid position.
@@ -297,6 +302,7 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
     check_input_may_move(opened, words)
     window_id = opened.facts.log.newest + 1
     now = f"input {name} reads {identity.kind} {identity.place} from window {window_id} on"
+    losses = [] if original is None else [_describe_takeover(original)]
     if where == "same":
         if recorded is None:
             raise refuse(
@@ -306,7 +312,7 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
             )
         end = opened.facts.positions().get(name)
         lines = [now, f"it keeps the position it had in {recorded.kind} {recorded.place}"]
-        lines += _recognised(opened, name, identity, words)
+        lines += [*_recognised(opened, name, identity, words), *losses]
         # Not recorded as a reset: the input's memory must still reach the oldest kept plan.
         return Proposal(lines, lambda: record_move(opened, name, identity, end, None))
     if recorded is not None:
@@ -314,7 +320,23 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
     seek = _seek_input(opened, name, where, words)
     reason = f"adopt --from {where}"
     return Proposal(
-        [now, *cost_text(name, seek)], lambda: record_move(opened, name, identity, seek.end, reason)
+        [now, *cost_text(name, seek), *losses],
+        lambda: record_move(opened, name, identity, seek.end, reason),
+    )
+
+
+def _take_over_source(opened: Opened, original: Original, words: list[str]) -> Proposal:
+    """Propose that this copy of a job goes on in place of its original."""
+    if not LOG_REFUSALS.isdisjoint(opened.refusals()):
+        raise refuse(words, BAD_LOG, SEE_SHOW)
+    lines = [f"the job writes {original.own_target} from now on", _describe_takeover(original)]
+    return Proposal(lines, lambda: record_new_targets(opened.parts, opened.facts, opened.run_id))
+
+
+def _describe_takeover(original: Original) -> str:
+    return (
+        f"input {original.input} {original.action}, so the job that writes {original.target}"
+        " must not read that source again"
     )
 
 

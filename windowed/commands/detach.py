@@ -16,6 +16,7 @@ from windowed.commands._common import (
     open_input,
     opened_pipeline,
 )
+from windowed.recovery.originals import refuse_copy
 from windowed_base.contracts.asking import propose_removal
 
 
@@ -32,6 +33,7 @@ def detach(
     words = command_words("detach", pipeline, name)
     with opened_pipeline(pipeline) as opened:
         check_input_exists(opened, name, words)
+        refuse_copy(opened.parts, opened.facts)
         source = open_input(opened, name)
         lines, remove = propose_removal(source, opened.facts.positions().get(name))
         carry_out(Proposal(lines, remove), words, apply=apply)

@@ -34,6 +34,7 @@ from windowed.ownership.first_window import as_first_run
 from windowed.ownership.owners import Ledgers
 from windowed.recovery.facts import highest_window, read_facts
 from windowed.recovery.fences import HOLDS_NOTHING, LOADS_IN_FULL, RELOADS, STARTS_OVER, fence_entry
+from windowed.recovery.originals import refuse_copy, warn_of_copy
 from windowed.recovery.table import Decision, decide
 from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing
@@ -225,9 +226,11 @@ def recover(parts: Parts, run_id: str, spark: SparkSession | None) -> tuple[Fact
         )
         _begin_log(parts, run_id, held, LOADS_IN_FULL)
         return _restart(parts, run_id, spark, Way.FULL_LOAD)
+    refuse_copy(parts, facts)
     decision = decide(facts)
     if (way := _way_at_start(parts, facts, decision, spark)) is None:
         lifecycle.accepted(parts, facts, decision, Survey(parts, facts))
+    warn_of_copy(parts, facts)
     targets = owners.survey_sinks(parts)
     if (way := _ask_guard(parts, facts, way, targets)) is None:
         owners.accept_deletions(parts, targets)
@@ -320,6 +323,7 @@ def as_it_would_start(
     parts: Parts, facts: Facts, spark: SparkSession | None
 ) -> tuple[Parts, Facts]:
     """Return the parts and facts that a run would have after beginning anew. Changes nothing."""
+    refuse_copy(parts, facts)
     decision = decide(facts)
     way = _way_at_start(parts, facts, decision, spark)
     if way is not None or not decision.refused:

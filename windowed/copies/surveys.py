@@ -16,6 +16,7 @@ from windowed.model.components import NO_SESSION
 from windowed.recovery.evidence import Evidence, StartOver
 from windowed.recovery.memories import REMOVED_INPUTS, ReadOnlyMemory
 from windowed.recovery.naming import sink_location
+from windowed.recovery.originals import Original, find_original
 from windowed.wiring.copying import overwrites_all
 from windowed_addons.copies.abilities import StartsOver, propose_clearing
 from windowed_addons.ownership.abilities import KnowsOwners
@@ -66,7 +67,7 @@ class Survey(Evidence):
         recorded = self._facts.recorded_inputs().get(name)
         if recorded is None or base_kind(recorded) != base_kind(source.identity()):
             return None
-        if not has_ability(source, ShowsPastData) or not self._log_knows_sinks():
+        if not has_ability(source, ShowsPastData) or not self._facts.has_sound_log:
             return None
         context = InputContext(
             NO_SESSION,
@@ -84,14 +85,20 @@ class Survey(Evidence):
             source.open(context)
             return source.find_past_data(position, counts_records=counts_records)
 
-    def _log_knows_sinks(self) -> bool:
-        """Tell whether the log is intact and has every window that a sink holds."""
-        facts = self._facts
-        is_own = all(entry.log_id == facts.header.log_id for entry in facts.ledger_entries)
-        return is_own and facts.held_max <= facts.log.newest and not facts.log.damaged
-
     # ------------------------------------------------------------------------
     # Targets
+
+    def find_original(self) -> Original | None:
+        """Without the log's windows, go by where the ledgers say that their rows were written."""
+        if self._facts.log.window is not None and self._facts.has_sound_log:
+            return find_original(self._parts, self._facts)
+        sites = {
+            sink: target.claim.site
+            for sink in self._parts.sinks
+            for target in self._survey_sink(sink) or ()
+            if target.claim is not None and target.claim.site is not None
+        }
+        return find_original(self._parts, self._facts, sites)
 
     def _find_filled_targets(self, sink: str) -> list[Target] | None:
         """Return those of a sink's tables or folders that may have rows, or None if unknown."""
@@ -214,7 +221,7 @@ class Survey(Evidence):
         for name, source in parts.inputs.items():
             if source.is_full and are_snapshots:
                 continue  # Its next window would replace all rows anyway.
-            if not self._log_knows_sinks() or (source.remembers and facts.header.positions):
+            if not self._facts.has_sound_log or (source.remembers and facts.header.positions):
                 yield f"the log does not know all that input {name} has read"
             elif name not in recorded:
                 continue

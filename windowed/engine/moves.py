@@ -58,6 +58,28 @@ def record_new_places(
             facts = read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
 
 
+def record_new_targets(parts: Parts, facts: Facts, run_id: str) -> None:
+    """Log an empty window that differs from the last one only in where the targets are."""
+    window = facts.log.window
+    assert window is not None, "a window has logged the former targets"
+    positions = facts.positions()
+    inputs = facts.recorded_inputs()
+    _forget_beyond(parts, facts, inputs)
+    parts.log.append(
+        Draft(
+            window_id=window.id + 1,
+            planned_at=datetime.now(UTC),
+            plans={name: Plan((), positions.get(name)) for name in inputs},
+            inputs=inputs,
+            sinks=window.sinks,
+            run_id=run_id,
+            locations=parts.locate_sinks(),
+            width=stored_mark(facts),
+            read_until=stored_read_until(parts, facts),
+        )
+    )
+
+
 def record_move(
     parts: Parts,
     facts: Facts,

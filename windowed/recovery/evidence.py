@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from windowed.recovery.facts import SinkFacts
+    from windowed.recovery.originals import Original
     from windowed_base.contracts.past_data import PastData
 
 
@@ -45,6 +46,10 @@ class Evidence:
     def describe_overwritten_rows(self, sink: str) -> str:
         """Name the rows that a sink's overwrite would delete, unless they are from an overwrite."""
         return ""
+
+    def find_original(self) -> Original | None:
+        """Return the job of which this one is a copy, if this one would take what that needs."""
+        return None
 
     def judge_start_over(self) -> StartOver | None:
         """Return what a start-over would do, or None if it cannot be offered."""

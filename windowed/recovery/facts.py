@@ -131,6 +131,12 @@ class Facts:
         return max(window_ids, default=self.header.first - 1)
 
     @property
+    def has_sound_log(self) -> bool:
+        """Whether the log is intact, and has every window that a sink holds."""
+        is_own = all(entry.log_id == self.header.log_id for entry in self.ledger_entries)
+        return is_own and self.held_max <= self.log.newest and not self.log.damaged
+
+    @property
     def needed_from(self) -> int:
         """The oldest kept plan that a replay or an input's memory may need."""
         oldest_needed = min([self.start, *self._remembered_windows()])

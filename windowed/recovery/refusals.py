@@ -22,6 +22,7 @@ from windowed.recovery.offers import (
     offer_new_log,
     rank_offers,
 )
+from windowed.recovery.originals import mark_takeovers
 from windowed_base.contracts import STATE, Checkpoint
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError
@@ -63,7 +64,8 @@ class Refused(KitError):
         empty_details = dict.fromkeys(
             ("log_ends", "others", "arrivals", "changes", "checkpoints", "earlier_place"), ""
         )
-        offers = rank_offers(problem, cls.remedies(problem))
+        remedies = mark_takeovers(cls.remedies(problem), problem.evidence.find_original())
+        offers = rank_offers(problem, remedies)
         return cls(
             choices=offers,
             unfinished=problem.is_starting_over,
