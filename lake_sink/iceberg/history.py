@@ -62,7 +62,11 @@ def has_other_stream(metadata: TableMetadata) -> bool:
 
 def has_other_writer(metadata: TableMetadata) -> bool:
     """Tell whether another program has written one of the snapshots."""
-    return not all(any(map(KEY.fullmatch, summary(each))) for each in metadata.snapshots)
+    return not all(map(_is_by_kit, metadata.snapshots))
+
+
+def _is_by_kit(snapshot: Snapshot) -> bool:
+    return any(map(KEY.fullmatch, summary(snapshot)))
 
 
 def _ancestors(metadata: TableMetadata, head_id: int | None) -> Iterator[Snapshot]:
@@ -126,6 +130,20 @@ def past_retention(metadata: TableMetadata, keep: int = 1) -> list[int]:
     return [snapshot_id for snapshot_id in expired(metadata, keep) if snapshot_id not in kept]
 
 
+def left_by_others(metadata: TableMetadata) -> list[Snapshot]:
+    """Return other programs' snapshots that are past the retention, and that nothing leads to.
+
+    The kit's expiry has cut them off from the current snapshot and from the snapshot log. So even
+    pyiceberg, which does not cut that log, can expire them without changing what a time refers to.
+    """
+    before_ms = time.time() * 1000 - retention_ms(metadata)
+    kept = {entry.snapshot_id for entry in metadata.snapshot_log}
+    kept.update(each.snapshot_id for each in _ancestors(metadata, metadata.current_snapshot_id))
+    kept.update(_kept_by_refs(metadata))
+    old = (each for each in metadata.snapshots if each.timestamp_ms <= before_ms)
+    return [each for each in old if not _is_by_kit(each) and each.snapshot_id not in kept]
+
+
 def beyond_count(metadata: TableMetadata, keep: int) -> list[int]:
     """Return the snapshots that `keep_snapshots` expires. An age that the table sets wins."""
     main = metadata.refs.get("main")
@@ -138,7 +156,7 @@ def expired(metadata: TableMetadata, keep: int) -> list[int]:
     history = _ancestors(metadata, metadata.current_snapshot_id)
     on_main = {each.snapshot_id for each in history}
     before_ms = time.time() * 1000 - int(metadata.properties.get(MAX_AGE, _ICEBERG_AGE_MS))
-    ours = [each for each in metadata.snapshots if any(map(KEY.fullmatch, summary(each)))]
+    ours = [each for each in metadata.snapshots if _is_by_kit(each)]
     kept = {*_kept_by_refs(metadata), *_kept_for_streams(metadata, before_ms)}
     # What a rollback or an earlier gap has cut off is kept only for an age that the table sets.
     if MAX_AGE in metadata.properties:

@@ -6,20 +6,18 @@ again, points at the same files as its original, and knows nothing of the origin
 
 from __future__ import annotations
 
-import os
 import re
-from collections.abc import Mapping
-from contextlib import suppress
-from pathlib import Path
+from collections.abc import Callable, Mapping
+from typing import Any, cast
 
 from pyiceberg.catalog import Catalog
 from pyiceberg.table import Table
 
-from lake_sink.iceberg.listing import list_files
-from windowed_addons.lakes.iceberg.watching import local_path
+from lake_sink.iceberg.commands import as_literal, describe_call, find_sqlite_file
 
 # This property has the address of the catalog entry.
 OWNER = "windowed.owner"
+# Version 0.6.0 would claim a table that lacks the property, but leaves this value alone.
 _UNKNOWN = "unknown"
 # With this one, the kit deletes the metadata files that the table no longer lists.
 TRIMS_METADATA = "windowed.delete-old-metadata"
@@ -47,9 +45,8 @@ def list_missing_properties(table: Table, given: Mapping[str, str]) -> dict[str,
     """
     missing = {}
     if OWNER not in table.properties:
-        with suppress(OSError):  # A job that may not list the files deletes none either.
-            address = describe_entry(table.catalog, table.name())
-            missing[OWNER] = _UNKNOWN if _may_be_copied(table) else address
+        address = describe_entry(table.catalog, table.name())
+        missing[OWNER] = _UNKNOWN if may_belong_to_other(table) else address
     # The kit creates a table without columns, and up to 0.5.0 it turned the library's switch on.
     is_made_by_kit = not table.metadata.schemas[0].fields
     is_set_by_kit = is_made_by_kit and _LIBRARY_TRIMS not in given
@@ -65,26 +62,64 @@ def list_new_properties(catalog: Catalog, name: str, given: Mapping[str, str]) -
     return {OWNER: describe_entry(catalog, name), **trimming}
 
 
-def belongs_to_other(table: Table) -> bool:
-    """Tell whether the table names another catalog entry as its owner, or looks like a copy."""
-    return bool(find_other_owner(table)) and (OWNER in table.properties or _may_be_copied(table))
+def may_belong_to_other(table: Table) -> bool:
+    """Tell whether the table names another owner, or names none in a SQLite catalog.
+
+    Such a catalog is copied with the job's folder, and nothing tells the copy from the original.
+    """
+    if OWNER not in table.properties:
+        return find_sqlite_file(table.catalog) is not None
+    return bool(table.properties[OWNER] != describe_entry(table.catalog, table.name()))
 
 
 def find_other_owner(table: Table) -> str | None:
     """Say in sentences why this entry may not delete files, and how to change that, or None."""
     address = describe_entry(table.catalog, table.name())
-    owner = table.properties.get(OWNER)
+    owner = table.properties.get(OWNER, _UNKNOWN)
     if owner == address:
         return None
-    whose = f"the catalog entry {owner!r}" if owner not in (None, _UNKNOWN) else "another catalog"
+    if owner == _UNKNOWN:
+        reason = "It has no recorded owner, so another catalog may use the same files"
+    else:
+        reason = f"Its files may belong to the catalog entry {owner!r}"
+    call = f"transaction().set_properties({as_literal({OWNER: address})}).commit_transaction()"
     return (
-        f"Its files may belong to {whose}, as in a copy of a job's folder. If that one is no longer"
-        f" in use, hand the table over by setting its property {OWNER} to {address!r}."
+        f"{reason}, as in a copy of a job's folder. In a trial copy, leave it so, or the job would"
+        " delete files that the original needs. If no other catalog entry is in use for these"
+        f" files, hand the table over to this one. To do so, {describe_call(table, call)}"
     )
 
 
+def library_trims_metadata(table: Table) -> bool:
+    """Tell whether the table may ask pyiceberg to delete old metadata files after each commit."""
+    return bool(table.properties.get(_LIBRARY_TRIMS, "false").lower() != "false")
+
+
+def call_without_deletes(table: Table, change: Callable[[], object]) -> None:
+    """Make a change through pyiceberg, which has no option to commit without trimming."""
+    io = table.io
+    table.io = cast(Any, _KeepingFiles(io))
+    try:
+        change()
+    finally:
+        table.io = io
+
+
+class _KeepingFiles:
+    """A table's FileIO that deletes nothing."""
+
+    def __init__(self, io: Any) -> None:
+        self._io = io
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._io, name)
+
+    def delete(self, location: object) -> None:
+        """Leave the file, which may be the current metadata of the table's owner."""
+
+
 def _describe_server(catalog: Catalog) -> str:
-    if (file := _find_sqlite_file(catalog)) is not None:
+    if (file := find_sqlite_file(catalog)) is not None:
         return f"sqlite:///{file}"
     # Only SQLAlchemy knows where the password of its URL ends.
     if (url := getattr(getattr(catalog, "engine", None), "url", None)) is not None:
@@ -94,31 +129,3 @@ def _describe_server(catalog: Catalog) -> str:
     without_login = str(catalog.properties.get("uri", "")).rpartition("@")[2]
     address = re.split(r"[?#]", without_login.rpartition("://")[2])[0]
     return address.rstrip("/") or type(catalog).__name__
-
-
-def _may_be_copied(table: Table) -> bool:
-    """Look for signs that a SQLite catalog is a copy of the one that has made the table."""
-    if _find_sqlite_file(table.catalog) is None:
-        return False
-    warehouse = local_path(str(table.catalog.properties.get("warehouse", "")))
-    location = local_path(table.location())
-    if warehouse and location:
-        is_in_warehouse = Path(location).resolve().is_relative_to(Path(warehouse).resolve())
-        if not is_in_warehouse:
-            return True
-    files = list_files(table.io, table.location_provider().metadata_path)
-    # A failed commit leaves a file with the next number, and another catalog's commits leave more.
-    return max(map(_number_of, files), default=0) > _number_of(table.metadata_location) + 1
-
-
-def _number_of(path: str) -> int:
-    """Return the number in the name of a metadata file, or 0 for any other file."""
-    found = re.search(r"/(\d+)-[^/]*\.metadata\.json\Z", path)
-    return int(found[1]) if found else 0
-
-
-def _find_sqlite_file(catalog: Catalog) -> str | None:
-    url = getattr(getattr(catalog, "engine", None), "url", None)
-    if url is None or url.get_backend_name() != "sqlite":
-        return None
-    return os.path.realpath(url.database) if url.database else ""

@@ -262,7 +262,12 @@ class Iceberg(Table):
 
     def _change_in_catalog(self, change: Callable[..., object], *arguments: object) -> None:
         """After a failure, the table must be loaded again: an abandoned call may still move it."""
-        ask_catalog(self._loaded.catalog.properties, partial(change, *arguments))
+        table = self._loaded
+        request = partial(change, *arguments)
+        if ownership.library_trims_metadata(table) and ownership.may_belong_to_other(table):
+            self._settings.upkeep.tell_of_obstacle(self._name, ownership.find_other_owner(table))
+            request = partial(ownership.call_without_deletes, table, request)
+        ask_catalog(table.catalog.properties, request)
 
     def alter(self, columns: pyarrow.Schema) -> None:
         """Add and widen columns, on the condition that the schema is still the one we have."""
@@ -352,7 +357,7 @@ class Iceberg(Table):
 
     def can_drop(self) -> bool:
         """Look at the totals of all snapshots. The files of another catalog entry must stay."""
-        if self._table is None or ownership.belongs_to_other(self._table):
+        if self._table is None or ownership.may_belong_to_other(self._table):
             return False
         snapshots = self._table.snapshots()
         totals = {history.summary(snapshot).get("total-records") for snapshot in snapshots}

@@ -82,6 +82,13 @@ class Cleaner(ABC):
     def delete(self, paths: Sequence[str]) -> None:
         """Delete some of the `unused_files`, unless they are gone already."""
 
+    def describe_kept_data(self) -> str | None:
+        """Say in sentences if other programs' history keeps much expired data, and what to do.
+
+        Call it after `unused_files`. A format whose whole history expires has nothing to say.
+        """
+        return None
+
 
 def until_stopped(steps: Iterable[_Step]) -> Iterator[_Step]:
     """Yield the steps of optional work until the run is asked to stop."""

@@ -71,10 +71,16 @@ class UpkeepOptions:
     def allows_deletes(self, where: str, cleaner: Cleaner) -> bool:
         """Apply the rule for every delete of a table's files or history. Say once why it fails."""
         obstacle = "The upkeep is turned off." if self.upkeep is False else cleaner.find_obstacle()
-        if obstacle is not None:
-            level = logging.INFO if self.upkeep is False else logging.WARNING
-            self.tell_once(f"{where} is not cleaned up, so it keeps growing. {obstacle}", level)
+        level = logging.INFO if self.upkeep is False else logging.WARNING
+        self.tell_of_obstacle(where, obstacle, level)
         return obstacle is None
+
+    def tell_of_obstacle(
+        self, where: str, obstacle: str | None, level: int = logging.WARNING
+    ) -> None:
+        """Say once why nothing is deleted, if there is such a reason."""
+        if obstacle is not None:
+            self.tell_once(f"{where} is not cleaned up, so it keeps growing. {obstacle}", level)
 
     def tell_once(self, line: str, level: int = logging.WARNING) -> None:
         """Print a line, unless this sink has printed it before."""
@@ -107,6 +113,7 @@ class Upkeep:
         self._idle_windows = 0
         self._previous_window_s: float | None = None
         self._has_told_of_others = False
+        self._has_told_of_kept_data = False
 
     def _cleaner(self, table: Table) -> Cleaner | None:
         """Return the table's cleaner if the upkeep is this sink's job."""
@@ -219,6 +226,12 @@ class Upkeep:
         for start in until_stopped(range(0, len(paths), _DELETED_AT_ONCE)):
             cleaner.delete(paths[start : start + _DELETED_AT_ONCE])
         logger.info("%s had %d files that it no longer needs.", self._where, len(paths))
+        self._tell_of_kept_data(cleaner)
+
+    def _tell_of_kept_data(self, cleaner: Cleaner) -> None:
+        if not self._has_told_of_kept_data and (kept := cleaner.describe_kept_data()):
+            self._has_told_of_kept_data = True
+            tell(f"{self._where} is not fully cleaned up. {kept}", logger, logging.WARNING)
 
     def _tell_of_shorter_retention(self, cleaner: Cleaner, changed: Iterable[str]) -> None:
         """A retention that is only the format's default is not the table's own."""

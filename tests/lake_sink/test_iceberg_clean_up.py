@@ -9,10 +9,12 @@ import datetime
 import random
 import re
 import shutil
+import subprocess
 import time
 from pathlib import Path
 from types import SimpleNamespace
 
+import pyarrow
 import pytest
 import sqlalchemy
 from pyiceberg.catalog import load_catalog
@@ -27,7 +29,8 @@ from lake_sink.maintenance.cleaner import Cleaner
 from lake_sink.runs import upkeep
 from tests.lake_sink import other_engines
 from tests.lake_sink.lakes import IcebergLake
-from tests.lake_sink.runs.test_upkeep import UPSERT, Job
+from tests.lake_sink.runs.test_upkeep import UPSERT, Job, finish
+from windowed.testing.sink_story import hold
 
 HOUR_S = 3600
 AGE = "history.expire.max-snapshot-age-ms"
@@ -328,54 +331,177 @@ def count_metadata(lake):
     return len(list(lake.folder.rglob("*.metadata.json")))
 
 
-@pytest.mark.parametrize("is_old", [False, True], ids=["new table", "table of 0.5.0"])
-def test_a_copied_job_deletes_nothing_until_the_table_is_handed_over(
-    tmp_path, monkeypatch, capsys, is_old
-):
+def run_printed_command(said):
+    """Paste the one command of a message into a shell, in another folder than the job's."""
+    [command] = set(re.findall(r"run:\n    (.+)", said))
+    subprocess.run(command, shell=True, check=True, cwd="/", timeout=120)
+
+
+def without_owner(lake):
+    set_properties(lake, {}, [ownership.OWNER])
+
+
+def with_the_users_trimming(lake):
+    """The table asks every writer to delete old metadata files."""
+    set_properties(lake, {LIBRARY_TRIMS: "true", ownership.TRIMS_METADATA: "false"})
+
+
+PASTS = {
+    "new table": [],
+    "table of 0.5.0": [as_of_version_0_5],
+    "no owner": [without_owner],
+    "trimmed by every writer": [with_the_users_trimming],
+    "no owner, trimmed by every writer": [without_owner, with_the_users_trimming],
+}
+
+
+@pytest.mark.parametrize("shares_warehouse", [False, True])
+@pytest.mark.parametrize("past", PASTS)
+def test_a_copied_job_deletes_nothing(tmp_path, monkeypatch, capsys, past, shares_warehouse):
     game = Game(tmp_path, monkeypatch, seed=0)
     game.play(_FILLING)
-    if is_old:
-        as_of_version_0_5(game.lake)
+    for change in PASTS[past]:
+        change(game.lake)
     before = list_files(game.lake)
     trial, copied_lake = copy_job(game.job, game.lake, tmp_path / "trial")
+    if shares_warehouse:
+        copied_lake.settings["warehouse"] = game.lake.settings["warehouse"]
     game.long_pause()
-    capsys.readouterr()
+    wider = pyarrow.table({"word": ["a"], "n": [6], "note": ["new"]})
+    copied_lake.write(wider, evolve="add_columns", **UPSERT)
     trial.run(7, 8, 9)
     assert before <= list_files(game.lake)
-    [(name, address)] = re.findall(r"its property (\S+) to '(.+)'\.", capsys.readouterr().err)
-    set_properties(copied_lake, {name: address})
+    assert game.lake.rows() == [("a", 4)]
+    assert [row[:2] for row in copied_lake.rows()] == [("a", 9)]
+    assert "hand the table over" in capsys.readouterr().err
+
+
+def test_a_moved_job_cleans_up_after_the_printed_hand_over(tmp_path, monkeypatch, capsys):
+    game = Game(tmp_path, monkeypatch, seed=0)
+    game.play(_FILLING)
+    moved, moved_lake = copy_job(game.job, game.lake, tmp_path / 'Zoë\'s "new" $folder')
     game.long_pause()
-    trial.run(10)
-    assert copied_lake.rows() == [("a", 10)]
+    moved.run(7, 8, 9)
+    before = list_files(game.lake)
+    run_printed_command(capsys.readouterr().err)
+    assert before <= list_files(game.lake)
+    assert game.lake.rows() == [("a", 4)]
+    game.long_pause()
+    moved.run(10)
+    assert moved_lake.rows() == [("a", 10)]
     assert len(game.lake.data_files()) == 2
 
 
-def test_a_table_of_version_0_5_is_claimed_and_keeps_few_metadata_files(tmp_path, monkeypatch):
+def test_a_table_of_version_0_5_is_cleaned_up_after_the_printed_hand_over(
+    tmp_path, monkeypatch, capsys
+):
     game = Game(tmp_path, monkeypatch, seed=0)
     game.play(_FILLING)
     as_of_version_0_5(game.lake)
-    game.commit()
-    count = count_metadata(game.lake)
-    game.play(_FILLING)
-    assert count_metadata(game.lake) == count
+    trial, copied_lake = copy_job(game.job, game.lake, tmp_path / "trial")
+    before = list_files(game.lake)
+    game.play([Game.long_pause, Game.commit])
+    assert before <= list_files(game.lake)
+    assert copied_lake.rows() == [("a", 4)]
+    run_printed_command(capsys.readouterr().err)
     with game.lake.table() as table:
         assert table.properties[LIBRARY_TRIMS] == "false"
         assert str(Path(tmp_path, "catalog.db").resolve()) in table.properties[ownership.OWNER]
+    # The copy has not been handed anything.
+    before = list_files(game.lake)
+    trial.run(0, 0, 0)
+    assert before <= list_files(game.lake)
+    assert copied_lake.rows() == [("a", 0)]
+    game.files_of_trials = list_files(game.lake) - before
+    count = count_metadata(game.lake)
+    game.play(_FILLING)
+    assert count_metadata(game.lake) == count
     game.check_that_the_past_goes()
 
 
-def test_a_copy_that_shares_the_warehouse_does_not_claim_an_old_table(tmp_path, monkeypatch):
+def test_a_catalog_that_is_no_file_claims_a_table_and_shows_no_login():
+    catalog = SimpleNamespace(properties={"uri": "https://db/api", "token": "hidden"})
+    table = SimpleNamespace(catalog=catalog, name=lambda: ("a", "b"), properties={})
+    assert not ownership.may_belong_to_other(table)
+    table.properties[ownership.OWNER] = "old/api a.b"
+    said = ownership.find_other_owner(table)
+    assert 'table.transaction().set_properties({"windowed.owner": "db/api a.b"})' in said
+    assert "hidden" not in said
+
+
+# ----------------------------------------------------------------------------
+# Other programs' snapshots
+
+
+def append_elsewhere(game):
+    """Have another program commit on top of the job's data file, and return that snapshot."""
+    with game.lake.table() as table, table.transaction() as transaction:
+        transaction.update_snapshot().fast_append().commit()
+    return game.lake.version()
+
+
+@pytest.mark.parametrize("ref", [None, "tag", "branch"])
+def test_the_printed_expiry_frees_the_data_that_others_snapshots_keep(
+    tmp_path, monkeypatch, capsys, ref
+):
     game = Game(tmp_path, monkeypatch, seed=0)
-    game.commit()
-    as_of_version_0_5(game.lake)
+    files = []
+    for night in range(3):
+        game.job.run(night)
+        [path] = game.lake.live_files()
+        files.append(Path(path))
+        first, second = append_elsewhere(game), append_elsewhere(game)
+        if night == 0 and ref:
+            needed = [second] if ref == "tag" else [first, second]
+            with game.lake.table() as table, table.manage_snapshots() as refs:
+                if ref == "tag":
+                    refs.create_tag(second, "audit")
+                else:
+                    refs.create_branch(second, "audit", min_snapshots_to_keep=2)
+    game.job.run(3)
+    game.job.run(4)
+    assert "snapshots" not in capsys.readouterr().err, "they are within the retention"
+    game.long_pause()
+    game.job.run(5)
+    recent = append_elsewhere(game)
     trial, copied_lake = copy_job(game.job, game.lake, tmp_path / "trial")
-    copied_lake.settings["warehouse"] = game.lake.settings["warehouse"]
-    game.commit()
-    game.commit()
-    for _ in range(6):
+    expired = files[1:] if ref else files
+    size = sum(path.stat().st_size for path in expired)
+    capsys.readouterr()
+    with game.job.driver() as sink:
+        for number in (6, 7, 8):
+            if number == 8:
+                said = capsys.readouterr().err
+                assert said.count(f"keep {size / 1024:.1f} KiB of expired data") == 1
+                run_printed_command(said)
+            game.clock.now_s += HOUR_S
+            hold(sink, window := game.job.story.window(), ("a", number))
+            finish(sink, window)
+    assert [path for path in files if not path.exists()] == expired
+    assert game.lake.rows() == [("a", 8)]
+    assert game.lake.rows_at(recent) == [{"word": "a", "n": 5}]
+    for version in needed if ref else ():
+        assert game.lake.rows_at(version) == [{"word": "a", "n": 0}]
+    assert not capsys.readouterr().err
+    # The copy's catalog keeps its snapshots, and its job offers no expiry.
+    assert copied_lake.rows() == [("a", 5)]
+    before = list_files(game.lake)
+    trial.run(0)
+    assert before <= list_files(game.lake)
+    assert "expire_snapshots" not in capsys.readouterr().err
+
+
+def test_others_snapshots_of_data_that_is_still_current_are_not_told(tmp_path, monkeypatch, capsys):
+    game = Game(tmp_path, monkeypatch, seed=0)
+    game.job.run(0)
+    theirs = append_elsewhere(game)
+    monkeypatch.setattr("lake_sink.iceberg.table.Iceberg.compact", lambda _: None)
+    for number in range(3):
+        game.lake.write({"word": [str(number)], "n": [number]}, upkeep=True)
         game.long_pause()
-        trial.run(0)
-    game.check()
+    with game.lake.table() as table:
+        assert [each.snapshot_id for each in history.left_by_others(table.metadata)] == [theirs]
+    assert "expired data" not in capsys.readouterr().err
 
 
 def test_a_new_retention_does_not_hide_that_the_history_is_partial(tmp_path, monkeypatch):
