@@ -263,7 +263,7 @@ class Iceberg(Table):
     def _change_in_catalog(self, change: Callable[..., object], *arguments: object) -> None:
         """After a failure, the table must be loaded again: an abandoned call may still move it."""
         table = self._loaded
-        request = partial(change, *arguments)
+        request: Callable[[], object] = partial(change, *arguments)
         if ownership.library_trims_metadata(table) and ownership.may_belong_to_other(table):
             self._settings.upkeep.tell_of_obstacle(self._name, ownership.find_other_owner(table))
             request = partial(ownership.call_without_deletes, table, request)

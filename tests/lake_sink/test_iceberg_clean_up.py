@@ -491,17 +491,29 @@ def test_the_printed_expiry_frees_the_data_that_others_snapshots_keep(
     assert "expire_snapshots" not in capsys.readouterr().err
 
 
-def test_others_snapshots_of_data_that_is_still_current_are_not_told(tmp_path, monkeypatch, capsys):
+@pytest.mark.parametrize(
+    ("is_replaced", "bytes_told", "is_told"),
+    [(False, 1, False), (True, 2**30, False), (True, 1, True)],
+    ids=["still current", "a small part", "a small part of a huge table"],
+)
+def test_only_much_expired_data_is_told(
+    tmp_path, monkeypatch, capsys, is_replaced, bytes_told, is_told
+):
+    monkeypatch.setattr(cleaner, "_KEPT_BYTES_TOLD", bytes_told)
+    # The table keeps four data files, and moves them into new manifests.
+    monkeypatch.setattr("lake_sink.iceberg.table.Iceberg.compact", lambda _: None)
+    monkeypatch.setattr("lake_sink.iceberg.snapshots._MERGE_COUNT", 2)
     game = Game(tmp_path, monkeypatch, seed=0)
     game.job.run(0)
     theirs = append_elsewhere(game)
-    monkeypatch.setattr("lake_sink.iceberg.table.Iceberg.compact", lambda _: None)
-    for number in range(3):
-        game.lake.write({"word": [str(number)], "n": [number]}, upkeep=True)
+    for word in "bcd":
+        game.job.run(1, word=word)
+    for _ in range(3):
         game.long_pause()
-    with game.lake.table() as table:
-        assert [each.snapshot_id for each in history.left_by_others(table.metadata)] == [theirs]
-    assert "expired data" not in capsys.readouterr().err
+        game.job.run(2, word="a" if is_replaced else "d")
+    assert game.lake.file_count() == 4
+    assert game.lake.rows_at(theirs) == [{"word": "a", "n": 0}]
+    assert ("expired data" in capsys.readouterr().err) == is_told
 
 
 def test_a_new_retention_does_not_hide_that_the_history_is_partial(tmp_path, monkeypatch):
