@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -40,6 +41,7 @@ from windowed_base.clients.local_paths import find_driver_paths
 from windowed_base.contracts import SinkContext, WritesFiles
 from windowed_base.messages.errors import BadArgument, SinkNotPicklable
 from windowed_base.model.driver_paths import LAKE_CATALOG, DriverPath
+from windowed_base.model.location import ResolvedLocation
 from windowed_base.rows.modes import Columns, WriteMode, column_names
 
 if TYPE_CHECKING:
@@ -207,6 +209,14 @@ class IcebergSink(LakeSink, WritesFiles):
             return ()
         return f"{folder}/data/00000.parquet", f"{folder}/metadata/00000.metadata.json"
 
+    def locate_target(self) -> ResolvedLocation:
+        """Also name a SQLite catalog, since a copy of that file makes it another table."""
+        location = super().locate_target()
+        if not (file := _SQLITE_FILE.match(str(_settings_of(self._catalog).get("uri", "")))):
+            return location
+        path = os.path.realpath(os.path.expanduser(file[1]))
+        return replace(location, instance=f"sqlite:///{path}, {self._table}")
+
     def build_table_sink(self, place: str, *, allow_empty: bool) -> Self:
         """Return the sink of one table of the template."""
         name = f"Iceberg table {place}"
@@ -277,9 +287,13 @@ class IcebergSink(LakeSink, WritesFiles):
         return IcebergInSpark(context, self._mode, SparkPlace(spark, name, self._where))
 
 
+def _settings_of(catalog: Mapping[str, str] | Catalog) -> Mapping[str, Any]:
+    return catalog if isinstance(catalog, Mapping) else getattr(catalog, "properties", {})
+
+
 def _find_catalog_paths(catalog: Mapping[str, str] | Catalog) -> list[DriverPath]:
     """Return the local warehouse and the SQLite file that the catalog's settings name."""
-    settings = catalog if isinstance(catalog, Mapping) else getattr(catalog, "properties", {})
+    settings = _settings_of(catalog)
     uri = str(settings.get("uri", "http"))
     if uri.startswith("http"):
         return []  # For a REST catalog, the warehouse is only a name.

@@ -27,6 +27,7 @@ class ResolvedLocation:
     Attributes:
         address: A URL without secrets, or a real path.
         instance: What the running server calls this database, or "" if it does not say.
+            For an Iceberg table, it is the file of a SQLite catalog with the table's name.
         lineage: An id that survives restarts, and that standbys and restored snapshots share.
         is_standby: The server follows another one of its lineage.
         login: A digest of the user's name, since row-level security may show each user other rows.
