@@ -32,7 +32,7 @@ from connectors.kafka.writing.producers import (
     Tuning,
     why_not_fast,
 )
-from connectors.kafka.writing.transaction import Move, Transactions
+from connectors.kafka.writing.transaction import Memory, Move, Transactions
 from connectors.kafka.writing.widths import widest_input_bytes
 from connectors.notices import given_notices
 from windowed_base.arguments import check_choice, check_number, known_arguments
@@ -95,13 +95,6 @@ class Options:
         return {
             role: how for role, how in (("key", self.key), ("value", self.value)) if how != BYTES
         }
-
-
-@dataclass(slots=True)
-class _Link:
-    """Remembers, from one attempt to the next, that the short timeout was too short."""
-
-    is_slow: bool = False
 
 
 @known_arguments
@@ -193,7 +186,7 @@ class KafkaSink(Sink, TakesWideWindows):
             avro=_check_avro(avro, topic, schema_registry, stall_timeout_s),
             auto_create_topics=auto_create_topics,
         )
-        self._link = _Link()
+        self._memory = Memory()
         self._run: _Run | None = None
 
     def __repr__(self) -> str:
@@ -224,7 +217,7 @@ class KafkaSink(Sink, TakesWideWindows):
     def open(self, context: SinkContext) -> None:
         """Begin a run. Connections are made on first use, and a producer only to write."""
         self.close()
-        self._run = _Run(self._options, context, self.identity(), self._link)
+        self._run = _Run(self._options, context, self.identity(), self._memory)
 
     def held(self) -> Held | None:
         """Return the newest committed ledger entry."""
@@ -344,7 +337,7 @@ class _Run:
     """A sink between `open` and `close`."""
 
     def __init__(
-        self, options: Options, context: SinkContext, identity: SinkIdentity, link: _Link
+        self, options: Options, context: SinkContext, identity: SinkIdentity, memory: Memory
     ) -> None:
         self._options, self._context, self._identity = options, context, identity
         self.connection = connection = SinkConnection(options.settings, context.sink)
@@ -352,7 +345,9 @@ class _Run:
         self.ledger = Ledger(connection, name)
         is_fast = options.producer != PLAIN and not why_not_fast(options.settings.client)
         kind = FastProducer if is_fast else PlainProducer
-        self.transactions = Transactions(context, self.ledger, lambda t: kind(connection, t))
+        self.transactions = Transactions(
+            context, self.ledger, lambda t: kind(connection, t), memory
+        )
         self.staged: Records | None = None
         self.record_count: int | None = None
         self.widest_window_bytes = 0
@@ -364,7 +359,7 @@ class _Run:
         self._cluster: str | None = None
         self._partition_counts: dict[str, int] = {}
         self._resizes = 0
-        self._link = link
+        self._memory = memory
 
     # ------------------------------------------------------------------------
     # The ledger and the topics
@@ -546,7 +541,7 @@ class _Run:
     def _tuning(self, records: Records) -> Tuning:
         options = self._options
         timeout_s = options.transaction_timeout_s or (
-            SHORT_TIMEOUT_S if _is_small(records) and not self._link.is_slow else LONG_TIMEOUT_S
+            SHORT_TIMEOUT_S if _is_small(records) and not self._memory.is_slow else LONG_TIMEOUT_S
         )
         topics = [options.topic] if options.topic else records.partitions
         limits = [limit for name in topics if (limit := self.connection.batch_bytes_max(name))]
@@ -579,10 +574,10 @@ class _Run:
         except ProducerError as error:
             # If only a slow link has raised the timeout, the usual one may still be enough.
             may_be_short = self._options.transaction_timeout_s is None and _is_small(records)
-            if error.kind == "bad timeout" and may_be_short and self._link.is_slow:
-                self._link.is_slow = False
+            if error.kind == "bad timeout" and may_be_short and self._memory.is_slow:
+                self._memory.is_slow = False
                 raise self._explain_refused_extension(move) from None
-            self._link.is_slow |= error.needs_more_time
+            self._memory.is_slow |= error.needs_more_time
             raise self._explain(error, move) from None
 
     def _explain_refused_extension(self, move: Move) -> NotHeld:

@@ -68,6 +68,14 @@ class Entry:
         return cls(body["sink"], held_from_json(body["held"]), body["topic_id"])
 
 
+@dataclass(frozen=True, slots=True)
+class OpenTransaction:
+    """An undecided transaction. `started_ms` is by the coordinator's clock."""
+
+    started_ms: int
+    timeout_s: float
+
+
 class Ledger:
     """One ledger topic."""
 
@@ -151,7 +159,7 @@ class Ledger:
         what, reason = f"the end of a transaction in {self.name}", "its marker has not arrived"
         backoff = Backoff(self._connection.settings.stall_timeout_s, what, max_pause_s=_POLL_S)
         while (offsets := self._offsets()) and offsets.held_back:
-            if self._is_undecided():
+            if self.open_transaction() is not None:
                 # It may be a newer one, and then the transaction that we saw has ended.
                 return self._offsets()
             if not backoff.wait(reason):
@@ -160,14 +168,18 @@ class Ledger:
                 raise SinkUnavailable(choices=(), what=what, tried=tried, reason=reason, **where)
         return offsets
 
-    def _is_undecided(self) -> bool:
-        def request() -> bool:
+    def open_transaction(self) -> OpenTransaction | None:
+        """Return the transaction of this ledger that is neither committed nor aborted, if any."""
+
+        def request() -> OpenTransaction | None:
             from kafka.errors import TransactionalIdNotFoundError
 
             with suppress(TransactionalIdNotFoundError):
-                found = self._connection.admin.describe_transactions([self.name])
-                return bool(found[self.name].state == "Ongoing")
-            return False
+                found = self._connection.admin.describe_transactions([self.name])[self.name]
+                if found.state == "Ongoing":
+                    timeout_s = found.transaction_timeout_ms / 1000
+                    return OpenTransaction(found.transaction_start_time_ms, timeout_s)
+            return None
 
         return self._connection.call(f"a lookup of transaction {self.name}", request)
 

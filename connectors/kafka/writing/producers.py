@@ -39,7 +39,9 @@ PLAIN, FAST = "kafka-python", "confluent-kafka"
 # Topic, value, key, partition, timestamp in milliseconds, headers.
 Headers: TypeAlias = list[tuple[str, bytes | None]]
 Record: TypeAlias = tuple[str, bytes | None, bytes | None, int | None, int | None, Headers | None]
-Kind: TypeAlias = Literal["transient", "login", "denied", "too large", "bad record", "bad timeout"]
+Kind: TypeAlias = Literal[
+    "transient", "fenced", "login", "denied", "too large", "bad record", "bad timeout"
+]
 
 # The brokers and the topic set the real limit. Their default for a whole request is 100 MiB.
 _REQUEST_BYTES_MAX = 96 * 2**20
@@ -56,6 +58,8 @@ _KINDS: dict[int, Kind] = {
     **dict.fromkeys((10, 18), "too large"),
     **dict.fromkeys((32, 87), "bad record"),
     50: "bad timeout",
+    # A partition's leader, the coordinator and librdkafka each have a code for an outdated epoch.
+    **dict.fromkeys((47, 90, -144), "fenced"),
 }
 
 
@@ -63,7 +67,8 @@ class ProducerError(Exception):
     """A producer has failed.
 
     Attributes:
-        kind: What the user can do.
+        kind: What the user can do. "fenced" means that another producer has taken the
+            transactional id.
         needs_more_time: Whether the transaction has expired although its records were moving.
     """
 
@@ -108,6 +113,8 @@ class Producer(ABC):
         silence_s = silence_limit_s(connection.settings.stall_timeout_s)
         self._stall_s = min(silence_s, tuning.transaction_timeout_s)
         self._deadline_s = 0.0
+        # Unlike the brokers' clock, the monotonic one stands still while a machine is suspended.
+        self._wall_deadline_s = 0.0
         # When records were last seen to move.
         self._moved_s = 0.0
         self._can_abort = False
@@ -121,6 +128,7 @@ class Producer(ABC):
     def begin(self) -> None:
         """Begin a transaction."""
         self._deadline_s = time.monotonic() + self.tuning.transaction_timeout_s
+        self._wall_deadline_s = time.time() + self.tuning.transaction_timeout_s
         self._can_abort = True
         with self._failing():
             self._client.begin_transaction()
@@ -180,7 +188,13 @@ class Producer(ABC):
         except (ProducerError, KitError):
             raise
         except Exception as error:  # noqa: BLE001 (whatever it was, only the ledger decides)
-            raise self._explain(error) from None
+            explained = self._explain(error)
+            # Brokers also fence a producer whose transaction has timed out. Their count begins
+            # after ours, so before our deadline only another producer can be the cause.
+            is_late = time.monotonic() >= self._deadline_s or time.time() >= self._wall_deadline_s
+            if explained.kind == "fenced" and is_late:
+                explained.kind = "transient"
+            raise explained from None
 
     def _await(
         self,
@@ -245,6 +259,7 @@ class PlainProducer(Producer):
 
     def _fence(self) -> None:
         from kafka import KafkaProducer
+        from kafka.errors import InvalidProducerEpochError
 
         connection, tuning, stall_ms = self._connection, self.tuning, int(self._stall_s * 1000)
         options = common_options(connection.settings) | {
@@ -266,6 +281,9 @@ class PlainProducer(Producer):
         self._client = connection.connect(KafkaProducer, options, recheck=True)
         self._known_topics: set[str] = set()
         self._manager = self._client._transaction_manager
+        # Otherwise a fenced client asks for a new epoch by itself. The coordinator aborts the open
+        # transaction, which is the other driver's, before it refuses that request.
+        self._manager._FATAL_ERRORS = self._manager._FATAL_ERRORS | {InvalidProducerEpochError}
         self._finish(self._manager.initialize_transactions(), self._stall_s)
 
     def _finish(self, request: Any, timeout_s: float) -> None:

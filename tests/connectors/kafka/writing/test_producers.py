@@ -58,7 +58,7 @@ class ProducerWithoutTcpInfo(PlainProducer):
 @pytest.mark.parametrize("acknowledges", [True, False])
 def test_acknowledged_records_are_progress_where_bytes_cannot_be_seen(acknowledges, monkeypatch):
     client = SlowClient(acknowledges=acknowledges)
-    clock = SimpleNamespace(monotonic=lambda: client.now_s)
+    clock = SimpleNamespace(monotonic=lambda: client.now_s, time=lambda: 0.0)
     monkeypatch.setattr("connectors.kafka.writing.producers.time", clock)
     settings = connection_settings("127.0.0.1:1", None, TIMEOUT_S)
     connection = SimpleNamespace(settings=settings, what="the brokers")
