@@ -28,6 +28,7 @@ from connectors.decoding.json_values import (
     respellings,
     unwrapped,
 )
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.released import refuse_other_case
 
 # The only comma of a number is its decimal mark, unless a point follows.
@@ -51,6 +52,7 @@ class JsonDecoder:
         self._is_framed = options.is_framed
         self._given = schema, pairs, options
         self._kind, self._unwrap = schema, options.unwrap
+        self._is_struct = not isinstance(schema, str) and schema["type"] == "struct"
         self._names, self._respellings = lower_names(schema), respellings(schema)
         self._telling = self._names - {DELETED} or self._names
         self._telling_fields = FieldNames(() if options.is_released else self._telling)
@@ -80,6 +82,8 @@ class JsonDecoder:
         return None if document is None and self._unwrap else self._converted(document)
 
     def _converted(self, document: Any) -> Any:
+        if self._is_struct and _is_array_of_objects(document):
+            raise Unfit(Reason("is an array, not an object", Flaw.SEVERAL_OBJECTS))
         if not self._has_unmatched and self._has_only_other_keys(document):
             self._has_unmatched = True
             self.notes.add((UNMATCHED, json.dumps(_keys_of(document))))
@@ -99,6 +103,10 @@ class JsonDecoder:
 
 def _rebuild(schema: Any, pairs: bool, options: JsonOptions) -> JsonDecoder:
     return JsonDecoder(schema, pairs=pairs, options=options)
+
+
+def _is_array_of_objects(document: Any) -> bool:
+    return type(document) is list and {type(one) for one in document} == {dict}
 
 
 def _keys_of(document: Any) -> Any:

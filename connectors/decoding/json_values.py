@@ -475,10 +475,25 @@ class JsonParser:
         try:
             document = self._parse(text)
         except json.JSONDecodeError as error:
-            raise Unfit(f"is not JSON from character {error.pos + 1} on") from None
+            flaw = Flaw.SEVERAL_OBJECTS if self._has_second_object(text) else Flaw.OTHER
+            raise Unfit(Reason(f"is not JSON from character {error.pos + 1} on", flaw)) from None
         if self._lenient or not SURROGATE.search(data) or _is_utf8(json_text(document)):
             return document
         raise Unfit(HALF_A_PAIR)
+
+    @staticmethod
+    def _has_second_object(text: str) -> bool:
+        """Tell whether the text begins with two whole objects."""
+        decoder = json.JSONDecoder(parse_int=WholeNumber)
+        for _ in range(2):
+            text = text.lstrip()
+            if not text.startswith("{"):
+                return False
+            try:
+                text = text[decoder.raw_decode(text)[1] :]
+            except json.JSONDecodeError:
+                return False
+        return True
 
 
 def unwrapped(document: Any, keys: tuple[str, ...], parse: JsonParser) -> Any:

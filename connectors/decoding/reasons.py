@@ -35,6 +35,7 @@ class Flaw(StrEnum):
     NO_EXPECTED_FIELD = auto()
     NOTHING_TO_UNWRAP = auto()
     NULL_VALUE = auto()
+    SEVERAL_OBJECTS = auto()
 
     # These occur only where records are read as changes.
     DELETED_FLAG = auto()

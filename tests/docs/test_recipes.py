@@ -4,14 +4,17 @@ import re
 from contextlib import closing
 from pathlib import Path
 
+import duckdb
 import pytest
 from pyarrow import parquet
 
+from connectors.kafka.errors import BadRecord
 from tests.connectors.kafka.broker import Broker
 from tests.connectors.table.gear import ask
 from tests.docs.blocks import DOCS
 from tests.docs.openings import run_example, working_in
 from tests.docs.terminal import follow
+from windowed import JdbcSink, KafkaInput, Pipeline
 
 pytestmark = pytest.mark.slow
 # test_openings.py runs the first recipe.
@@ -51,6 +54,33 @@ def test_the_newest_version_of_an_order_wins(kafka, database, monkeypatch):
         run("orders.py")
     assert ask(database, "SELECT * FROM orders") == [(1, "paid", 2)]
     assert ask(database, "SELECT count(*) FROM orders_rejects") == [(1,)]
+
+
+def test_each_object_of_a_record_becomes_a_row(kafka, monkeypatch):
+    with closing(Broker(kafka.bootstrap)) as broker:
+        topic = broker.create()
+        monkeypatch.setenv("KAFKA_BOOTSTRAP", kafka.bootstrap)
+        monkeypatch.setenv("TOPIC", topic)
+        records = KafkaInput(
+            kafka.bootstrap, topic, value="json", schema="id bigint, status string", flatten=True
+        )
+        sinks = {"shop": JdbcSink("duckdb:///shop.duckdb", table="orders")}
+        before = Pipeline("orders", inputs={"records": records}, sinks=sinks, log="state/orders")
+        broker.send(topic, b'{"id":1,"status":"new"}')
+        before.run(progress=False)
+        array = b'[{"id":2},\n {"id":3,"status":"paid"}]'
+        broker.send(topic, array, b'{"id":4,"status":"a\\nb"}\r\n{"id":5}\n', b'{"id":6}')
+        broker.send(topic, None, key=b"6")
+        with pytest.raises(BadRecord) as stop:
+            before.run(progress=False)
+        anchor = re.search(r"docs/tasks/recipes\.md#([a-z-]+)", str(stop.value))[1]
+        assert any(text.lower().startswith(anchor.replace("-", " ") + "\n") for text in RECIPES)
+        run("split.py")
+        broker.send(topic, b"[]")
+        run("split.py")
+    with duckdb.connect("shop.duckdb") as shop:
+        rows = shop.sql("SELECT id, status FROM orders ORDER BY id").fetchall()
+    assert rows == [(1, "new"), (2, None), (3, "paid"), (4, "a\nb"), (5, None), (6, None)]
 
 
 def test_the_delta_table_follows_an_update(database):

@@ -39,6 +39,7 @@ from connectors.decoding.kinds import kind_from_ddl, kind_to_ddl, to_kind, to_ty
 from connectors.decoding.learner import add_fields, untyped_places, with_untyped
 from connectors.decoding.message_types import MessageTypes
 from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
+from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.released import MARK, NOTICE, is_released
 from connectors.decoding.shaping import Shape, with_excluded_as_json
 from connectors.decoding.survey import Path, fields_in, paths_in
@@ -63,6 +64,7 @@ from connectors.kafka.reading.value_format import (
     find_value_format,
     with_json_values,
 )
+from connectors.notices import given_notices
 from windowed_base.messages.errors import BadArgument, KitError, SourceChanged, tell
 from windowed_base.messages.words import Fix
 from windowed_base.model.wiring import TargetColumns
@@ -338,6 +340,7 @@ class TopicColumns:
         if learner.decoder is None:
             if learner.reason is not None and (learner.gives_up or not self._decoding.sets_aside):
                 raise self._unknown(learner.reason)
+            self._tell_of_several_objects(Reason.of(learner.reason or ""))
             return None
         self.has_schemas = "value" in types and types["value"].has_schemas
         if is_planning and "value" in types and not self.has_schemas:
@@ -438,6 +441,14 @@ class TopicColumns:
                 yield batch
         if not has_values:
             self._searched |= {(one.topic, one.partition): one.end for one in pieces}
+
+    def _tell_of_several_objects(self, reason: Reason) -> None:
+        """Say once why the input waits, since such a producer may never send a single object."""
+        name = self._connection.name
+        told = given_notices(__name__, name)
+        if reason.kind == Flaw.SEVERAL_OBJECTS and reason.kind not in told:
+            told.add(reason.kind)
+            tell(f"Input {name}: {reason}.")
 
     def _unknown(self, reason: str) -> Exception:
         error = TableUnknown(input=self._connection.name, topic=self._place, reason=reason)

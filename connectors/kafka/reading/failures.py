@@ -36,6 +36,18 @@ _DAMAGED_FOR_SPARK = (
 )
 _NO_CODEC = r"UnsupportedCodecError: Libraries for (\w+) compression codec not found"
 
+# It is not among the choices, because `copy` prints its own commands in their place.
+_SEVERAL_OBJECTS = (
+    "A record has several JSON objects, as an array or as lines, but the input reads one object"
+    " from each record. To split such records in a pipeline's transform, see"
+    " docs/tasks/recipes.md#split-records-that-have-several-json-objects"
+)
+
+
+def with_explanation(reason: str, *flaws: str) -> str:
+    """Add to the reason in an error what no option can mend."""
+    return f"{reason}. {_SEVERAL_OBJECTS}" if Flaw.SEVERAL_OBJECTS in flaws else str(reason)
+
 
 class NotDecoded(ErrorInTask):
     """A task has rejected a record. The arguments are the input's name, the flaw and a reason.
@@ -187,14 +199,15 @@ def too_many_rejects(
 ) -> TooManySetAside:
     """Return the error for exceeding `max_rejects`. `first` holds the rejects to list."""
     shown = [f"{r['topic']}:{r['partition']}@{r['offset']} {r['reason']}" for r in first]
+    flaws = [row["flaw"] for row in first]
     return TooManySetAside(
         input=name,
         count=count,
         window_id=window_id,
         max_rejects=limit,
-        first="; ".join(shown),
+        first=with_explanation("; ".join(shown), *flaws),
         choices=[
-            *remedies_for(*(row["flaw"] for row in first)),
+            *remedies_for(*flaws),
             (f"Correct value=, key= or {words().schema} if they do not match the topic", ""),
             (f"If this many are expected, raise max_rejects= to {count} or more", ""),
         ],
@@ -228,7 +241,7 @@ def bad_record(
         topic=topic,
         partition=partition,
         offset=offset,
-        reason=str(reason),
+        reason=with_explanation(reason, flaw),
         window_id=window_id,
         choices=[
             *remedies,

@@ -24,6 +24,7 @@ from connectors.decoding.reasons import Flaw, Reason
 from connectors.decoding.survey import OTHER, OTHER_NULL, SEEN, fields_in
 from connectors.kafka.cluster.fetch import Undecodable, Unreadable
 from connectors.kafka.reading.decode import BatchDecoder, Parsed
+from connectors.kafka.reading.failures import with_explanation
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.arrays import make_array
 
@@ -170,9 +171,10 @@ def _why_no_columns(data: bytes, options: JsonOptions) -> str | None:
     if reason is None:
         return None
     text = f"no record is a JSON object, and the first value{reason}"
-    if Reason.of(reason).kind == Flaw.REGISTRY_HEADER:
+    flaw = Reason.of(reason).kind
+    if flaw == Flaw.REGISTRY_HEADER:
         text += ". For Avro, give the registry's address as schema_registry"
-    return text
+    return Reason(with_explanation(text, flaw), flaw)
 
 
 # ----------------------------------------------------------------------------
