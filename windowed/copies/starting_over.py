@@ -246,7 +246,8 @@ def _ask_guard(
     if parts.protection is not None and not all(target.claim for target in targets):
         owners.refuse_own_source(parts, targets, counts_queries=False)
     rulings = owners.judge_overwrites(parts, facts, targets)
-    refuse_losses([*rulings, *owners.judge_new_mirrors(parts, targets)])
+    swaps = owners.judge_swaps(parts, facts, targets)
+    refuse_losses([*rulings, *swaps, *owners.judge_new_mirrors(parts, targets)])
     for ruling in rulings:
         owners.warn_of_changed_query(parts, facts, ruling)
     if way is Way.FULL_LOAD:

@@ -22,6 +22,7 @@ from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables
 from windowed_addons.ownership.rulings import (
     Ruling,
     judge_all_rows,
+    judge_first_write,
     judge_lacking_rows,
     request_for,
 )
@@ -100,13 +101,44 @@ def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> l
 
 def judge_new_mirrors(parts: Parts, targets: Sequence[Target]) -> list[Ruling]:
     """Judge the tables of another job whose rows a mirror's first copy would overwrite by key."""
-    if parts.protection is None or not any(map(feeds_mirror, parts.inputs.values())):
-        return []
     return [
-        judge_all_rows(target, REQUESTS[target.other_rows])
+        judge_first_write(target, REQUESTS[target.other_rows])
         for target in targets
-        if target.mode.name == "apply_changes" and target.claim is None and target.rivals()
+        if _is_new_mirror(parts, target) and target.rivals()
     ]
+
+
+def judge_swaps(parts: Parts, facts: Facts, targets: Sequence[Target]) -> list[Ruling]:
+    """Judge each target that the job has never written, and that its source was copied from.
+
+    It leaves out those of `judge_overwrites` and `judge_new_mirrors`, which ask the same.
+    """
+    if parts.protection is None:
+        return []
+    older_sinks = _find_sinks_without_claims(facts, targets)
+    rulings = []
+    for target in targets:
+        if target.claim is not None or target.sink in older_sinks or target.mode.replaces_all:
+            continue
+        is_mirror = _is_new_mirror(parts, target)
+        if target.is_original_of_source() and not (is_mirror and target.rivals()):
+            request = REQUESTS[target.other_rows] if is_mirror else request_for(target)
+            rulings.append(judge_first_write(target, request))
+    return rulings
+
+
+def _is_new_mirror(parts: Parts, target: Target) -> bool:
+    if parts.protection is None or not any(map(feeds_mirror, parts.inputs.values())):
+        return False
+    return target.mode.name == "apply_changes" and target.claim is None
+
+
+def _find_sinks_without_claims(facts: Facts, targets: Sequence[Target]) -> set[str]:
+    """Return the sinks that have committed windows but no claim, as those before 0.5.0 have."""
+    have_committed = {
+        sink.name for sink in facts.sinks if sink.held and sink.held.window_id >= facts.header.first
+    }
+    return have_committed - {target.sink for target in targets if target.claim}
 
 
 def _with_logged_source(target: Target, facts: Facts) -> Target:

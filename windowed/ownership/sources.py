@@ -13,7 +13,6 @@ from windowed.wiring.copying import frame_named
 from windowed_addons.ownership.abilities import ReadsTables, Trace, TracesTables
 from windowed_base.contracts import has_ability
 from windowed_base.contracts.claims import Claim, Writer, remaining_writers
-from windowed_base.contracts.sink import modes_of
 from windowed_base.model.location import NO_DATABASE, ResolvedLocation
 from windowed_base.model.templates import is_template
 
@@ -38,10 +37,8 @@ class Sources:
         }
 
     def _locate_tables(self, source: Input) -> Mapping[str, ResolvedLocation]:
-        """Only a job that the guard may keep from replacing a table asks further questions."""
-        modes = (mode for sink in self._parts.sinks.values() for mode in modes_of(sink))
-        is_guarded = self._parts.protection is not None and any(m.replaces_all for m in modes)
-        if is_guarded and has_ability(source, TracesTables):
+        """Only a job that the guard may keep from writing a table asks further questions."""
+        if self._parts.protection is not None and has_ability(source, TracesTables):
             return {frame: _with_originals(one) for frame, one in source.trace_tables().items()}
         return source.locate_tables() if has_ability(source, ReadsTables) else {}
 

@@ -13,13 +13,19 @@ from windowed_base.messages.errors import WouldDelete, tell
 from windowed_base.messages.words import Fix
 from windowed_base.model import guard
 from windowed_base.model.guard import Loss, Owner, Request, Verdict
-from windowed_base.model.location import NO_DATABASE
 
 logger = logging.getLogger("windowlog.ownership.rulings")
 
 _FINDINGS_SHOWN = 3
 _NOT_WRITTEN = "that this job has not written"
 _ORIGINAL = "that the source was copied from (source and target may be swapped)"
+# What each mode does to a table's rows if a copy of them arrives. Other modes "change" them.
+_VERBS = {
+    "append": "repeat",
+    "upsert": "overwrite",
+    "overwrite": "delete",
+    "apply_changes": "overwrite or delete",
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,12 +35,16 @@ class Ruling:
     Attributes:
         rows: How many rows are concerned, or None if they were not counted.
         whose: The words that follow their number, such as "that copy-orders wrote".
+        verb: What would happen to them.
+        is_upper_limit: The rows that arrive decide how many of them are concerned.
     """
 
     target: Target
     loss: Loss
     rows: int | None = None
     whose: str = ""
+    verb: str = "delete"
+    is_upper_limit: bool = False
 
     @property
     def verdict(self) -> Verdict:
@@ -70,6 +80,16 @@ def judge_all_rows(target: Target, request: Request) -> Ruling:
     return Ruling(target, Loss(owner, request, has_data=rows != 0), rows, whose)
 
 
+def judge_first_write(target: Target, request: Request) -> Ruling:
+    """Judge a target's first window. For a swap, say what the target's mode does to its rows."""
+    ruling = judge_all_rows(target, request)
+    mode = target.mode
+    if mode.replaces_all or not _is_original(target):
+        return ruling
+    verb = _VERBS.get("apply_changes" if mode.delete else mode.name, "change")
+    return replace(ruling, verb=verb, is_upper_limit=ruling.rows is not None)
+
+
 def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) -> Ruling:
     """Judge a table that a template meets for the first time.
 
@@ -82,7 +102,7 @@ def judge_new_table(target: Target, *, deletes: bool, other_rows: str | None) ->
     request = request_for(target)
     if request is Request.NONE and (other_rows == REMOVE or not deletes):
         request = Request.NAMED
-    return judge_all_rows(target, Request.KEEP if other_rows == KEEP else request)
+    return judge_first_write(target, Request.KEEP if other_rows == KEEP else request)
 
 
 def judge_start_over(target: Target) -> Ruling:
@@ -119,8 +139,11 @@ def may_follow_empty_table(target: Target, *, source_has_rows: bool) -> bool:
 
 
 def _is_original(target: Target) -> bool:
-    """Tell whether the target would be replaced by a copy of itself, which may be older."""
-    return target.mode.replaces_all and target.find_source().is_copy_of(target.location)
+    """Tell whether the target would be written from a copy of itself, which may be older.
+
+    Only a job that replaces all rows is asked again after it has written the target.
+    """
+    return (target.mode.replaces_all or target.claim is None) and target.is_original_of_source()
 
 
 def _find_owner(target: Target) -> tuple[Owner, str]:
@@ -176,11 +199,12 @@ def refuse_losses(rulings: Iterable[Ruling], fixes: Sequence[Fix] = ()) -> None:
     rulings = list(rulings)
     if not (stops := [ruling for ruling in rulings if ruling.verdict is Verdict.STOP]):
         return
-    findings = [ruling.lost_rows for ruling in stops]
+    findings = [f"{'up to ' if one.is_upper_limit else ''}{one.lost_rows}" for one in stops]
     shown = findings[:_FINDINGS_SHOWN]
     if len(findings) > len(shown):
         shown.append(f"and {len(findings) - len(shown)} more")
     raise WouldDelete(
+        verb=" or ".join(dict.fromkeys(ruling.verb for ruling in stops)),
         findings="; ".join(shown),
         all_findings=findings,
         names=[ruling.target.name for ruling in stops],
@@ -252,9 +276,6 @@ class Replacement:
             rivals = self.target.rivals()
             replaced = [one.progress for one in self.target.other_writers() if one not in rivals]
             claim = replace(claim, accepted=(*claim.accepted, *replaced))
-        if _is_original(target):
-            # A restored table must not count as a copy, or the usual direction would stop too.
-            claim = replace(claim, source=NO_DATABASE)
         if not (
             target.mode.replaces_all
             or (ruling.loss.owner is Owner.OTHER_JOB and ruling.loss.has_data)

@@ -113,9 +113,15 @@ class Target:
             ours = replace(ours, schema=theirs.schema, table=self.frame.lower())
         return ours.is_same_table(theirs) and ours.login == theirs.login
 
+    def is_original_of_source(self) -> bool:
+        """Tell whether the source's ledger says that the source was copied from this target."""
+        return self.find_source().is_copy_of(self.location)
+
     def earlier_source(self) -> ResolvedLocation | None:
         """Return where this sink's rows came from, if that is not its source any more."""
         source = self.claim.source if self.claim and self.has_own_rows else None
+        if source == NO_DATABASE and self.is_original_of_source():
+            return None  # See `_source_to_claim`.
         return None if source is None or self.find_source().continues(source) else source
 
     def new_deletions(self) -> dict[str, Deletion]:
@@ -140,12 +146,16 @@ class Target:
         accepted = sorted(deletion.progress for deletion in self._deletions().values())
         return replace(claim, accepted=tuple(accepted))
 
+    def _source_to_claim(self) -> ResolvedLocation:
+        """A restored table must not count as a copy, or the usual direction would stop too."""
+        return NO_DATABASE if self.is_original_of_source() else self.find_source()
+
     def claim_added_rows(self) -> Claim:
         """Return the claim after a window that overwrites nothing."""
         if self.claim is not None and is_current(self.claim):
             return self.claim
         before = self.claim if self.claim and self.has_own_rows else self.accept_deletions()
-        source = self.find_source()
+        source = self._source_to_claim()
         if self.is_by_template or source.table == self.name.lower().rpartition(".")[2]:
             # Without the table, the claims of a mirror's tables are equal, and are stored once.
             source = replace(source, table="")
@@ -159,10 +169,10 @@ class Target:
         """Return the claim after an overwrite that has written these groups, if they are known."""
         before = self.claim
         if before is None or before.is_emptied or self.mode.replaces_all:
-            source = self.find_source()
+            source = self._source_to_claim()
             before = replace(self.accept_deletions(), source=source, counts={}, is_counted=True)
         elif self.earlier_source() and self.is_taken_over:
-            before = replace(before, source=self.find_source())
+            before = replace(before, source=self._source_to_claim())
         counts = {} if groups is None else {**before.counts, **groups}
         is_counted = groups is not None and len(counts) <= GROUPS_MAX
         return replace(

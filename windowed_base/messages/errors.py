@@ -427,9 +427,9 @@ class OtherRows(KitError):
 
 
 class WouldDelete(KitError):
-    """The {words.pipeline} would delete {findings}. Nothing was deleted.
+    """The {words.pipeline} would {verb} {findings}. Nothing was deleted.
     To keep them, write to another target; in a template, name it with table_names=. To
-    delete them, pass the Pipeline protection=Protection(take_over={names})."""
+    {verb} them, pass the Pipeline protection=Protection(take_over={names})."""
 
     code = "WL26"
 
