@@ -223,7 +223,8 @@ def _offers_for_endangered_rows(line: CommandLine, error: WouldDelete) -> Iterat
     # A sink with a template finds free names by itself, and gives them as fixes.
     if not error.fixes and (other_target := offer_other_target(line)):
         yield other_target
-    yield "delete those rows (this only shows them)", add_take_over(line, values["names"])
+    purpose = f"{values['verb']} those rows (this only shows them)"
+    yield purpose, add_take_over(line, values["names"])
     if line.changes and not line.start_over:
         purpose = "share the table, which overwrites the stored rows that have the source's keys"
         yield purpose, apply_fix(line, KEEPING)
