@@ -134,7 +134,11 @@ class Accumulate(Mode):
         yield from _missing(kinds, wanted)
         for column in kinds:
             if column not in wanted:
-                yield f"column {column} is neither key nor accumulated"
+                yield (
+                    f"column {column} is neither key nor accumulated: leave it out of the frame,"
+                    " or name it in min=, max= or last= of accumulate(), where last= needs an"
+                    " order_by= column if a window can have a key twice"
+                )
         for column in self.sums():
             if column in kinds and database.types.sum_type(kinds[column]) is None:
                 yield f"column {column} is {kinds[column]}, which cannot be added"
