@@ -50,6 +50,8 @@ from windowed_base.contracts import (
 )
 from windowed_base.contracts.idling import IdlesWithoutSpark
 from windowed_base.contracts.past_data import PastData, ShowsPastData
+from windowed_base.messages.caller import words
+from windowed_base.messages.words import Fix
 from windowed_base.model.findings import Findings
 from windowed_base.model.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
@@ -484,6 +486,24 @@ class FileInput(
     def find_past_data(self, position: Json, *, counts_records: bool) -> PastData:
         """Compare the folder's files with those that were read."""
         return self._repairs.find_past_files(position, counts_records=counts_records)
+
+    def follow_move(self, position: Json) -> Json:
+        """Count the files with the same path and the same bytes as read.
+
+        With `on_committed`, they may be new deliveries under the names of removed files.
+        """
+        return self._repairs.follow_move(position) if self._remover is None else position
+
+    def advise_on_restoring(self) -> str:
+        """Name `on_committed`, and the folders between which the files must be moved."""
+        target = self._remover.target if self._remover else None
+        step = f"move them all back from {target}" if target else "put them all back"
+        keep = words().passing(Fix("", source={"on_committed": "keep"}))
+        return (
+            f"as on_committed has taken the files away, {step} into"
+            f" {self._settings.folder.location} and repeat the command; if the kit still cannot"
+            f" find them all, pass {keep} to start over with the files that are there"
+        )
 
     def close(self) -> None:
         """Save the index and release connections. The input may be opened again."""

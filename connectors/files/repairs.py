@@ -11,6 +11,7 @@ from typing import Any
 
 from connectors.files.filesystems.base import FileId, Tree
 from connectors.files.planning.index import (
+    COPIED_FOLDER,
     Entry,
     FileRange,
     Index,
@@ -20,7 +21,7 @@ from connectors.files.planning.index import (
     ranges_of,
 )
 from connectors.files.planning.matching import Replacement
-from connectors.files.planning.past_files import find_past_files
+from connectors.files.planning.past_files import find_copied_files, find_past_files
 from connectors.files.planning.resets import Seeker
 from connectors.files.planning.scopes import named
 from connectors.files.planning.windows import WindowPlanner
@@ -120,6 +121,24 @@ class Repairs:
             return past_data
         seeker = self._new_seeker(after, listing, questions=[])
         return replace(past_data, records=seeker.seek("beginning").again)
+
+    def follow_move(self, after: Json) -> Json:
+        """Return the position at which the small files of a copied folder count as read."""
+        index = self._progress.index
+        if not isinstance(after, dict) or index.gap or self._settings.folder.has_objects:
+            return after
+        copied = find_copied_files(index, self._lister.list_folder(), self._lister.new_locator())
+        if not copied:
+            return after
+        reset: dict[str, Json] = {
+            "to": COPIED_FOLDER,
+            "clear": False,
+            "drop": [str(old) for old in copied],
+            "files": entries_to_json(copied.values()),
+        }
+        end = {**after, "reset": reset}
+        index.apply(Plan((), end))
+        return end
 
     def _ranges_of_changed_files(self, plan: Plan, *, whole_files: bool) -> list[FileRange]:
         input_name = self._lister.input_name

@@ -40,8 +40,9 @@ from windowed.recovery.refusals import (
     LogMismatch,
     NewSink,
 )
-from windowed_base.contracts import ReadsFiles, SinkContext, has_ability
+from windowed_base.contracts import Input, ReadsFiles, SinkContext, has_ability
 from windowed_base.contracts.asking import first_free_window
+from windowed_base.contracts.past_data import ShowsPastData
 from windowed_base.messages.errors import BadArgument, RecordNotFound
 from windowed_base.model.wiring import Held
 
@@ -312,7 +313,10 @@ def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Prop
             )
         end = opened.facts.positions().get(name)
         lines = [now, f"it keeps the position it had in {recorded.kind} {recorded.place}"]
-        lines += [*_recognised(opened, name, identity, words), *losses]
+        source = open_input(opened, name)
+        if recorded.place != identity.place and has_ability(source, ShowsPastData):
+            end = source.follow_move(end)
+        lines += [*_recognised(source, identity, words), *losses]
         # Not recorded as a reset: the input's memory must still reach the oldest kept plan.
         return Proposal(lines, lambda: record_move(opened, name, identity, end, None))
     if recorded is not None:
@@ -355,12 +359,11 @@ def _seek_input(opened: Opened, name: str, where: str, words: list[str]) -> Seek
         raise refuse(words, reason, remedy) from None
 
 
-def _recognised(opened: Opened, name: str, identity: InputIdentity, words: list[str]) -> list[str]:
+def _recognised(source: Input, identity: InputIdentity, words: list[str]) -> list[str]:
     """Report how much of the data already read is at the new location.
 
     Refuses if none is, because keeping the position would then read everything again.
     """
-    source = open_input(opened, name)
     counts = source.recognised() if has_ability(source, ReadsFiles) else None
     if counts is None:
         return []

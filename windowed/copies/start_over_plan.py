@@ -171,7 +171,8 @@ def _source_lines(parts: Parts, window: Window | None, first: FirstWindow | None
 
 def _count_missing_files(parts: Parts, name: str, window: Window | None) -> int:
     source = parts.inputs[name]
-    if not has_ability(source, ReadsFiles):
+    # An input that removes its files starts over only once they are all back.
+    if not has_ability(source, ReadsFiles) or source.cannot_repeat():
         return 0
     if source.remembers and window and window.inputs.get(name) == source.identity():
         with suppress(KitError), closing(source):

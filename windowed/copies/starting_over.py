@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -24,7 +24,7 @@ from windowed.copies import anew
 from windowed.copies.anew import Way
 from windowed.copies.rejects import late_entries
 from windowed.copies.start_over_plan import plan_removals, plan_start_over
-from windowed.copies.surveys import Survey, find_other_target
+from windowed.copies.surveys import UNKNOWN_PAST, Survey, describe_removing_input, find_other_target
 from windowed.engine import lifecycle
 from windowed.engine.moves import record_new_places
 from windowed.model.components import close_quietly
@@ -42,6 +42,7 @@ from windowed_addons.ownership.abilities import KnowsOwners
 from windowed_addons.ownership.rulings import describe_changed_count, refuse_losses
 from windowed_base.contracts import StateContext, has_ability
 from windowed_base.contracts.asking import first_free_window, inferred_schema, knows_columns
+from windowed_base.contracts.past_data import ShowsPastData
 from windowed_base.contracts.targets import Target
 from windowed_base.messages.caller import calling
 from windowed_base.messages.errors import Fenced, KitError, LogUnusable, tell
@@ -384,7 +385,8 @@ def _take(
     if way is Way.SAME_LOG:
         _keep_log(parts, run_id, facts)
     elif way is Way.MOVED:
-        record_new_places(parts, facts, run_id, parts.locate_sinks())
+        positions = Survey(parts, facts).find_moved_positions()
+        record_new_places(parts, facts, run_id, positions, parts.locate_sinks())
     elif way in (Way.REJECTS, Way.TABLES):
         for name, entry in late_entries(parts, facts, run_id).items():
             parts.sinks[name].adopt(held[name], entry)
@@ -420,10 +422,7 @@ def start_over(
     parts: Parts, run_id: str, spark: SparkSession | None, *, apply: bool, allow_empty: bool = False
 ) -> list[str]:
     """Implement `Pipeline.start_over`."""
-    for name, source in parts.inputs.items():
-        if reason := source.cannot_repeat():
-            reason = f"input {name} cannot deliver its records again, because {reason}"
-            raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+    surveyed = _check_removed_data_is_back(parts, run_id, spark)
     try:
         parts.log.open(parts.pipeline, run_id)
         window = parts.log.scan().window
@@ -436,6 +435,35 @@ def start_over(
         for sink in parts.sinks.values():
             sink.close()  # A trial leaves it with planned tables.
         lifecycle.open_sinks(parts, run_id, spark)
-        _begin_log(parts, run_id, _ledgers(parts.sinks), STARTS_OVER, plan.let_go)
+        # A window that is committed after the survey removes more data, so it must fail the fence.
+        _begin_log(parts, run_id, surveyed or _ledgers(parts.sinks), STARTS_OVER, plan.let_go)
         logger.info("%s: started over", parts.pipeline)
     return plan.lines
+
+
+def _check_removed_data_is_back(parts: Parts, run_id: str, spark: SparkSession | None) -> Ledgers:
+    """Raise CannotStartOver if an input removes what it reads, unless all of that is back.
+
+    Return the ledgers for which that is known, or none if no input removes anything.
+    """
+    removing = {name: source for name, source in parts.inputs.items() if source.cannot_repeat()}
+    if not removing:
+        return {}
+    for name, source in removing.items():
+        if not has_ability(source, ShowsPastData):
+            removal = describe_removing_input(name, source)
+            raise CannotStartOver(pipeline=parts.pipeline, reason=removal)
+    with suppress(LogUnusable), ExitStack() as opened:
+        opened.callback(close_quietly, parts)
+        parts.log.open(parts.pipeline, run_id)
+        parts.log.scan()
+        lifecycle.open_sinks(parts, run_id, spark, starts_over=True)
+        if _ledgers(parts.sinks).keys() == parts.sinks.keys():
+            facts = read_facts(parts.log, parts.inputs, parts.sinks)
+            if reason := Survey(parts, facts).find_obstacle_to_start_over():
+                raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+            return {sink.name: sink.held for sink in facts.sinks}
+    # The log or a ledger is damaged.
+    name, source = next(iter(removing.items()))
+    reason = describe_removing_input(name, source, UNKNOWN_PAST.format(name))
+    raise CannotStartOver(pipeline=parts.pipeline, reason=reason)

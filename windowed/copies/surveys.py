@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 
 from windowed.model.components import NO_SESSION
 from windowed.recovery.evidence import Evidence, StartOver
+from windowed.recovery.fences import STARTS_OVER, fence_purpose
 from windowed.recovery.memories import REMOVED_INPUTS, ReadOnlyMemory
 from windowed.recovery.naming import sink_location
 from windowed.recovery.originals import Original, find_original
@@ -33,11 +34,14 @@ from windowed_base.rows.stored_modes import modes_by_table
 if TYPE_CHECKING:
     from windowed.model.components import Parts
     from windowed.recovery.facts import Facts, SinkFacts
+    from windowed_base.contracts import Input
     from windowed_base.contracts.targets import Target
+    from windowed_base.model.values import Json
     from windowed_base.model.window import Window
     from windowed_base.model.wiring import InputIdentity, SinkIdentity
 
 IMPATIENT = RetryPolicy(request_timeout_s=10)
+UNKNOWN_PAST = "the log does not know all that input {} has read"
 _TARGETS_NAMED_MAX = 3
 
 
@@ -48,6 +52,7 @@ class Survey(Evidence):
         self._parts = parts
         self._facts = facts
         self._past_data: dict[str, PastData | None] = {}
+        self._moved_positions: dict[str, Json] = {}
         self._targets: dict[str, Sequence[Target] | None] = {}
 
     # ------------------------------------------------------------------------
@@ -60,6 +65,41 @@ class Survey(Evidence):
             with suppress(Exception):
                 self._past_data[name] = self._ask_input(name)
         return self._past_data[name]
+
+    def find_moved_positions(self) -> dict[str, Json]:
+        """Return the positions with which the inputs go on if their data has only moved."""
+        recorded = self._facts.recorded_inputs()
+        for name, identity in self._facts.configured_inputs().items():
+            if identity != recorded.get(name) and name in self._parts.inputs:
+                self._ask_input(name)
+        return {**self._facts.positions(), **self._moved_positions}
+
+    def find_obstacle_to_start_over(self) -> str | None:
+        """Say which input removes what it reads, and cannot show that all of that is back."""
+        if any(fence_purpose(sink.held) == STARTS_OVER for sink in self._facts.sinks):
+            return None  # An interrupted start-over has asked, and no run has read anything since.
+        has_ledgers = all(sink.held for sink in self._facts.sinks)
+        for name, source in self._parts.inputs.items():
+            if not source.cannot_repeat():
+                continue
+            if not has_ability(source, ShowsPastData):
+                return describe_removing_input(name, source)
+            if lack := self._describe_lack(name):
+                return describe_removing_input(name, source, lack)
+            if not has_ledgers and name not in self._facts.recorded_inputs():
+                return describe_removing_input(name, source, UNKNOWN_PAST.format(name))
+        return None
+
+    def _describe_lack(self, name: str) -> str:
+        """Say why an input may not have all that it has read, or return "" if it has."""
+        facts, source = self._facts, self._parts.inputs[name]
+        if not facts.has_sound_log or (source.remembers and facts.header.positions):
+            return UNKNOWN_PAST.format(name)
+        if name not in facts.recorded_inputs():
+            return ""
+        if (past_data := self.find_past_data(name)) is None:
+            return f"input {name} cannot show that it still has all that it has read"
+        return f"input {name} {past_data.loss}" if past_data.loss else ""
 
     def _ask_input(self, name: str) -> PastData | None:
         parts, log = self._parts, self._parts.log
@@ -83,6 +123,8 @@ class Survey(Evidence):
         counts_records = parts.policy.passes_rows_on and recorded.kind == source.identity().kind
         with calling(warned=None, collects=True), IMPATIENT.applied(), closing(source):
             source.open(context)
+            if recorded.place != source.identity().place:
+                position = self._moved_positions[name] = source.follow_move(position)
             return source.find_past_data(position, counts_records=counts_records)
 
     # ------------------------------------------------------------------------
@@ -161,7 +203,7 @@ class Survey(Evidence):
         parts = self._parts
         with suppress(Exception):
             return (
-                can_start_over(parts)
+                self.find_obstacle_to_start_over() is None
                 and all(propose_clearing(sink, keeps_rows=False) for sink in parts.sinks.values())
                 and not self._serves_other_target()
             )
@@ -221,14 +263,8 @@ class Survey(Evidence):
         for name, source in parts.inputs.items():
             if source.is_full and are_snapshots:
                 continue  # Its next window would replace all rows anyway.
-            if not self._facts.has_sound_log or (source.remembers and facts.header.positions):
-                yield f"the log does not know all that input {name} has read"
-            elif name not in recorded:
-                continue
-            elif (past_data := self.find_past_data(name)) is None:
-                yield f"input {name} cannot show that it still has all that it has read"
-            elif past_data.loss:
-                yield f"input {name} {past_data.loss}"
+            if lack := self._describe_lack(name):
+                yield lack
 
     def _list_surplus_rows(self) -> Iterator[str]:
         """A copy makes at most one row of a record, so any further rows are another program's."""
@@ -248,6 +284,14 @@ def can_start_over(parts: Parts) -> bool:
     if any(source.cannot_repeat() for source in parts.inputs.values()):
         return False
     return all(has_ability(sink, StartsOver) for sink in parts.sinks.values())
+
+
+def describe_removing_input(name: str, source: Input, lack: str = "") -> str:
+    """Say why an input that removes what it reads is in the way of a start-over, and what to do."""
+    advice = source.advise_on_restoring() if has_ability(source, ShowsPastData) else ""
+    if lack and advice:
+        return f"{lack}; {advice}"
+    return f"input {name} cannot deliver its records again, because {source.cannot_repeat()}"
 
 
 def find_other_target(

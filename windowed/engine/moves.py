@@ -47,13 +47,17 @@ def withdraw_changed(parts: Parts, facts: Facts, run_id: str) -> bool:
 
 
 def record_new_places(
-    parts: Parts, facts: Facts, run_id: str, locations: Mapping[str, ResolvedLocation]
+    parts: Parts,
+    facts: Facts,
+    run_id: str,
+    positions: Mapping[str, Json],
+    locations: Mapping[str, ResolvedLocation],
 ) -> None:
-    """Log that each input with another place keeps its position, and where the targets are now."""
+    """Log the position of each input that has another place, and where the targets are now."""
     recorded = facts.recorded_inputs()
     for name, identity in facts.configured_inputs().items():
         if identity != recorded[name]:
-            end = facts.positions().get(name)
+            end = positions.get(name)
             record_move(parts, facts, run_id, name, identity, end, locations=locations)
             facts = read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
 

@@ -52,3 +52,15 @@ class ShowsPastData(Ability):
 
         Changes nothing. Without `counts_records`, the result needs no `records`.
         """
+
+    def follow_move(self, position: Json) -> Json:
+        """Take the present place for a copy of the one at which this position was reached.
+
+        Return the position to log for the move. Nothing is stored, but the open input then knows
+        the copied data.
+        """
+        return position
+
+    def advise_on_restoring(self) -> str:
+        """If the input removes what it reads, say in a clause how a start-over becomes possible."""
+        return ""

@@ -154,7 +154,8 @@ def _choose_format(
         if not example_by_format:
             if logged_format:
                 return logged_format
-            raise _build_empty_error(line, uploads_in(filesystem, pattern, input_name))
+            uploads = uploads_in(filesystem, pattern, input_name)
+            raise _build_empty_error(line, input_call, uploads)
     format_name, *other_formats = example_by_format
     if format_name is not None and not other_formats:
         return format_name
@@ -177,11 +178,14 @@ def _naming_sparks_folder(folder: str) -> Iterator[None]:
         raise FolderMissing(**values) from None
 
 
-def _build_empty_error(line: CommandLine, uploads: list[str]) -> SourceEmpty:
+def _build_empty_error(line: CommandLine, input_call: Call, uploads: list[str]) -> SourceEmpty:
     source = redacted(line.source)
     if uploads:
         text = f"{source} has only unfinished uploads: {named(uploads)}."
         return SourceEmpty(f"{text} Wait until one is complete.")
+    if line.start_over and input_call.options.get("on_committed") not in (None, "keep"):
+        text = f"No file was found at {source}, since on_committed has taken the files away."
+        return SourceEmpty(f"{text} Put them all back before you start over.")
     return SourceEmpty(f"No file was found at {source}. Correct the source.")
 
 

@@ -206,6 +206,8 @@ MISSED_FOLDS_MAX = 3
 MISSING_FILES_MAX = 10_000
 # Shorter content, such as a header or a status line, often occurs in unrelated files.
 DISTINCT_BYTES = 1024
+# The `to` of a reset that only gives files the ids that they have in a copy of their folder.
+COPIED_FOLDER = "the same files in a copied folder"
 _NO_DEVICE = 2**64
 
 
@@ -553,7 +555,7 @@ class Index:
             self.entries.setdefault(file_id, replace(entry, missed=MISSED_FOLDS_MAX))
 
     def _reset(self, reset: dict[str, Any], end: Json) -> None:
-        if self.order is not None:
+        if self.order is not None and reset.get("to") != COPIED_FOLDER:
             self._reset_order(self.order, reset)
         if reset["clear"]:
             self._clear()

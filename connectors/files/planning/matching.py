@@ -368,7 +368,7 @@ class _BatchMatcher:
                 keys += self._content_keys(self._head(new), seen.mtime_ns)
             olds = {old for key in keys for old in lost.get(key, ())}
             # A restored file need not be compared with all others that share its banner.
-            exact = [old for old in olds if _is_restored(self._entries[old], seen)]
+            exact = [old for old in olds if is_restored(self._entries[old], seen)]
             for old in exact or olds:
                 entry = self._entries[old]
                 # An editor's backup does not explain a rewritten file. Only rotation does.
@@ -408,7 +408,7 @@ class _BatchMatcher:
         """Prefer the entry that was read furthest, and then the better evidence."""
         entry, seen = self._entries[pair[0]], self._listed[pair[1]]
         evidence = (
-            _is_restored(entry, seen),
+            is_restored(entry, seen),
             is_rotation(entry.path, seen.path),
             entry.path == seen.path,
             uncompressed(seen.path) == seen.path,
@@ -417,7 +417,7 @@ class _BatchMatcher:
 
     def _is_certain(self, entry: Entry, new: FileId) -> bool:
         seen = self._listed[new]
-        if _is_restored(entry, seen) or _kept_time(entry, new, seen):
+        if is_restored(entry, seen) or _kept_time(entry, new, seen):
             return True
         if is_renumbered(entry.path, seen.path) and _same_time(entry, seen):
             return True
@@ -769,7 +769,7 @@ def _has_samples(file: OpenFile, entry: Entry) -> bool:
 def _may_be_delivered(entry: Entry, seen: Seen) -> bool:
     """Tell whether a table is named like a delivery, and not like a restored or rotated file."""
     return (
-        not _is_restored(entry, seen)
+        not is_restored(entry, seen)
         and not _is_suffixed(entry.path, seen.path)
         and not is_renumbered(entry.path, seen.path)
     )
@@ -789,7 +789,8 @@ def _is_suffixed(original: str, path: str) -> bool:
     return posixpath.basename(path).startswith(tuple(name + mark for mark in "-._~"))
 
 
-def _is_restored(entry: Entry, seen: Seen) -> bool:
+def is_restored(entry: Entry, seen: Seen) -> bool:
+    """Tell whether a file has the path and the modification time of the one that was read."""
     return entry.path == seen.path and _same_time(entry, seen)
 
 
