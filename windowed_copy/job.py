@@ -183,7 +183,8 @@ def _read_earlier_runs(log_place: str, pipeline: str) -> EarlierRuns:
     with closing(WindowLog(log_place).for_pipeline(pipeline)) as log, suppress(KitError):
         have_committed = bool(bound_inputs(log, pipeline))
         log.open(pipeline, str(uuid4()))
-        identities = list(log.read(log.scan().newest).inputs.values())
-        if identities:
-            return EarlierRuns(input_kind=identities[0].kind, have_committed=have_committed)
+        window = log.read(log.scan().newest)
+        for name, identity in window.inputs.items():
+            position = window.positions.get(name)
+            return EarlierRuns(identity.kind, have_committed=have_committed, position=position)
     return EarlierRuns()

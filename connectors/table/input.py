@@ -502,6 +502,7 @@ class TableInput(
             self._stored(pyarrow.schema(map(own_field, rows.schema))),
             unlisted=self._source.columns.unlisted,
             awaits_writers=self._source.clock.awaits_writers,
+            has_given_key=self._source.columns.has_given_key,
         )
         if position is not None and is_late:
             end = replace(end, start=position.start)
@@ -547,6 +548,7 @@ class TableInput(
                 source.columns.schema,
                 unlisted=source.columns.unlisted,
                 awaits_writers=source.clock.awaits_writers,
+                has_given_key=source.columns.has_given_key,
             ).to_json()
         was = position.schema, list(position.unlisted)
         if not source.columns.by_name or was == (source.columns.schema, source.columns.unlisted):
@@ -621,6 +623,14 @@ class TableInput(
                 f"the type of {position.order[0]} has changed since the position ({position})",
                 "Reset the position to the value that this row has now.",
                 [("read again from that value", reset)],
+            )
+        if position.order[0].lower() != self._source.columns.order[0].lower():
+            cursor = self._source.columns.order[0]
+            reset = pipeline_command("reset", self._opened.name, "--to", "VALUE")
+            raise self._source.errors.unsuitable(
+                f"its position is {position}, but the cursor is now {cursor}",
+                "Restore the cursor, or reset the position.",
+                [(f"read from the lowest {cursor} of the unread rows, named as VALUE", reset)],
             )
         if list(position.order) != self._source.columns.order:
             was, now = ", ".join(position.order), ", ".join(self._source.columns.order)
@@ -807,7 +817,7 @@ class TableInput(
             if before is not None and (
                 list(before.order) != source.columns.order or self._has_other_time_type(before)
             ):
-                return Seek(end, None, None)
+                return Seek(end, None, 0 if to == "beginning" else None)
             old = [before.start] if before is not None and before.start else []
             new = [start] if start else []
             both = source.rows.count([*old, *new])
@@ -829,6 +839,7 @@ class TableInput(
             True,
             source.columns.unlisted,
             awaits_writers=source.clock.awaits_writers,
+            has_given_key=source.columns.has_given_key,
         )
 
     def close(self) -> None:

@@ -219,6 +219,7 @@ class Position:
             log that an earlier version began, whose runs do not expect to be held up there.
         remembered: The part of `recent` whose pairs are known. None until a window begins it.
         last_rows: The cursor and a hash of each of the last rows, if the cursor is an integer.
+        has_given_key: The source has no primary key, and the key in `order` is that of `key=`.
     """
 
     order: Sequence[str]
@@ -230,6 +231,7 @@ class Position:
     awaits_writers: bool = False
     remembered: Remembered | None = None
     last_rows: Sequence[tuple[int, str]] = ()
+    has_given_key: bool = False
 
     def to_json(self) -> Json:
         """Return the form that the log stores."""
@@ -247,6 +249,7 @@ class Position:
             **({"awaits_writers": True} if self.awaits_writers else {}),
             **({"pairs": self.remembered.to_json()} if self.remembered else {}),
             **({"last_rows": [list(row) for row in self.last_rows]} if self.last_rows else {}),
+            **({"given_key": True} if self.has_given_key else {}),
         }
 
     @classmethod
@@ -264,6 +267,7 @@ class Position:
             awaits_writers=stored.get("awaits_writers", False),
             remembered=Remembered.from_json(stored["pairs"]) if "pairs" in stored else None,
             last_rows=[(cursor, digest) for cursor, digest in stored.get("last_rows", ())],
+            has_given_key=stored.get("given_key", False),
         )
 
     def __str__(self) -> str:

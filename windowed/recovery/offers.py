@@ -7,6 +7,7 @@ many. `rank_offers` keeps these rules for every refusal.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -31,6 +32,8 @@ if TYPE_CHECKING:
 Names = tuple[str, ...]
 
 NO_SAFE_COMMAND = "Each of the following commands may lose or repeat rows"
+# The place of a table's input ends with its cursor, or says that it has none.
+_TABLE_PLACE = re.compile(r"(?P<rows>.+?, (?:table|query) .+?) (?:in full|by (?P<cursor>.+))")
 
 
 @dataclass(frozen=True)
@@ -155,20 +158,47 @@ def _takes_rows_again(parts: Parts, *sinks: str) -> bool:
 def offer_input_starts(problem: Problem, name: str) -> Iterator[Remedy]:
     """Yield the commands that say where a new or changed input continues."""
     is_same_data = _has_same_data(problem, name)
-    if name in problem.facts.recorded_inputs():
+    recorded = problem.facts.recorded_inputs().get(name)
+    place = problem.facts.configured_inputs()[name].place
+    cursor = _split_cursor(place)[1]
+    has_other_cursor = recorded is not None and _split_cursor(recorded.place)[1] != cursor
+    if recorded is not None and not has_other_cursor:
         yield from _offer_same_position(problem, name, is_same_data=is_same_data)
     if name in problem.facts.unheld:
         return  # A replay needs its position.
     command = problem.adopt_command(name, "--from", "beginning")
     if is_same_data and _takes_rows_again(problem.parts):
-        yield Remedy(f"Read all data of input {name} again", command, Rank.UNCERTAIN)
+        # A table has only the newest version of each row, so no older one can replace it.
+        is_exact = has_other_cursor and _merges_rows_as_read(problem.parts)
+        rank = Rank.SAFE if is_exact else Rank.UNCERTAIN
+        yield Remedy(f"Read all data of input {name} again", command, rank)
     elif is_same_data is None:
         explanation = f"If input {name} has none of the data that was loaded, read all of it"
         yield Remedy(explanation, command, Rank.UNCERTAIN)
     elif not is_same_data:
         yield Remedy(f"Read all data of input {name}", command)
+    if has_other_cursor and cursor:
+        explanation = f"If you know the lowest {cursor} of the unread rows, name it as VALUE"
+        yield Remedy(explanation, problem.adopt_command(name, "--from", "VALUE"), Rank.UNCERTAIN)
     command = problem.adopt_command(name, "--from", "end")
     yield Remedy(f"Read only future data of input {name}", command, Rank.LOSSY)
+
+
+def _split_cursor(place: str) -> tuple[str, str]:
+    """Return an input's place without its cursor, and the cursor in lower case, or else ""."""
+    match = _TABLE_PLACE.fullmatch(place)
+    return (match["rows"], (match["cursor"] or "").lower()) if match else (place, "")
+
+
+def have_same_rows(place: str, other_place: str) -> bool:
+    """Tell whether the places of two inputs differ at most in the cursor of a table or query."""
+    return _split_cursor(place)[0] == _split_cursor(other_place)[0]
+
+
+def _merges_rows_as_read(parts: Parts) -> bool:
+    """Tell whether every sink upserts the inputs' rows, which no transform has changed."""
+    modes = [mode for sink in parts.sinks.values() for mode in modes_of(sink)]
+    return parts.policy.passes_rows_on and all(mode.name == "upsert" for mode in modes)
 
 
 def _offer_same_position(
@@ -205,9 +235,12 @@ def _has_same_data(problem: Problem, name: str) -> bool | None:
         return True if configured[name] in removed else None
     if (past_data := problem.evidence.find_past_data(name)) is not None:
         return past_data.is_same_data or (False if past_data.is_other_data else None)
+    old_place, new_place = recorded[name].place, configured[name].place
+    if old_place != new_place and have_same_rows(old_place, new_place):
+        return True
     # A table's place is its database, a comma, and what is read from it.
-    old_reading = recorded[name].place.partition(", ")[2]
-    new_reading = configured[name].place.partition(", ")[2]
+    old_reading = _split_cursor(old_place)[0].partition(", ")[2]
+    new_reading = _split_cursor(new_place)[0].partition(", ")[2]
     is_same_reading = bool(old_reading) and old_reading == new_reading
     return True if is_same_reading and problem.evidence.copies_same_database() else None
 

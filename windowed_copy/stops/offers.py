@@ -17,7 +17,8 @@ from windowed.errors import (
     TargetChanged,
     WouldDelete,
 )
-from windowed_addons.copies.declarations import CommandLine, DetectsFormat, NamesTopics, UsageError
+from windowed.recovery.offers import have_same_rows
+from windowed_addons.copies.declarations import CommandLine, NamesTopics, UsageError
 from windowed_addons.copies.declarations.command_line import Offer
 from windowed_addons.copies.declarations.names import make_identifier
 from windowed_addons.copies.declarations.options import split_commas
@@ -173,12 +174,14 @@ def _offers_for_ambiguous_key(
 ) -> Iterator[Offer]:
     """Offer a likelier key first, because --order-by with a wrong key would drop rows."""
     orderings = [(fix.why, apply_fix(line, fix)) for fix in error.fixes]
+    if not orderings:
+        purpose = "keep only each key's row with the greatest value of a COLUMN that you name"
+        orderings = [(purpose, line.with_flags(order_by="COLUMN"))]
     guess = guess_key_column(saved_job.load_pipeline()) if saved_job else None
     if guess and guess not in split_commas(line.key):
         yield f"merge the rows by {guess}, if that is their key", line.with_flags(key=(guess,))
-        purpose = "keep only each key's row with the greatest value of a COLUMN that you name"
-        yield from orderings or [(purpose, line.with_flags(order_by="COLUMN"))]
-    elif orderings:  # Without any offer, the error's own advice names both flags.
+        yield from orderings
+    else:
         yield from orderings
         yield (
             "merge the rows by another key, which you name as COLUMN",
@@ -287,7 +290,7 @@ def _offer_second_copy(line: CommandLine, error: InputChanged) -> Offer | None:
     if isinstance(connector, NamesTopics) and connector.may_share_topics(source, logged_place):
         return None
     # One folder may have two sources in different formats.
-    if not isinstance(connector, DetectsFormat) and _reads_place(line, logged_place):
+    if "--format" not in connector.flags and _reads_place(line, logged_place):
         return None
     name_words = source.tables[:1] or connector.split_place(source.place)[-1:]
     name = make_identifier("_".join(name_words))
@@ -295,10 +298,10 @@ def _offer_second_copy(line: CommandLine, error: InputChanged) -> Offer | None:
 
 
 def _reads_place(line: CommandLine, place: str) -> bool:
-    """Tell whether the identity of a command's input has this place."""
+    """Tell whether a command's input reads the rows of this place, by whichever cursor."""
     with suppress(KitError, UsageError):
         [source] = build_job(line).load_pipeline().parts.inputs.values()
-        return source.identity().place == place
+        return have_same_rows(source.identity().place, place)
     return False
 
 

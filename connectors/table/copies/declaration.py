@@ -2,28 +2,38 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
 from typing import Any
 
 from connectors.table.finding import find_tables
+from connectors.table.settings import Position, Settings, checked_cursor, checked_key
 from windowed_addons.copies.declarations import (
     Call,
     CopyRequest,
+    DetectsFormat,
+    EarlierRuns,
     Frames,
     LocalPath,
     Location,
     ReadsManyTables,
     UsageError,
 )
-from windowed_addons.copies.declarations.options import drop_empty, parse_seconds
+from windowed_addons.copies.declarations.options import drop_empty, parse_seconds, split_commas
 from windowed_addons.copies.declarations.places import (
     DATABASE_SCHEMES,
     parse_database_file,
     split_url_words,
 )
+from windowed_base.messages.errors import KitError
+from windowed_base.rows.column_choice import ColumnChoice
+
+# It outlasts a writer's commit, and does not hold up --print if the server is down.
+_LOOKUP_WAIT_S = 1.0
 
 
-class DatabaseSource(ReadsManyTables):
+class DatabaseSource(ReadsManyTables, DetectsFormat):
     """Builds a TableInput, or a ChangeInput with --changes. It also gets other SQL dialects."""
 
     schemes = DATABASE_SCHEMES
@@ -93,6 +103,60 @@ class DatabaseSource(ReadsManyTables):
             options["refresh_s"] = interval_s / 10
         return Call("connectors.TableInput", (source.place,), options | source.options)
 
+    def add_format(
+        self, request: CopyRequest, input_call: Call, input_name: str, earlier: EarlierRuns
+    ) -> Call:
+        """Make --key the input's key too, if it follows a source that has no primary key.
+
+        A copy keeps the order with which it began, so only a new one asks the database.
+        """
+        options = input_call.options
+        if not (request.line.key and options.get("cursor")) or "key" in options:
+            return input_call
+        choice = ColumnChoice((), options.get("rename"))
+        table = str(options.get("table", ""))
+        key = [choice.source_name(table, name) for name in split_commas(request.line.key)]
+        with_key = replace(input_call, options=options | {"key": key})
+        position = _parse_position(earlier)
+        if position and position.order[0].lower() == str(options["cursor"]).lower():
+            return with_key if position.has_given_key else input_call
+        return with_key if _needs_key(request.source.place, options, key) else input_call
+
     def describe_frames(self, input_call: Call) -> Frames:
         """With `tables`, both inputs give a frame for each table."""
         return Frames(are_per_table="tables" in input_call.options)
+
+
+def _parse_position(earlier: EarlierRuns) -> Position | None:
+    """Return the logged position, if it is one of a cursor that has left the table's beginning."""
+    stored = earlier.position
+    has_cursor = earlier.input_kind == "table" and isinstance(stored, dict) and "order" in stored
+    return Position.from_json(stored) if has_cursor and stored["start"] else None
+
+
+def _needs_key(database: str, options: Mapping[str, Any], key: Sequence[str]) -> bool:
+    """Tell whether the source lacks a primary key, and can be ordered by this key.
+
+    Errors are left for the run itself to report.
+    """
+    from connectors.table.databases.by_url import source_of
+
+    with suppress(KitError):
+        cursor = checked_cursor(options["cursor"])
+        settings = Settings(
+            table=options.get("table"),
+            query=options.get("query"),
+            cursor=cursor,
+            key=checked_key(key),
+            lag_s=0,
+            deletes=False,
+            max_rows=1,
+            max_bytes=1,
+            lock_wait_s=_LOOKUP_WAIT_S,
+            # The user may have no right to the other columns.
+            columns=tuple(dict.fromkeys([cursor, *key])),
+        )
+        with closing(source_of(database, options.get("password"), settings)) as source:
+            # A query whose types are inferred has no known columns until it has rows.
+            return not source.columns.by_name or source.columns.has_given_key
+    return False

@@ -108,7 +108,9 @@ class EarlierRuns:
     Attributes:
         input_kind: The `kind` of the input's logged identity, such as "files/csv".
         have_committed: A run has committed rows, so the input can no longer change.
+        position: The input's position after the newest window, as the log stores it.
     """
 
     input_kind: str = ""
     have_committed: bool = False
+    position: Any = None

@@ -153,6 +153,11 @@ class Columns:
         return self._unlisted if self.by_name else []
 
     @property
+    def has_given_key(self) -> bool:
+        """Whether `key=` stands in for a primary key that the source lacks."""
+        return bool(self.by_name and self._settings.key and not self.primary_key)
+
+    @property
     def is_set_by_clock(self) -> bool:
         """Whether the cursor's default or trigger reads the database's clock."""
         return bool(_CLOCK.search(self.setters))
@@ -219,12 +224,17 @@ class Columns:
         alike = [candidate for candidate in columns if candidate.lower() == name.lower()]
         if name not in columns and len(alike) != 1:
             remedy = f"Its columns are {', '.join(columns)}."
-            near = get_close_matches(name, columns, 1) if name == self._settings.cursor else []
-            fixes = (
-                Fix(f"follow the column {candidate}", {"cursor": candidate}) for candidate in near
-            )
-            raise self._errors.unsuitable(f"it has no column {name}", remedy).fixed_by(*fixes)
+            error = self._errors.unsuitable(f"it has no column {name}", remedy)
+            argument = self._name_argument(name)
+            if near := get_close_matches(name, columns, 1) if argument == "cursor" else []:
+                raise error.fixed_by(Fix(f"follow the column {near[0]}", {"cursor": near[0]}))
+            purpose = f"use another {argument}, named as COLUMN (it has {', '.join(columns)})"
+            raise error.fixed_by(Fix(purpose, {argument: "COLUMN"}))
         return name if name in columns else alike[0]
+
+    def _name_argument(self, column: str) -> str:
+        """Return the argument with which the user can replace a column of the order."""
+        return "cursor" if column.lower() == self._settings.cursor.lower() else "key"
 
     def check_order(self, connection: sql.Connection, order: Sequence[ResultColumn]) -> None:
         """Raise OrderUnsuitable if rows could be lost in this order."""
@@ -232,13 +242,16 @@ class Columns:
             if column.unordered or arrow.is_nested(column.type):
                 reason = column.unordered or "is nested"
                 remedy = "Choose another column, or cast it with query=."
-                raise self._errors.unsuitable(f"column {column.name} {reason}", remedy)
+                argument = self._name_argument(column.name)
+                fix = Fix(f"use another {argument}, named as COLUMN", {argument: "COLUMN"})
+                error = self._errors.unsuitable(f"column {column.name} {reason}", remedy)
+                raise error.fixed_by(fix)
         cursor = order[0]
         if arrow.is_date(cursor.type):
             raise self._errors.bad_cursor(cursor.name, DATE_CURSOR_REASON)
         if arrow.is_timestamp(cursor.type) and self._settings.key is None and not self.primary_key:
             reason = f"it has no primary key to tell rows with the same {cursor.name} apart"
-            raise self._errors.unsuitable(reason, "Pass key= with the columns that identify a row.")
+            raise self._errors.needs_key(reason)
 
     def with_guesses(self, rows: pyarrow.Table) -> pyarrow.Table:
         """Return the rows of a `Rows.window` with the types of `schema`."""

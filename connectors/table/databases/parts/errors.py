@@ -41,4 +41,12 @@ class Errors:
     def bad_cursor(self, name: str, reason: str) -> Exception:
         """Build OrderUnsuitable for a column whose values do not grow with each row."""
         remedy = "Choose a timestamp, or a number from a sequence."
-        return self.unsuitable(f"the cursor {name} {reason}", remedy)
+        purpose = "follow a timestamp or a number from a sequence, named as COLUMN"
+        fix = Fix(purpose, {"cursor": "COLUMN"})
+        return self.unsuitable(f"the cursor {name} {reason}", remedy).fixed_by(fix)
+
+    def needs_key(self, reason: str) -> Exception:
+        """Build OrderUnsuitable for rows that the cursor and the key do not tell apart."""
+        remedy = "Pass key= with the columns that identify a row."
+        fix = Fix("tell the rows apart by a unique column, named as COLUMN", {"key": "COLUMN"})
+        return self.unsuitable(reason, remedy).fixed_by(fix)

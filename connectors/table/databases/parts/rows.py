@@ -246,8 +246,7 @@ class Rows:
         )
         if not is_unique and self.count([Limit("=", last)], 2) > 1:
             shown = ", ".join(map("{}={}".format, self._columns.order, last))
-            remedy = "Pass key= with the columns that identify a row."
-            raise self._errors.unsuitable(f"several rows have {shown}", remedy)
+            raise self._errors.needs_key(f"several rows have {shown}")
         if list(start) == [Limit(">", last)]:
             reason = f"the driver returns {cursor} or the key with fewer digits than are stored"
             raise self._errors.unsuitable(reason, "Cast the column to a coarser type with query=.")
