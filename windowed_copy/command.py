@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from typing import Annotated, Any, TypeVar
 
@@ -21,15 +22,16 @@ from windowed.commands._service import (
     watching,
 )
 from windowed.commands.run import report
-from windowed.copies.saved_copies import copy_name
+from windowed.copies.saved_copies import copy_name, find_copies
 from windowed.engine.run import forever
+from windowed.errors import Refused, WouldDelete
 from windowed.own_process import resume_collections
 from windowed.pipeline import Pipeline
 from windowed.progress import Listener, Summary, command_reporter
 from windowed_addons.copies.declarations import CommandLine, WritesManyTables
 from windowed_addons.copies.declarations.names import EACH_TOPIC, has_pattern
 from windowed_base.messages.caller import calling
-from windowed_base.messages.errors import BadArgument, tell
+from windowed_base.messages.errors import BadArgument, WrongPipeline, tell
 from windowed_copy.awaiting import await_job
 from windowed_copy.corrections import remove_start_over
 from windowed_copy.job import build_job, find_report_place
@@ -42,6 +44,7 @@ from windowed_copy.take_over import list_deletions
 
 Repeated = list[str] | None
 _Result = TypeVar("_Result")
+_REFUSED_JOB_FILE = "refused.py"
 
 
 def _declare_option(metavar: str, help_text: str, *flags: str) -> Any:
@@ -265,12 +268,29 @@ def _copy(line: CommandLine, advisor: Advisor, watch: Watch) -> Summary | None:
     if job is None:
         return None
     pipeline = _load_pipeline(job, line)
+    advisor.pipeline = pipeline
     if line.start_over:
         _start_over(pipeline, line, advisor)
     if line.replace and has_pattern(line.from_table or line.table):
         _tell_of_former_tables(job)
+    is_first_run = not job.path.exists()
     notices = _save_job(job, pipeline, advisor) + _list_flag_notices(line)
-    return _run_job(pipeline, line, notices, watch.listeners)
+    try:
+        return _run_job(pipeline, line, notices, watch.listeners)
+    except (Refused, WouldDelete, WrongPipeline):
+        if is_first_run:
+            _give_name_back(job, pipeline.name)
+        raise
+
+
+def _give_name_back(job: JobFile, name: str) -> None:
+    """Keep a copy that has never run from making the name of another one ambiguous.
+
+    The commands of its stop still need its file, and name it by its path.
+    """
+    if job.path.exists() and len(find_copies(name)) > 1:
+        with suppress(OSError):
+            job.path = job.path.replace(job.path.with_name(_REFUSED_JOB_FILE))
 
 
 def _load_pipeline(job: JobFile, line: CommandLine) -> Pipeline:
@@ -356,6 +376,8 @@ def _save_job(job: JobFile, pipeline: Pipeline, advisor: Advisor) -> list[str]:
     """Save the job for the other commands. Return a notice if they cannot use its name."""
     try:
         is_new = job.save()
+        if is_new:
+            job.path.with_name(_REFUSED_JOB_FILE).unlink(missing_ok=True)
     except OSError as error:
         return [
             f"{job.path} was not saved ({error.strerror}). Other commands need a file from --print."

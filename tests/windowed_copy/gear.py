@@ -87,7 +87,8 @@ def _checked_stop(errors):
     assert starts, errors
     stop = "\n".join(lines[starts[-1] :])
     assert len(lines) - starts[-1] <= 5, stop
-    assert "windowed copy " in stop
+    # A command that has to be edited is not printed again.
+    assert "windowed copy " in stop or re.search(r"\[WL(1|24)\]$", stop), stop
     assert not _PYTHON.search(re.sub(r"windowed copy .*", "", stop)), stop
     return stop
 

@@ -87,7 +87,9 @@ def test_a_mistake_leaves_nothing_and_its_correction_loads_the_rows(copy, typed,
 )
 def test_a_refusal_gives_its_reason_and_a_command(copy, typed, reason, offered):
     assert reason in copy(typed, 1)
-    assert copy.commands[0] == f"copy {offered or typed}"
+    if reason in ("missing", "No file was found"):
+        offered = typed  # The same command works once the file is there.
+    assert copy.commands[:1] == ([f"copy {offered}"] if offered else [])
     # A source that is away may be an outage, which `status` must learn of.
     report = [".health"] if reason == "missing" else []
     assert [name for _, _, names in os.walk(".") for name in names if name != "a.csv"] == report
@@ -215,7 +217,8 @@ def test_a_duplicate_key_can_be_left_out(copy):
 
 def test_a_key_that_comes_twice_names_the_flag(copy):
     put("landing/b.csv", "id,item\n1,pad\n")
-    assert "an --order-by column" in copy(f"{ORDERS} --key id", 1)
+    copy(f"{ORDERS} --key id", 1)
+    assert f"copy {ORDERS} --key id --order-by COLUMN" in copy.commands
 
 
 @pytest.mark.slow

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import inspect
 import shlex
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from windowed.copies.saved_copies import copy_name
 from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
+from windowed.pipeline import Pipeline
 from windowed_addons.copies.declarations import CommandLine, ReadsManyTables, UsageError
-from windowed_addons.copies.declarations.command_line import Offer
-from windowed_base.messages.errors import KitError
+from windowed_addons.copies.declarations.command_line import Offer, SomethingMissing
+from windowed_base.messages.errors import BadArgument, KitError
 from windowed_base.messages.remedies import Rank
 from windowed_copy.corrections import remove_consent
 from windowed_copy.job_file import JobFile
@@ -22,7 +24,7 @@ from windowed_copy.stops.offers import (
     name_lossless_step,
     rank_second_source,
 )
-from windowed_copy.stops.reason import capitalize_first, describe_reason
+from windowed_copy.stops.reason import capitalize_first, describe_reason, spell_options
 from windowed_copy.stops.reloads import vet_start_over
 from windowed_copy.stops.shell import Shell, ShellCommand
 
@@ -35,11 +37,12 @@ _NO_SAFE_REPAIR = "Each of the ways below may lose or repeat rows."
 
 @dataclass(frozen=True)
 class _Suggestion:
-    """A command to print, with a purpose such as "To copy all tables"."""
+    """A command to print, with a purpose such as "To copy all tables". `copy` has a `line`."""
 
     purpose: str
     command: ShellCommand
     rank: Rank = Rank.SAFE
+    line: CommandLine | None = None
 
     def format(self, *, on_two_lines: bool) -> str:
         """Return the purpose, any variables that must be set first, and the command."""
@@ -59,11 +62,13 @@ class Advisor:
         line: The command, without the steps that it has already taken.
         shell: Spells the commands that are printed.
         saved_job: The job, once its file exists for the other commands.
+        pipeline: The job's pipeline, once its connectors have accepted their arguments.
     """
 
     line: CommandLine
     shell: Shell
     saved_job: JobFile | None = None
+    pipeline: Pipeline | None = None
 
     def format_offer(self, purpose: str, line: CommandLine) -> str:
         """Return a command under the heading "To PURPOSE:"."""
@@ -73,7 +78,7 @@ class Advisor:
         """Return the whole message for an error."""
         offers = list(self._vet_offers(error))
         has_offers = bool(offers)
-        suggestions = self._choose_suggestions(error, offers)
+        suggestions = self._share_variables(self._choose_suggestions(error, offers))
         lines = []
         is_blocked = isinstance(error, WouldDelete) and error.fixes
         if self.saved_job and is_blocked and _has_slot(self.line):
@@ -82,7 +87,8 @@ class Advisor:
             lines.append(f"If you give this mirror up, drop its slot with `{detach}`.")
         are_alternatives = has_offers or isinstance(error, Refused)
         caveat = _NO_SAFE_REPAIR if are_alternatives and not suggestions[0].rank.is_safe else ""
-        lines.append(describe_reason(error, is_brief=has_offers, caveat=caveat))
+        flags = self._find_option_flags(error)
+        lines.append(describe_reason(error, is_brief=has_offers, flags=flags, caveat=caveat))
         # Spare lines go to the `copy` commands, which come first with offers and last without.
         spare_lines = _LINES_MAX - 1 - len(suggestions)
         for index, suggestion in enumerate(suggestions):
@@ -91,12 +97,53 @@ class Advisor:
         return "\n".join(lines)
 
     def _suggest_copy(self, purpose: str, line: CommandLine, rank: Rank = Rank.SAFE) -> _Suggestion:
-        return _Suggestion(purpose, self.shell.spell_command(line), rank)
+        return _Suggestion(purpose, self.shell.spell_command(line), rank, line)
+
+    def _share_variables(self, suggestions: list[_Suggestion]) -> list[_Suggestion]:
+        """Spell the `copy` commands with the variables that a command on the saved job needs."""
+        repairs = [suggestion for suggestion in suggestions if suggestion.line is None]
+        if not repairs or self.saved_job is None:
+            return suggestions
+        variables = repairs[0].command.unset_variables
+        asked_for = {variable: self.saved_job.secrets[variable] for variable in variables}
+        shell = replace(self.shell, asked_for=asked_for)
+        return [
+            replace(suggestion, command=shell.spell_command(suggestion.line))
+            if suggestion.line
+            else suggestion
+            for suggestion in suggestions
+        ]
+
+    def _find_option_flags(self, error: Exception) -> dict[str, str]:
+        """Return how the user sets each argument of the job's connectors, such as `-s lag_s=`."""
+        if not isinstance(error, KitError):
+            return {}
+        if self.pipeline is None:
+            return self._spell_for_unbuilt_job(error)
+        flags: dict[str, str] = {}
+        parts = self.pipeline.parts
+        sides = [("-s", parts.inputs.values()), ("-t", parts.sinks.values())]
+        # An argument that both sides have is that of the side which has failed.
+        for flag, connectors in sides if "sink" in error.values else reversed(sides):
+            for connector in connectors:
+                flags |= spell_options(flag, inspect.signature(type(connector)).parameters)
+        return flags
+
+    def _spell_for_unbuilt_job(self, error: KitError) -> dict[str, str]:
+        """A connector that refuses one of its arguments advises others of its own."""
+        names = {name for remedy in error.all_remedies for name in remedy.arguments} - {"log"}
+        fields = self.line.fields_that_set(str(error.values.get("argument")))
+        if len(fields) != 1:
+            return spell_options("-s or -t", names)
+        is_of_sink = fields[0] in ("target_option", "key", "order_by")
+        return spell_options("-t" if is_of_sink else "-s", names)
 
     def _choose_suggestions(self, error: Exception, offers: list[_Suggestion]) -> list[_Suggestion]:
         """Return the commands to print. A way that loses no data is first, if there is one."""
         repairs = self._suggest_repairs(error)
         same_line = remove_consent(self.line, self.line)
+        if not offers and not repairs and _lies_in_command(error):
+            return []  # The reason names what to edit, and the same command would stop again.
         if not offers:
             run_again = self._suggest_copy("Then run the copy again", same_line)
             return [*repairs[: _COMMANDS_MAX - 1], run_again]
@@ -158,6 +205,11 @@ class Advisor:
             command = ShellCommand(f"{self.shell.program} {arguments}", unset_variables)
             suggestions.append(_Suggestion(capitalize_first(repair.purpose), command, repair.rank))
         return suggestions
+
+
+def _lies_in_command(error: Exception) -> bool:
+    """Tell whether nothing but another command can get past an error."""
+    return isinstance(error, BadArgument | UsageError) and not isinstance(error, SomethingMissing)
 
 
 def _has_slot(line: CommandLine) -> bool:

@@ -2,17 +2,30 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+
 from windowed.errors import LogMismatch
 from windowed.recovery.offers import NO_SAFE_COMMAND
 from windowed_addons.copies.declarations import UsageError
+from windowed_addons.copies.declarations.command_line import INPUT_ARGUMENT_FIELDS, flag_of
 from windowed_base.messages.errors import BadArgument, CodedError, KitError, UnknownArgument
 from windowed_base.messages.redaction import redacted
 from windowed_base.messages.remedies import Remedy
 
+# What may follow `NAME=` in a sentence that was written for a Python program.
+_PYTHON_VALUE = r"""\w*\([^)]*\)|\[[^]]*]|\{[^}]*}|"[^"]*"|'[^']*'|\w+(?:\.\d+)?|"""
 
-def describe_reason(error: Exception, *, is_brief: bool, caveat: str = "") -> str:
-    """Say in one line what happened and, unless `is_brief`, what to do. Add a caveat, if any."""
-    text = _describe_error(error, is_brief=is_brief)
+
+def describe_reason(
+    error: Exception, *, is_brief: bool, flags: Mapping[str, str], caveat: str = ""
+) -> str:
+    """Say in one line what happened and, unless `is_brief`, what to do. Add a caveat, if any.
+
+    `flags` comes from `spell_options`. Advice about any other argument is left out.
+    """
+    text = _describe_error(error, flags, is_brief=is_brief)
     if code := _code_of(error):
         return " ".join(filter(None, [text, caveat, f"[{code}]"]))
     return text
@@ -22,7 +35,7 @@ def _code_of(error: Exception) -> str:
     return error.code if isinstance(error, CodedError) else ""
 
 
-def _describe_error(error: Exception, *, is_brief: bool) -> str:
+def _describe_error(error: Exception, flags: Mapping[str, str], *, is_brief: bool) -> str:
     if isinstance(error, UsageError):
         return str(error)
     if not isinstance(error, KitError):
@@ -38,25 +51,40 @@ def _describe_error(error: Exception, *, is_brief: bool) -> str:
         )
     if is_brief and (isinstance(error, UnknownArgument) or not isinstance(error, BadArgument)):
         return error.summary
-    advice = _list_advice(error, names_options=not is_brief)
+    advice = _list_advice(error, {} if is_brief else flags)
     sentences = [error.summary, *advice]
     return " ".join(sentence for sentence in sentences if sentence)
 
 
-def _list_advice(error: KitError, *, names_options: bool) -> list[str]:
-    """Return the error's sentences of advice, without those that are meant for a Python program.
+def spell_options(flag: str, arguments: Iterable[str]) -> dict[str, str]:
+    """Return how to set each of a connector's arguments: by its own flag, or else by -s or -t."""
+    own_flags = ("key", "order_by") if flag == "-t" else INPUT_ARGUMENT_FIELDS
+    return {name: flag_of(name) if name in own_flags else f"{flag} {name}=" for name in arguments}
 
-    With `names_options`, a last sentence lists the arguments that those sentences have named.
-    """
-    remedies = [remedy for remedy in error.all_remedies if _is_told_in_words(remedy)]
-    advice = [_write_sentence(remedy) for remedy in remedies if not remedy.needs_program]
-    # Neither -s nor -t reaches the log.
-    for_connectors = [remedy for remedy in remedies if "log" not in remedy.arguments]
-    options = [argument for remedy in for_connectors for argument in remedy.arguments]
-    if options and names_options:
-        option_list = ", ".join(dict.fromkeys(options))
-        advice.append(f"With -s or -t, you can also set: {option_list}.")
-    return advice
+
+def _list_advice(error: KitError, flags: Mapping[str, str]) -> list[str]:
+    """Return the error's advice with flags, and without the sentences that need a program."""
+    remedies = [
+        _spell_arguments(one, flags) for one in error.all_remedies if _is_told_in_words(one)
+    ]
+    return [_write_sentence(remedy) for remedy in remedies if not remedy.needs_program]
+
+
+def _spell_arguments(remedy: Remedy, flags: Mapping[str, str]) -> Remedy:
+    """Turn `lag_s=60` into `-s lag_s=60`. A value that a shell would not pass on is left out."""
+
+    def spell(match: re.Match[str]) -> str:
+        flag = flags[match["name"]]
+        value = match["value"].strip("\"'")
+        if not re.fullmatch(r"[\w.:/-]+", value):
+            return flag
+        return flag + value if flag.endswith("=") else f"{flag} {value}"
+
+    names = "|".join(flags.keys() & set(remedy.arguments))
+    if not names:
+        return remedy
+    pattern = rf"(?<![\w-])(?<!-[st] )(?P<name>{names})=(?P<value>{_PYTHON_VALUE})"
+    return replace(remedy, explanation=re.sub(pattern, spell, remedy.explanation))
 
 
 def _is_told_in_words(remedy: Remedy) -> bool:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from windowed_addons.copies.declarations import CommandLine
 from windowed_addons.copies.declarations.command_line import FLAG_DEFAULTS, flag_of
@@ -42,10 +42,12 @@ class Shell:
     Attributes:
         program: How the user has called the kit.
         variables: The environment. A password that came from a variable is printed as that one.
+        asked_for: The unset variables that another command of the message needs, with their values.
     """
 
     program: str
     variables: Mapping[str, str]
+    asked_for: Mapping[str, str] = field(default_factory=dict)
 
     def spell_command(self, line: CommandLine) -> ShellCommand:
         """Return the whole `copy` command."""
@@ -62,9 +64,9 @@ class Shell:
     def spell_flags(self, line: CommandLine, unset_variables: list[str]) -> list[str]:
         """Return the words after the source and the target."""
         words = []
-        for field in FLAG_DEFAULTS:
-            flag = flag_of(field)
-            value = getattr(line, field)
+        for name in FLAG_DEFAULTS:
+            flag = flag_of(name)
+            value = getattr(line, name)
             if value is True:
                 words.append(flag)
             elif value:
@@ -107,7 +109,11 @@ class Shell:
         url = _URL_WITH_PASSWORD.fullmatch(text)
         if url is None or contains_secret(url["before"].removesuffix(":") + url["after"]):
             return self._refer_to_secret(text, f"WINDOWED_{label}", unset_variables)
-        password = self._refer_to_secret(url["password"], f"{label}_PASSWORD", unset_variables)
+        unset_password: list[str] = []
+        password = self._refer_to_secret(url["password"], f"{label}_PASSWORD", unset_password)
+        if unset_password and text in self.asked_for.values():
+            return self._refer_to_secret(text, f"WINDOWED_{label}", unset_variables)
+        unset_variables += unset_password
         return quote_word(url["before"]) + password + quote_word(url["after"])
 
     def _refer_to_secret(self, secret: str, label: str, unset_variables: list[str]) -> str:
@@ -118,6 +124,9 @@ class Shell:
             is_meant_for_secrets = is_secret_name(variable) and variable.isidentifier()
             if value == secret and (variable == new_variable or is_meant_for_secrets):
                 return f'"${variable}"'
+        if self.asked_for.get(new_variable) != secret:
+            asked = (variable for variable, value in self.asked_for.items() if value == secret)
+            new_variable = next(asked, new_variable)
         unset_variables.append(new_variable)
         # With `:?`, the shell refuses to run the command while the variable is empty.
         return f'"${{{new_variable}:?}}"'

@@ -32,6 +32,14 @@ pipeline = Pipeline(
 )
 """
 
+_TABLE_PIPELINE = """
+from connectors import TableInput
+from jdbc_sink import JdbcSink, append, upsert
+from windowed import Pipeline
+
+pipeline = Pipeline("pages", inputs={{"visits": {source}}}, sinks={{"site": {sink}}}, log="state")
+"""
+
 
 class Job:
     """Loads visits from the folder `source`, or from a topic, into `table` of `database`.
@@ -39,6 +47,7 @@ class Job:
     Attributes:
         visits: All records that were ever delivered, as (id, page, hits, bytes).
         other_rows: The rows that another program has put into the table.
+        edits: What the user writes for a word such as COLUMN, if an offer asks for one.
     """
 
     def __init__(self, terminal):
@@ -50,6 +59,7 @@ class Job:
         self.extra_column = None
         self.visits = []
         self.other_rows = []
+        self.edits = {}
         Path("project").mkdir()
         os.chdir("project")
 
@@ -77,10 +87,15 @@ class Job:
 
     def take(self, offer):
         """Paste an offer, and then the command with which its dry run says to apply it."""
-        status, _, _ = self.terminal.attempt(offer)
+        status, _, _ = self.terminal.attempt(self.fill_in(offer))
         if status == 0 and "With --apply" in self.terminal.said:
             status, _, _ = self.terminal.attempt(self.offers()[-1])
         return status == 0
+
+    def fill_in(self, offer):
+        for word, value in self.edits.items():
+            offer = offer.replace(word, value)
+        return offer
 
     def sql(self, *statements):
         return ask(self.database, *statements)
@@ -88,6 +103,14 @@ class Job:
     def read(self, columns, table=None):
         rows = self.sql(f"SELECT {', '.join(columns)} FROM {table or self.table}")
         return Counter(map(tuple, rows))
+
+    def _rebuild_table(self, columns, key):
+        self.sql(
+            f"CREATE TABLE rebuilt AS SELECT {columns} FROM pages",
+            "DROP TABLE pages",
+            "ALTER TABLE rebuilt RENAME TO pages",
+            f"CREATE UNIQUE INDEX pages_key ON pages ({', '.join(key)})",
+        )
 
     def move_project(self, name):
         here = Path.cwd()
@@ -110,11 +133,14 @@ class Copy(Job):
 
     def take(self, offer):
         """A user keeps the flags that an offer has added."""
-        self.flags += re.findall(r"--(?:log|name) \S+|--evolve", offer)
+        self.flags += re.findall(r"--(?:log|name|order-by) \S+|--evolve", self.fill_in(offer))
         return super().take(offer)
 
     def create_table(self):
         self.sql("CREATE TABLE pages (id bigint UNIQUE, page text, hits bigint, bytes bigint)")
+
+    def give_table_its_key(self):
+        self._rebuild_table("*", ["id"])
 
     def add_other_row(self):
         self.other_rows.append((0, "print", 7, 7))
@@ -164,6 +190,9 @@ class Totals(Job):
     def create_table(self):
         self.sql("CREATE TABLE pages (page text PRIMARY KEY, hits bigint)")
 
+    def give_table_its_key(self):
+        self._rebuild_table("*, CAST(0 AS bigint) AS id", self.key)
+
     def add_other_row(self):
         self.other_rows.append((0, "print", 7, 7))
         self.sql("INSERT INTO pages (page, hits) VALUES ('print', 7)")
@@ -179,3 +208,67 @@ class Totals(Job):
         expected = Counter((*key, *values) for key, values in totals.items())
         for table in self.sinks.values():
             assert self.read(self.key + sums, table) == expected
+
+
+class TableCopy(Job):
+    """A copy of the table `visits` by a cursor, or of a view or a query of that table."""
+
+    log = ".windowed"
+
+    def __init__(self, terminal, source="sqlite:///app.db"):
+        super().__init__(terminal)
+        self.source = source
+        self.reading = "--from-table visits"
+        self.cursor = "id"
+        self.key = "id"
+        self.flags = ["-s lag_s=0"]
+        self._minute = 0
+        columns = "id integer PRIMARY KEY, page text, hits int, bytes int, changed timestamp"
+        ask(
+            source,
+            f"CREATE TABLE visits ({columns}, day date DEFAULT '2020-01-01')",
+            "CREATE VIEW seen AS SELECT * FROM visits",
+        )
+
+    def _next_time(self):
+        self._minute += 1
+        return f"'2020-01-01 09:{self._minute:02}:00'"
+
+    def deliver(self):
+        """Insert two rows that have the same time."""
+        time = self._next_time()
+        for page in ("home", "shop"):
+            self.visits.append(visit := (len(self.visits) + 1, page, 1, 100))
+            values = ", ".join([*map(repr, visit), time])
+            ask(
+                self.source,
+                f"INSERT INTO visits ({', '.join(_COLUMNS)}, changed) VALUES ({values})",
+            )
+
+    def update_first_row(self):
+        self.visits[0] = (1, "home", 9, 100)
+        ask(self.source, f"UPDATE visits SET hits = 9, changed = {self._next_time()} WHERE id = 1")
+
+    def command(self):
+        words = ["copy", f"'{self.source}'", f"'{self.database}'", "--table pages", self.reading]
+        words += [f"--cursor {self.cursor}", f"--key {self.key}" if self.key else ""]
+        return " ".join([*words, *self.flags])
+
+    def take(self, offer):
+        """A user keeps the flags that an offer has set. Of two equal flags, the last one counts."""
+        self.flags += re.findall(r"--(?:cursor|key|order-by) \S+|-s key=\S+", self.fill_in(offer))
+        return super().take(offer)
+
+    def check(self):
+        assert self.read(_COLUMNS) == Counter(self.visits)
+
+
+class TablePipeline(TableCopy):
+    """The same job as a program."""
+
+    def command(self):
+        mode = f"upsert(key=[{self.key!r}])" if self.key else "append()"
+        source = f"TableInput({self.source!r}, table='visits', cursor={self.cursor!r}, lag_s=0)"
+        sink = f"JdbcSink({self.database!r}, table='pages', mode={mode})"
+        put("job.py", _TABLE_PIPELINE.format(source=source, sink=sink))
+        return "run job.py"

@@ -1,16 +1,23 @@
 """After each ordinary change, the first offer is exact, or the stop says that none is.
 
 A job loads three deliveries in one of several histories. Then it is changed, and more data comes.
+The job must run again after at most two pasted commands, or edits that a stop has named.
 """
 
+import inspect
 import os
 import re
+import shlex
 import shutil
 from pathlib import Path
 
 import pytest
 
-from tests.windowed_copy.changes.jobs import CAVEAT, Copy, Totals
+from connectors import FileInput, TableInput
+from jdbc_sink import JdbcSink
+from tests.connectors.table.gear import ask
+from tests.windowed_copy.changes.jobs import CAVEAT, Copy, TableCopy, TablePipeline, Totals
+from tests.windowed_copy.gear import put
 
 # A small file that has lost its time is recognised with a warning, as is a table that has rows.
 pytestmark = [
@@ -183,18 +190,49 @@ CASES = [
 ]
 
 
+PASTES_MAX = 2
+# The only thing that these situations need mended outside the job.
+MISSING_KEY = "has no primary key or unique constraint on exactly"
+
+
 def follow_first_offer(job, *, is_exact):
-    """Run the job, and paste the first offer of a stop. Return whether it has run in the end."""
-    if job.run():
-        return True
-    stop, offers = job.terminal.said, job.offers()
-    assert (CAVEAT not in stop) == is_exact, stop
-    check_start_over(job, stop, offers)
-    if not is_exact:
-        return False
-    assert job.take(offers[0]), stop + job.terminal.said
-    assert job.run(), stop + job.terminal.said
-    return True
+    """Run the job, and paste the first offer of each stop until the job runs.
+
+    Return whether its rows must be right, which they need not be after a stop with the caveat.
+    """
+    stops = []
+    while not job.run():
+        stop, offers = job.terminal.said, job.offers()
+        stops.append(stop)
+        assert len(stops) <= PASTES_MAX, "".join(stops)
+        check_form(job, stop, offers)
+        check_start_over(job, stop, offers)
+        assert CAVEAT not in stop or not is_exact, stop
+        if MISSING_KEY in stop and not is_exact:
+            job.give_table_its_key()
+            continue
+        assert offers, stop
+        if offers[0].startswith("show "):
+            job.terminal.attempt(offers[0])  # It only lists the repairs.
+            offers = job.offers()
+        job.take(offers[0])
+    if stops:
+        assert any(CAVEAT in stop for stop in stops) != is_exact, "".join(stops)
+    return is_exact or not stops
+
+
+def check_form(job, stop, offers):
+    """No offer leads in a circle, and all of them ask for the same variables."""
+    typed = sorted(shlex.split(job.command()))
+    if typed in [sorted(shlex.split(offer)) for offer in offers]:
+        follows_repair = offers[0].startswith("reset ")
+        assert follows_repair or MISSING_KEY in stop, stop
+    assert len(set(re.findall(r"first set (.+?), as no password", stop))) <= 1, stop
+    assert "you can also set" not in stop
+    source_options = inspect.signature(TableInput if isinstance(job, TableCopy) else FileInput)
+    if not job.topic:
+        assert set(re.findall(r" -s (\w+)=", stop)) <= set(source_options.parameters), stop
+    assert set(re.findall(r" -t (\w+)=", stop)) <= set(inspect.signature(JdbcSink).parameters), stop
 
 
 def check_start_over(job, stop, offers):
@@ -285,3 +323,172 @@ def test_a_move_that_may_be_a_second_job_stops(copy, kind, shared, request, monk
     assert job.offers()[0].endswith("--from same") or shared == "edited source"
     if follow_first_offer(job, is_exact=shared != "edited source"):
         job.check()
+
+
+# ----------------------------------------------------------------------------
+# Tables, views and queries
+
+
+@pytest.mark.parametrize("kind", [TableCopy, TablePipeline])
+@pytest.mark.parametrize("key", ["id", ""])
+@pytest.mark.parametrize(("old", "new"), [("id", "changed"), ("changed", "id")])
+def test_the_position_of_another_cursor_is_never_offered(copy, kind, key, old, new):
+    job = kind(copy)
+    job.key, job.cursor = key, old
+    begin(job, WHOLE)
+    if key and new == "changed":
+        job.update_first_row()
+    job.cursor = new
+    job.edits = {"VALUE": "7" if new == "id" else "'2020-01-01 09:04:00'"}
+    job.deliver()
+    take = job.take
+
+    def take_checked(offer):
+        assert not re.search(r"--from same|--name|reset", " ".join(job.offers())), copy.said
+        has_worked = take(offer)
+        assert "beginning" not in offer or "unknown number of records is skipped" not in copy.said
+        return has_worked
+
+    job.take = take_checked
+    follow_first_offer(job, is_exact=bool(key))
+    job.check()
+
+
+def test_a_position_that_was_kept_by_hand_is_not_offered_for_the_new_cursor(copy):
+    job = TableCopy(copy)
+    job.key = ""
+    begin(job, WHOLE)
+    job.cursor = "changed"
+    job.deliver()
+    assert not job.run()
+    copy("copy-pages pages --from same --apply", verb="adopt")
+    assert not job.run()
+    assert job.offers()[0].endswith("--to VALUE")
+    job.edits = {"VALUE": "'2020-01-01 09:04:00'"}
+    follow_first_offer(job, is_exact=True)
+    job.check()
+
+
+WITHOUT_PRIMARY_KEY = ["--from-table seen", "--query 'SELECT * FROM visits'"]
+
+
+@pytest.mark.parametrize("reading", WITHOUT_PRIMARY_KEY)
+@pytest.mark.parametrize("database", ["sqlite", "duckdb", "postgresql"])
+def test_a_source_without_a_primary_key_is_read_by_the_key_flag(copy, request, database, reading):
+    is_server = database == "postgresql"
+    source = request.getfixturevalue("postgresql_url") if is_server else f"{database}:///app.db"
+    job = TableCopy(copy, source)
+    job.reading, job.cursor = reading, "changed"
+    job.flags.append("-s max_records_per_window=1")  # A window ends between two equal times.
+    job.deliver()
+    assert job.run(), copy.said
+    job.update_first_row()
+    job.deliver()
+    assert job.run(), copy.said
+    job.check()
+
+
+@pytest.mark.parametrize(
+    ("reading", "flags", "key"),
+    [
+        ("--from-table visits", "--key page", None),
+        ("--from-table seen", "--key ID --columns id,page", "ID"),
+        ("--from-table seen", "--key number --rename id=number", "id"),
+        ("--from-table seen", "--key page -s key=id", "id"),
+    ],
+)
+def test_the_key_flag_replaces_no_other_key_of_the_input(copy, reading, flags, key):
+    job = TableCopy(copy)
+    job.reading, job.cursor, job.key = reading, "changed", ""
+    job.flags += [flags, "--print"]
+    assert job.run()
+    input_call = copy.said.partition("sinks=")[0]
+    assert re.findall(r'key=\[?"(\w+)"', input_call) == ([key] if key else [])
+
+
+def test_a_copy_that_began_without_a_key_for_its_input_keeps_its_order(copy, monkeypatch):
+    job = TableCopy(copy)
+    job.reading, job.key = "--from-table seen", "id,page"
+    job.deliver()
+    with monkeypatch.context() as earlier_version:
+        earlier_version.setattr("connectors.table.copies.declaration._needs_key", lambda *_: False)
+        assert job.run()
+    job.deliver()
+    assert job.run(), copy.said
+    job.check()
+
+
+@pytest.mark.parametrize(
+    ("reading", "cursor", "column"),
+    [
+        *[(reading, "changed", "id") for reading in WITHOUT_PRIMARY_KEY],
+        ("--from-table visits", "day", "changed"),
+        ("--from-table visits", "unknown", "changed"),
+    ],
+)
+def test_an_unsuitable_order_names_the_setting(copy, reading, cursor, column):
+    job = TableCopy(copy, "duckdb:///app.db")
+    job.reading, job.cursor, job.key = reading, cursor, ""
+    job.edits = {"COLUMN": column}
+    job.deliver()
+    assert not job.run()
+    assert "[TI3]" in copy.said
+    follow_first_offer(job, is_exact=True)
+    job.check()
+
+
+# ----------------------------------------------------------------------------
+# The form of a stop
+
+
+def test_an_ambiguous_key_names_the_setting(copy):
+    job = Copy(copy)
+    job.flags.append("--key id")
+    put("landing/day01.csv", "id,page,hits,bytes\n1,home,1,5\n1,home,2,5\n")
+    job.visits = [(1, "home", 2, 5)]
+    job.edits = {"COLUMN": "hits"}
+    assert not job.run()
+    assert "[JS8]" in copy.said
+    follow_first_offer(job, is_exact=True)
+    job.check()
+
+
+def test_advice_about_an_argument_names_its_flag(copy):
+    job = TableCopy(copy)
+    job.cursor = "changed"
+    job.deliver()
+    ask(job.source, "UPDATE visits SET changed = NULL WHERE id = 1")
+    assert not job.run()
+    assert "make the column NOT NULL, or leave them out with --query." in copy.said
+
+
+@pytest.mark.parametrize("change", [rename_source, change_to_other_files, add_key])
+def test_all_commands_of_a_stop_work_with_the_variable_that_it_names(
+    copy, postgresql_url, monkeypatch, change
+):
+    job = Copy(copy)
+    job.database = postgresql_url
+    begin(job, CLEARED)
+    change(job)
+    job.deliver()
+    assert not job.run()
+    stop, offers = copy.said, job.offers()
+    assert re.findall(r"first set (\w+),", stop) == ["WINDOWED_TARGET"] * len(offers)
+    monkeypatch.setenv("WINDOWED_TARGET", postgresql_url)
+    check_form(job, stop, offers)
+    check_start_over(job, stop, offers)
+    assert job.take(offers[0]), copy.said
+
+
+def test_a_refused_copy_leaves_the_name_to_the_real_one(copy):
+    job = Copy(copy)
+    begin(job, WHOLE)
+    shutil.copy("site.db", "test.db")
+    job.database = "sqlite:///test.db"
+    assert not job.run()
+    offers = job.offers()
+    assert "site.db" in copy("copy-pages --details", verb="show")
+    assert job.offers() == []
+    assert offers[0].startswith("show .windowed/test.db-pages/")
+    follow_first_offer(job, is_exact=False)
+    assert not list(Path().rglob("refused.py"))

@@ -57,7 +57,11 @@ class UsageError(CodedError):
         self.offers = offers
 
 
-class SourceEmpty(UsageError):
+class SomethingMissing(UsageError):
+    """The same command works once the user has provided something, such as a variable."""
+
+
+class SourceEmpty(SomethingMissing):
     """The source has no file to tell its format from. A copy with --follow waits for one."""
 
 
@@ -261,7 +265,7 @@ def _read_value(flag: str, pair: str) -> Any:
         path, _, text = pair.partition("=")
         return text if is_secret_path(path) else parse_value(text)
     if variable not in os.environ:
-        raise UsageError(
+        raise SomethingMissing(
             f"{flag} {path_of(pair)} needs the environment variable {variable}, which is not set."
             f" Set it first, as in: export {variable}=VALUE"
         )
