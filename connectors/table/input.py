@@ -360,7 +360,7 @@ class TableInput(
         """Also list the tables of a query, and read the source's own ledger if it has one."""
         from connectors.table.ownership.tracing import trace_tables
 
-        return trace_tables(self._source, self.locate_tables())
+        return trace_tables(self._source.link, self._source.catalog, self.locate_tables())
 
     def clashes(self, other: object) -> str | None:
         """Refuse another input of a table from which this one deletes."""

@@ -39,7 +39,7 @@ from connectors.table.mirrors.window.news import (
 )
 from connectors.table.settings import Settings, frame_name
 from windowed_addons.mirrors.abilities import FeedsMirror
-from windowed_addons.ownership.abilities import ReadsTables
+from windowed_addons.ownership.abilities import ReadsTables, Trace, TracesTables
 from windowed_base.arguments import check_count, known_arguments
 from windowed_base.contracts import (
     REJECTS,
@@ -93,6 +93,7 @@ class ChangeInput(
     OwnsResources,
     ChecksOtherInputs,
     ReadsTables,
+    TracesTables,
     FeedsMirror,
     WatchesSource,
 ):
@@ -212,6 +213,15 @@ class ChangeInput(
             frame: database.locate_table(name) for frame, name in self._selection.named.items()
         }
         return {**named, "": replace(database.location, schema="")} if self.frames_vary else named
+
+    def trace_tables(self) -> Mapping[str, Trace]:
+        """Also read what the source's own ledger says about the named tables."""
+        from connectors.table.ownership.tracing import trace_tables
+        from windowed_base.clients.sql.databases.postgresql.catalog import PostgreSqlCatalog
+        from windowed_base.clients.sql.databases.postgresql.types import PostgreSqlTypes
+
+        catalog = PostgreSqlCatalog(PostgreSqlTypes())
+        return trace_tables(self._server, catalog, self.locate_tables())
 
     def clashes(self, other: object) -> str | None:
         """Refuse another input with the same slot."""

@@ -16,7 +16,7 @@ from windowed_base.clients.sql.databases.names import TableName, fold
 from windowed_base.model.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
+    from connectors.table.link import Link
     from windowed_base.clients.sql.databases.catalog import Catalog
     from windowed_base.model.location import ResolvedLocation
 
@@ -24,22 +24,26 @@ _LEDGER = "window_ledger"
 _COLUMNS = ("pipeline", "sink", "log_id", "window_id", "positions")
 
 
-def trace_tables(source: Source, locations: Mapping[str, ResolvedLocation]) -> dict[str, Trace]:
+def trace_tables(
+    link: Link, catalog: Catalog, locations: Mapping[str, ResolvedLocation]
+) -> dict[str, Trace]:
     """Return the trace of each frame, with as much as the source tells."""
-    located = {frame: _with_query_tables(source, one) for frame, one in locations.items()}
+    located = {frame: _with_query_tables(link, catalog, one) for frame, one in locations.items()}
     schemas = {schema for location in located.values() for schema, _ in location.tables}
-    read = partial(_read_claims, catalog=source.catalog, schemas=schemas)
-    claims = source.link.try_beside("read the ledger", read) or {}
+    read = partial(_read_claims, catalog=catalog, schemas=schemas)
+    claims = link.try_beside("read the ledger", read) or {}
     return {
         frame: Trace(location, [one for table in location.tables for one in claims.get(table, ())])
         for frame, location in located.items()
     }
 
 
-def _with_query_tables(source: Source, location: ResolvedLocation) -> ResolvedLocation:
+def _with_query_tables(
+    link: Link, catalog: Catalog, location: ResolvedLocation
+) -> ResolvedLocation:
     if not location.query:
         return location
-    _, listed = source.link.try_beside("list the tables", source.catalog.list_tables) or ("", [])
+    _, listed = link.try_beside("list the tables", catalog.list_tables) or ("", [])
     tables = {(fold(table.schema), fold(table.name)) for table in listed}
     named = [
         (schema, name)

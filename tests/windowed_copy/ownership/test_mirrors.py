@@ -86,3 +86,16 @@ def test_a_take_over_without_apply_starts_no_mirror(copy, source, tables):
     ask(source, "TRUNCATE sales")
     assert f"delete up to {len(OURS)} rows of table sales" in copy(line, 1)
     assert STORE.rows() == OURS
+
+
+def test_a_mirror_stops_once_at_the_table_that_its_source_was_copied_from(copy, source):
+    ask(LITE, f"CREATE TABLE sales ({COLUMNS}, PRIMARY KEY (id))")
+    insert(LITE, "sales", THEIRS)
+    copy(f"{LITE} {source} --table sales --key id --name forward")
+    ask(LITE, "UPDATE sales SET amount = 9")
+    line = f"{source} {LITE} --table sales --changes"
+    assert "overwrite or delete up to 2 rows of table sales that the source was" in copy(line, 1)
+    assert STORE.rows() == [(1, "north", 9), (2, "north", 9)]
+    copy.take_over()
+    copy(line)
+    assert STORE.rows() == THEIRS
