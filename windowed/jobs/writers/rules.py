@@ -22,6 +22,8 @@ from functools import cache, partial
 from typing import TYPE_CHECKING
 from weakref import WeakValueDictionary
 
+import pyarrow
+
 from windowed.jobs.batch import parse_run, refuse_micro_batch
 from windowed.jobs.comparing import ADD_FURTHER_ROWS, KEEP_FIRST_ROWS, Outcome, Retry
 from windowed.jobs.fingerprints import Fingerprints, compute_fingerprints, count_rows
@@ -73,7 +75,7 @@ _ALWAYS_WRITE = (
 )
 _REPLACE_DAY = (
     "If each attempt has the whole day, and no other job writes that day, use"
-    ' mode(overwrite(by=["day"])), with overwrite from windowed'
+    ' mode(overwrite(by=["{}"])), with overwrite from windowed'
 )
 _RUN_AGAIN = (
     "The rows of an interrupted attempt have only now become visible, so the job could not delete"
@@ -156,6 +158,13 @@ def _build_overwrite_key(mode: str, settings: OnceSettings) -> str | None:
         with suppress(BadArgument):
             return f"{settings.name}\t{parse_run(settings.run)}"
     return None
+
+
+def _find_day_column(schema: pyarrow.Schema) -> str | None:
+    """Return the column that an error may name as the day, if the frame has exactly one."""
+    named = [field.name for field in schema if field.name.lower() in ("day", "date", "ds", "dt")]
+    days = named or [field.name for field in schema if pyarrow.types.is_date(field.type)]
+    return days[0] if len(days) == 1 else None
 
 
 class _Rules(Rules):
@@ -576,9 +585,10 @@ class _Rules(Rules):
             return [f'{ADD_FURTHER_ROWS}. The further rows need mode("append")', keep_first_rows]
         if self._settings.on_retry == "write":
             return [_RUN_AGAIN]
-        if any(map(has_unpartitioned_files, self._job.sinks.values())):
+        day = _find_day_column(self._schema)
+        if day is None or any(map(has_unpartitioned_files, self._job.sinks.values())):
             return [ADD_FURTHER_ROWS, _ALWAYS_WRITE, keep_first_rows]
-        return [ADD_FURTHER_ROWS, _ALWAYS_WRITE, _REPLACE_DAY, keep_first_rows]
+        return [ADD_FURTHER_ROWS, _ALWAYS_WRITE, _REPLACE_DAY.format(day), keep_first_rows]
 
     def _plan_after_write_once(
         self, ledger: TargetLedger, history: History, writer: Writer, has_lost_rows: bool
