@@ -28,9 +28,9 @@ _SPARE_ORIGINAL = "If this job is a trial, give it a source of its own, or run t
 
 
 class LooksLikeCopy(KitError):
-    """{pipeline} looks like a copy of the job that writes {original}, since it has that job's log
-    but writes {target}. Its input {input} {action}, so the original would never get what this
-    job reads. Nothing was read or changed."""
+    """{pipeline} looks like a copy of the job that writes {original}, which would never get what
+    this one reads, since input {input} {action}. It has that job's log, but writes {target}.
+    Nothing was read or changed."""
 
     code = "WD80"
 
@@ -153,6 +153,7 @@ def refuse_copy(parts: Parts, facts: Facts) -> None:
         target=original.own_target,
         input=original.input,
         action=original.action,
+        original_loss=original.describe_loss(),
         choices=[
             Remedy(_SPARE_ORIGINAL),
             Remedy(confirmation, command, Rank.LOSSY),

@@ -64,10 +64,11 @@ class Refused(KitError):
         empty_details = dict.fromkeys(
             ("log_ends", "others", "arrivals", "changes", "checkpoints", "earlier_place"), ""
         )
-        remedies = mark_takeovers(cls.remedies(problem), problem.evidence.find_original())
-        offers = rank_offers(problem, remedies)
+        original = problem.evidence.find_original()
+        offers = rank_offers(problem, mark_takeovers(cls.remedies(problem), original))
         return cls(
             choices=offers,
+            original_loss=original.describe_loss() if original else "",
             unfinished=problem.is_starting_over,
             has_rows=any(sink.target.may_have_rows for sink in problem.facts.sinks),
             pipeline=problem.parts.pipeline,

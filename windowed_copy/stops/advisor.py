@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 from windowed.copies.saved_copies import copy_name
-from windowed.errors import InputChanged, Refused, TargetChanged, WouldDelete
+from windowed.errors import InputChanged, LooksLikeCopy, Refused, TargetChanged, WouldDelete
 from windowed.pipeline import Pipeline
 from windowed_addons.copies.declarations import CommandLine, ReadsManyTables, UsageError
 from windowed_addons.copies.declarations.command_line import Offer, SomethingMissing
@@ -77,6 +77,8 @@ class Advisor:
     def explain_stop(self, error: Exception) -> str:
         """Return the whole message for an error."""
         offers = list(self._vet_offers(error))
+        if isinstance(error, KitError) and (loss := error.values.get("original_loss")):
+            offers = self._spare_original(offers, str(loss))
         has_offers = bool(offers)
         suggestions = self._share_variables(self._choose_suggestions(error, offers))
         lines = []
@@ -98,6 +100,19 @@ class Advisor:
 
     def _suggest_copy(self, purpose: str, line: CommandLine, rank: Rank = Rank.SAFE) -> _Suggestion:
         return _Suggestion(purpose, self.shell.spell_command(line), rank, line)
+
+    def _spare_original(self, offers: list[_Suggestion], loss: str) -> list[_Suggestion]:
+        """Offer a trial first, and have each other job on the same source say what it takes."""
+        purpose = "To try it out, give it a source of its own, which you name as SOURCE"
+        trial = self._suggest_copy(purpose, self.line.with_flags(source="SOURCE"))
+        inputs = self.pipeline.parts.inputs.values() if self.pipeline else ()
+        if not any(source.cannot_repeat() for source in inputs):
+            return [trial, *offers]  # A new mirror has a slot of its own.
+        taking = (
+            replace(offer, purpose=f"{offer.purpose}. {loss}", rank=max(offer.rank, Rank.UNCERTAIN))
+            for offer in offers
+        )
+        return [trial, *taking]
 
     def _share_variables(self, suggestions: list[_Suggestion]) -> list[_Suggestion]:
         """Spell the `copy` commands with the variables that a command on the saved job needs."""
@@ -236,6 +251,8 @@ def _select_repairs(error: KitError) -> list[_Repair]:
             words = shlex.split(remedy.command)
             repair = _Repair(remedy.explanation, words[3], arguments=words[5:], rank=remedy.rank)
             repairs.append(repair)
+    if isinstance(error, LooksLikeCopy):
+        return repairs
     if not isinstance(error, Refused):
         return [repair for repair in repairs if repair.verb in _REPAIR_VERBS]
     can_start_over = any(repair.verb == "start-over" for repair in repairs)

@@ -245,7 +245,8 @@ def test_no_command_in_a_copy_touches_the_slot(project, copy):
     assert project.read("project") == [1, 2, 3]
 
 
-@pytest.mark.parametrize(("name", "kind", "target"), [("outbox", "pipeline", "duckdb")])
+@pytest.mark.parametrize("kind", ["pipeline", "copy"])
+@pytest.mark.parametrize(("name", "target"), [("outbox", "duckdb")])
 def test_a_trial_with_a_source_of_its_own_needs_one_command(project, copy):
     shutil.copytree("project", "trial")
     project.deliver()
@@ -273,6 +274,16 @@ def test_each_offer_for_a_copy_without_its_log_says_what_the_original_loses(proj
     assert all("still runs, it loses what this one reads" in choice for choice in commands)
     project.load()
     assert project.read("project") == [1, 2, 3, 4]
+
+
+def test_a_separate_job_on_the_same_outbox_is_not_the_first_offer(request, copy, postgresql_url):
+    source = Outbox(request)
+    source.deliver(1)
+    line = f"{source.as_flags()} --log state"
+    copy(line.replace("TARGET", "shop.duckdb"))
+    stop = " ".join(copy(line.replace("TARGET", postgresql_url), 1).split())
+    assert copy.commands[0].startswith("copy SOURCE ")
+    assert re.search("a log of its own. If the job that writes .*shop.duckdb still runs", stop)
 
 
 # ----------------------------------------------------------------------------
