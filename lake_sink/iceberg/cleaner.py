@@ -189,7 +189,9 @@ class IcebergCleaner(Cleaner):
         older_ids = {each.snapshot_id for each in metadata.snapshots if each.timestamp_ms < end_ms}
         head_ids = {ref.snapshot_id for ref in metadata.refs.values()}
         call = "maintenance.expire_snapshots().{}.commit()"
-        if older_ids - head_ids != set(ids):
+        # A branch may have another head by the time that the user runs the command.
+        branches = [ref for ref in metadata.refs.values() if ref.snapshot_ref_type == "branch"]
+        if len(branches) > 1 or older_ids - head_ids != set(ids):
             return describe_call(self._table, call.format(f"by_ids({ids})"))
         end = (_EPOCH + timedelta(milliseconds=end_ms)).isoformat(timespec="milliseconds")
         choice = f'older_than(datetime.fromisoformat("{end}"))'

@@ -107,7 +107,7 @@ def test_another_spelling_of_the_paths_is_the_same_copy(copy, monkeypatch):
     monkeypatch.setenv("HOME", str(Path.cwd()))
     copy(BOTH)
     assert "nothing new" in copy("numbered://~/inbox litetable://~/lines.sqlite --table lines")
-    assert len(os.listdir(".windowed")) == 1
+    assert len(list(Path(".windowed").glob("*/"))) == 1
 
 
 def test_an_edited_file_is_not_answered_with_modes_that_the_sink_lacks(copy):

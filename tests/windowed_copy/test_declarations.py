@@ -253,7 +253,7 @@ def test_passwords_reach_no_file_and_no_output(copy):
     for flags, status in (("--print", 0), ("--key id", 1), ("", 0)):
         copy(f"{line} {flags}", status)
         assert "hunter2" not in copy.said
-    assert os.listdir(".windowed") == ["plain-b-y"]
+    assert [path.name for path in Path(".windowed").glob("*/")] == ["plain-b-y"]
     assert "hunter2" not in Path(".windowed/plain-b-y/job.py").read_text()
 
 

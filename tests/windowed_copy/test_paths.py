@@ -48,7 +48,7 @@ def test_both_spellings_of_a_target_are_one_copy(copy, home, spelled, plain, is_
     first, second = (spelled, plain) if is_first else (plain, spelled)
     copy(f"landing {first}")
     assert "nothing new" in copy(f"landing {second}")
-    assert len(os.listdir(".windowed")) == 1
+    assert len(list(Path(".windowed").glob("*/"))) == 1
     assert sorted(os.listdir()) == [".windowed", "landing", "my home"]
 
 

@@ -36,13 +36,13 @@ def test_a_copy_continues_under_another_spelling(copy, other, is_first):
     copy(f"{second} --table orders")
     assert "nothing new" in copy(f"{first} --table orders")
     assert rows(url="sqlite:///shop.sqlite") == [*FIRST, (3, "pad")]
-    assert len(os.listdir(".windowed")) == 1
+    assert len(list(Path(".windowed").glob("*/"))) == 1
 
 
 def test_the_folder_of_a_copy_is_named_as_its_target_was_first_typed(copy):
     """Released versions have made these names."""
     copy("landing here/shop.sqlite --table orders")
-    assert os.listdir(".windowed") == ["here-shop.sqlite-orders"]
+    assert [path.name for path in Path(".windowed").glob("*/")] == ["here-shop.sqlite-orders"]
 
 
 def test_a_saved_job_without_a_log_does_not_hide_the_copy(copy):

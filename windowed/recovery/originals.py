@@ -7,12 +7,14 @@ so both jobs get all records. An input that *takes* gives each record to only on
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
 from windowed.recovery.local_places import local_path_in
 from windowed.recovery.naming import command_line
+from windowed.recovery.places import list_windows_nearby
 from windowed_base.contracts import OwnsResources, has_ability
 from windowed_base.messages.errors import KitError, KitWarning, warn
 from windowed_base.messages.remedies import Rank, Remedy
@@ -36,7 +38,7 @@ class LooksLikeCopy(KitError):
 
 
 class MayBeCopy(KitWarning):
-    """A job that deletes or acknowledges what it reads writes to another server than before."""
+    """A job that deletes or acknowledges what it reads may share its source with another one."""
 
 
 @dataclass(frozen=True)
@@ -121,17 +123,23 @@ def _exists_apart(earlier: ResolvedLocation, present: ResolvedLocation) -> bool:
     present_path = _find_local_path(present)
     if earlier_path is None:
         return not present.stands_for(earlier)
-    if not os.path.exists(earlier_path):
+    try:
+        earlier_status = os.stat(earlier_path)
+    except (FileNotFoundError, NotADirectoryError):
         return False
+    except PermissionError:  # It lies in a colleague's folder.
+        return earlier_path != present_path
     if present_path is None or not os.path.exists(present_path):
         return True
     # A container may have mounted the same folder in two places.
-    return not os.path.samefile(earlier_path, present_path)
+    return not os.path.samestat(earlier_status, os.stat(present_path))
 
 
 def _find_local_path(location: ResolvedLocation) -> str | None:
     """Return the target's file or folder, the folder above a template, or a catalog's file."""
-    path = local_path_in(location.address) or local_path_in(location.instance)
+    catalog, _, _ = location.instance.rpartition(", ")
+    paths = (re.sub(r"^(sqlite|duckdb):///", "", place) for place in (location.address, catalog))
+    path = next(filter(os.path.isabs, paths), None)
     return os.path.dirname(path) if path is not None and is_template(path) else path
 
 
@@ -177,11 +185,33 @@ def mark_takeovers(remedies: Iterable[Remedy], original: Original | None) -> lis
 
 
 def warn_of_copy(parts: Parts, facts: Facts) -> None:
-    """Warn if the target is another server. It may be the same one, restored under a new name."""
-    if (original := find_original(parts, facts)) is not None:
+    """Warn where the job may as well be the successor of its original.
+
+    Another server may be the former one, restored. A new log may be that of each day's new file.
+    """
+    if not facts.has_windows:
+        _warn_of_neighbour(parts, facts)
+    elif (original := find_original(parts, facts)) is not None:
         text = (
             f"{parts.pipeline} last wrote to {original.target}, and now writes to"
             f" {original.own_target}. Its input {original.input} {original.action}. If this job is"
             " a copy of another that still runs, stop it: the original never gets what it reads."
         )
         warn(MayBeCopy(text))
+
+
+def _warn_of_neighbour(parts: Parts, facts: Facts) -> None:
+    """A new log has a slot of its own, but no rows or files of its own."""
+    inputs = facts.configured_inputs()
+    removing = [name for name, source in parts.inputs.items() if source.cannot_repeat()]
+    if not removing:
+        return
+    for window in list_windows_nearby(parts):
+        shared = [name for name in removing if inputs[name] in window.inputs.values()]
+        original = find_original(parts, facts, window.locations) if shared else None
+        if original is not None:
+            text = (
+                f"{parts.pipeline} has the same source as another job. {original.describe_loss()}."
+            )
+            warn(MayBeCopy(text))
+            return

@@ -20,6 +20,7 @@ from windowlog.log import WindowLog
 if TYPE_CHECKING:
     from windowed.model.components import Parts
     from windowed.recovery.facts import Facts
+    from windowed_base.model.window import Window
 
 # A copy's log is .windowed/NAME/log, so the fourth part from the end is the working directory.
 _PARTS_VARIED = 4
@@ -81,6 +82,19 @@ def find_log_nearby(parts: Parts, facts: Facts) -> str | None:
             is_below = folder.is_relative_to(Path.cwd())
             return os.path.relpath(folder) if is_below else str(folder)
     return None
+
+
+def list_windows_nearby(parts: Parts) -> Iterator[Window]:
+    """Yield the newest window of each log of this pipeline's name that lies near its own."""
+    configured = Path(parts.log.describe())
+    folders = _list_logs_near(configured) if configured.is_absolute() else ()
+    for folder in islice(folders, _LOGS_OPENED_MAX):
+        window = None
+        with suppress(KitError, OSError), closing(WindowLog(folder)) as log:
+            log.open(parts.pipeline, "")
+            window = log.scan().window
+        if window is not None:
+            yield window
 
 
 def _list_logs_near(path: Path) -> Iterator[Path]:

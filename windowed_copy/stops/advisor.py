@@ -103,8 +103,10 @@ class Advisor:
 
     def _spare_original(self, offers: list[_Suggestion], loss: str) -> list[_Suggestion]:
         """Offer a trial first, and have each other job on the same source say what it takes."""
-        purpose = "To try it out, give it a source of its own, which you name as SOURCE"
-        trial = self._suggest_copy(purpose, self.line.with_flags(source="SOURCE"))
+        line = self.line.with_flags(source="SOURCE", target="TARGET", log="")
+        if str(line.source_options.get("on_committed")).startswith("move:"):
+            line = line.without("on_committed")  # The original's archive must not get its files.
+        trial = self._suggest_copy("To try it out, name another SOURCE and a new TARGET", line)
         inputs = self.pipeline.parts.inputs.values() if self.pipeline else ()
         if not any(source.cannot_repeat() for source in inputs):
             return [trial, *offers]  # A new mirror has a slot of its own.

@@ -66,7 +66,10 @@ class DatabaseSource(ReadsManyTables, DetectsFormat):
         if reads_only_new_rows or merges_rows or line.replaces_rows:
             return
         offers = []
-        if request.both_declare("--replace"):
+        if line.source_options.get("on_committed") == "delete":
+            following = line.with_flags(cursor="COLUMN")
+            offers.append(("read the rows in the order of an id, named as COLUMN", following))
+        elif request.both_declare("--replace"):
             replacing = line.with_flags(replace=True)
             offers.append(("replace all rows of the target at each run", replacing))
         flags = "--changes for PostgreSQL's write-ahead log"

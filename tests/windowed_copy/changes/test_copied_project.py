@@ -211,7 +211,7 @@ def test_a_copy_takes_nothing_until_the_user_confirms_it(project, copy):
     assert not project.run("trial")
     stop = " ".join(copy.said.split())
     assert "looks like a copy of the job that writes" in stop
-    assert stop.index("source of its own") < stop.index("will never run again")
+    assert re.search("(source of its own|another SOURCE).*will never run again", stop)
     [confirmation] = [offer for offer in _COMMAND.findall(copy.said) if "adopt" in offer]
     project.load()
     assert (project.read("project"), project.read("trial")) == ([1, 2, 3, 4], [1, 2])
@@ -274,6 +274,49 @@ def test_each_offer_for_a_copy_without_its_log_says_what_the_original_loses(proj
     assert all("still runs, it loses what this one reads" in choice for choice in commands)
     project.load()
     assert project.read("project") == [1, 2, 3, 4]
+
+
+@pytest.mark.parametrize("without", [(), (".windowed",)], ids=["copied", "cloned"])
+@pytest.mark.parametrize(("name", "kind", "target"), [("moved", "copy", "duckdb")])
+def test_the_first_offer_runs_a_trial_that_spares_the_original(project, copy, without):
+    shutil.copytree("project", "trial", ignore=shutil.ignore_patterns(*without))
+    put("trial/mine/9.csv", "id\n9\n")
+    project.deliver()
+    assert not project.run("trial")
+    offer = copy.commands[0].replace("SOURCE", "mine").replace("TARGET", "trial.sqlite")
+    with chdir("trial"):
+        assert copy.attempt(offer)[0] == 0, copy.said
+        assert ask("sqlite:///trial.sqlite", "SELECT id FROM events") == [(9,)]
+    assert sorted(os.listdir("done")) == ["1.csv", "2.csv"]
+
+
+def test_a_comma_in_the_originals_path_does_not_hide_it(request, copy):
+    project = Project(copy, Outbox(request), "pipeline")
+    os.rename("project", "Acme, Inc")
+    project.load("Acme, Inc")
+    shutil.copytree("Acme, Inc", "trial")
+    assert not project.run("trial")
+    assert "[WD80]" in copy.said
+
+
+@pytest.mark.parametrize("where", ["project", "clone"])
+def test_a_new_job_beside_the_original_is_warned_of_their_common_source(request, copy, where):
+    source = Outbox(request)
+    source.deliver(1)
+    Path("project").mkdir()
+    Path("clone").mkdir()
+    with chdir("project"):
+        copy(source.as_flags().replace("TARGET", "out.sqlite"))
+    with chdir(where), pytest.warns(MayBeCopy, match="project/out.sqlite still runs"):
+        copy(source.as_flags().replace("TARGET", "out.sqlite" if where == "clone" else "b.sqlite"))
+
+
+def test_an_outbox_without_a_cursor_is_offered_one(request, copy):
+    source = Outbox(request)
+    source.deliver(1)
+    copy(source.as_flags().replace("TARGET", "out.sqlite").replace("--cursor id", ""), 1)
+    assert copy.attempt(copy.commands[0].replace("COLUMN", "id"))[0] == 0, copy.said
+    assert ask("sqlite:///out.sqlite", "SELECT id FROM events") == [(1,)]
 
 
 def test_a_separate_job_on_the_same_outbox_is_not_the_first_offer(request, copy, postgresql_url):
