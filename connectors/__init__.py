@@ -9,12 +9,12 @@ from windowed_base.packages import offer_on_demand
 from windowlog import KitError as _KitError  # noqa: F401
 
 if TYPE_CHECKING:
-    from connectors.cursor import CursorInput
-    from connectors.files import FileInput
-    from connectors.kafka import KafkaInput, KafkaSink
-    from connectors.lakes import DeltaInput, IcebergInput
-    from connectors.rabbit import RabbitInput
-    from connectors.table import ChangeInput, TableInput, find_tables
+    from .cursor import CursorInput
+    from .files import FileInput
+    from .kafka import KafkaInput, KafkaSink
+    from .lakes import DeltaInput, IcebergInput
+    from .rabbit import RabbitInput
+    from .table import ChangeInput, TableInput, find_tables
 else:
     __getattr__, __dir__ = offer_on_demand(
         globals(),

@@ -10,13 +10,14 @@ from typing import TYPE_CHECKING, Protocol, TypeVar
 
 import pyarrow
 
-from connectors.local_copy import copy_table
 from windowed_base.rows.pieces import slices
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.batches import fits_heap
 from windowed_base.spark.frames import as_frame, store_in_parts
 from windowed_base.spark.tasks import is_cluster
 from windowed_base.spark.versions import count_slots, spark_schema, to_dataframe
+
+from .local_copy import copy_table
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

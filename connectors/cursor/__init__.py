@@ -1,5 +1,5 @@
 """CursorInput, the base class for a source with a cursor. See docs/tasks/own_connectors.md."""
 
-from connectors.cursor.input import CursorInput
+from .input import CursorInput
 
 __all__ = ["CursorInput"]

@@ -9,16 +9,17 @@ from typing import Any
 
 import pyarrow
 
-from connectors.cursor.errors import BadSubclass
-from connectors.cursor.pages import Backlog, Pages
-from connectors.cursor.settings import Settings
-from connectors.tasks import as_dataframe
 from windowed_base.contracts import Frame, Input, InputContext
 from windowed_base.contracts.base import required
 from windowed_base.messages.errors import BadArgument
 from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
 from windowed_base.spark.versions import spark_schema
+
+from ..tasks import as_dataframe
+from .errors import BadSubclass
+from .pages import Backlog, Pages
+from .settings import Settings
 
 # The id of a plan's only part.
 PART = "rows"

@@ -11,12 +11,13 @@ from operator import itemgetter
 from typing import Any
 from urllib.error import HTTPError, URLError
 
-from connectors.cursor.errors import BadPage, FetchRefused, FetchUnavailable
-from connectors.cursor.rows import Row
-from connectors.cursor.settings import Settings
-from connectors.decoding.json_values import Unfit
 from windowed_base.messages.errors import Outage
 from windowed_base.retries.retry import Backoff
+
+from ..decoding.json_values import Unfit
+from .errors import BadPage, FetchRefused, FetchUnavailable
+from .rows import Row
+from .settings import Settings
 
 logger = logging.getLogger(__name__)
 

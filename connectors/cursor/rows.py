@@ -10,8 +10,8 @@ from decimal import Decimal
 from typing import Any, TypeAlias
 from uuid import UUID
 
-from connectors.decoding.json_decoder import JsonDecoder
-from connectors.decoding.json_values import ROUNDED, JsonOptions, Unfit, json_text
+from ..decoding.json_decoder import JsonDecoder
+from ..decoding.json_values import ROUNDED, JsonOptions, Unfit, json_text
 
 Row: TypeAlias = "dict[str, Any]"
 

@@ -10,9 +10,6 @@ from typing import Any
 
 import pyarrow
 
-from connectors.cursor.errors import BadSubclass
-from connectors.cursor.rows import RowConverter
-from connectors.decoding.json_values import Unfit
 from windowed_base.arguments import check_count
 from windowed_base.clients.urls import shown_place
 from windowed_base.contracts.base import is_from_kit
@@ -21,6 +18,10 @@ from windowed_base.model.values import Json
 from windowed_base.model.wiring import InputIdentity
 from windowed_base.rows.conversion import leaves
 from windowed_base.rows.schema import arrow_schema, schema_of
+
+from ..decoding.json_values import Unfit
+from .errors import BadSubclass
+from .rows import RowConverter
 
 _EXAMPLE_BY_ATTRIBUTE = {
     "source": "https://shop.example.com/orders",

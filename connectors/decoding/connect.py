@@ -17,11 +17,11 @@ from uuid import UUID
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect_types import is_envelope, resolver, struct_of
-from connectors.decoding.envelopes import Envelopes
-from connectors.decoding.json_batches import BatchDecoder, without
-from connectors.decoding.json_decoder import JsonDecoder
-from connectors.decoding.json_values import (
+from .connect_types import is_envelope, resolver, struct_of
+from .envelopes import Envelopes
+from .json_batches import BatchDecoder, without
+from .json_decoder import JsonDecoder
+from .json_values import (
     PLACEHOLDER,
     REGISTRY_HEADER_BYTES,
     JsonOptions,
@@ -30,8 +30,8 @@ from connectors.decoding.json_values import (
     parts_of,
     path_of,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.survey import Survey
+from .reasons import Flaw, Reason
+from .survey import Survey
 
 # ----------------------------------------------------------------------------
 # The placeholder for a large value that an update has left unchanged

@@ -12,8 +12,10 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Any
 
-from connectors.decoding.json_keys import FieldNames
-from connectors.decoding.json_values import (
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX
+
+from .json_keys import FieldNames
+from .json_values import (
     INTEGER_LENGTH_MAX,
     JsonOptions,
     OtherNumber,
@@ -23,8 +25,7 @@ from connectors.decoding.json_values import (
     WholeNumber,
     scalar_of,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from windowed_base.rows.schema import DECIMAL_DIGITS_MAX
+from .reasons import Flaw, Reason
 
 DECIMAL = "org.apache.kafka.connect.data.Decimal"
 VARIABLE_SCALE_DECIMAL = "io.debezium.data.VariableScaleDecimal"

@@ -16,7 +16,10 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect_types import (
+from windowed_base.rows.arrays import make_scalar
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
+
+from .connect_types import (
     CLOCKS,
     DECIMAL,
     LOGICAL,
@@ -28,7 +31,7 @@ from connectors.decoding.connect_types import (
     resolver,
     schema_below,
 )
-from connectors.decoding.json_batches import (
+from .json_batches import (
     FIRST_US,
     LAST_US,
     STRING,
@@ -37,17 +40,15 @@ from connectors.decoding.json_batches import (
     number_forms,
     one_by_one,
 )
-from connectors.decoding.json_scalars import scalar_converter
-from connectors.decoding.json_values import (
+from .json_scalars import scalar_converter
+from .json_values import (
     EPOCH_UNITS,
     JsonOptions,
     JsonParser,
     Unfit,
     WholeNumber,
 )
-from connectors.decoding.survey import Path, Survey
-from windowed_base.rows.arrays import make_scalar
-from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
+from .survey import Path, Survey
 
 _START = b'{"schema"'
 _PAYLOAD = re.compile(rb',\s*"payload"\s*:')

@@ -7,12 +7,13 @@ from typing import Any, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.reason_arrays import add_reason
-from connectors.decoding.reasons import Flaw, Reason
 from windowed_base.arguments import check_flag
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.declared import Declared, with_declared
 from windowed_base.rows.schema import arrow_type
+
+from .reason_arrays import add_reason
+from .reasons import Flaw, Reason
 
 # Columns in the form of `windowed_base.rows.schema`, each with its "name", "type" and "nullable".
 Fields: TypeAlias = list[dict[str, Any]]

@@ -12,19 +12,20 @@ from typing import Any, NamedTuple
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.json_values import NotFinite, OtherNumber, WholeNumber
-from connectors.decoding.learner import EMPTY_OBJECT, NO_VALUE, TEXT, merge_guesses, parts_of
-from connectors.decoding.text.converter import (
+from windowed_base.rows.arrays import make_array
+from windowed_base.rows.conversion import inner_types, is_number
+
+from .json_values import NotFinite, OtherNumber, WholeNumber
+from .learner import EMPTY_OBJECT, NO_VALUE, TEXT, merge_guesses, parts_of
+from .text.converter import (
     DECIMAL,
     AmbiguousValue,
     Converter,
     Notation,
     can_convert,
 )
-from connectors.decoding.text.numbers import rounded_rows, with_scale
-from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
-from windowed_base.rows.arrays import make_array
-from windowed_base.rows.conversion import inner_types, is_number
+from .text.numbers import rounded_rows, with_scale
+from .text.times import TIMESTAMP, TIMESTAMP_NTZ
 
 # An object with more keys has data as its keys, and is inferred as JSON text.
 FIELDS_MAX = 1000

@@ -21,9 +21,12 @@ import pyarrow.compute as arrow
 import pyarrow.json
 from pyarrow import types
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.json_scalars import DAYS_LIMIT, scalar_converter
-from connectors.decoding.json_values import (
+from windowed_base.rows.arrays import make_array, make_scalar
+from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
+
+from .inference import name_key
+from .json_scalars import DAYS_LIMIT, scalar_converter
+from .json_values import (
     DELETED,
     EPOCH_UNITS,
     JsonOptions,
@@ -31,10 +34,8 @@ from connectors.decoding.json_values import (
     WholeNumber,
     respellings,
 )
-from connectors.decoding.survey import Path, Survey
-from connectors.decoding.text.parser import without as without_texts
-from windowed_base.rows.arrays import make_array, make_scalar
-from windowed_base.rows.schema import DECIMAL_DIGITS_MAX, arrow_type
+from .survey import Path, Survey
+from .text.parser import without as without_texts
 
 # ----------------------------------------------------------------------------
 # Scalar values. All patterns match bytes, and mean the same to Python and to Arrow's RE2.

@@ -6,9 +6,9 @@ import json
 import re
 from typing import Any
 
-from connectors.decoding.json_keys import FieldNames
-from connectors.decoding.json_scalars import scalar_converter
-from connectors.decoding.json_values import (
+from .json_keys import FieldNames
+from .json_scalars import scalar_converter
+from .json_values import (
     DECIMAL_COMMA,
     DELETED,
     HALF_A_PAIR,
@@ -28,8 +28,8 @@ from connectors.decoding.json_values import (
     respellings,
     unwrapped,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.released import refuse_other_case
+from .reasons import Flaw, Reason
+from .released import refuse_other_case
 
 # The only comma of a number is its decimal mark, unless a point follows.
 _DECIMAL_COMMA = re.compile(r"[^,]*,[^.,]*")

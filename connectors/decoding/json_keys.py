@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from connectors.decoding.inference import fields_by_key, name_key
+from .inference import fields_by_key, name_key
 
 # Keys can be data, and then have no end.
 _KEYS_REMEMBERED = 10_000

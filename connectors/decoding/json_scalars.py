@@ -19,7 +19,9 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.json_values import (
+from windowed_base.rows.schema import arrow_type
+
+from .json_values import (
     DOUBLE_DIGITS,
     ROUNDED,
     TIME_IN_DATE,
@@ -32,15 +34,14 @@ from connectors.decoding.json_values import (
     scalar_of,
     significant_digits,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.released import message_converter
-from connectors.decoding.text.converter import BooleanParser
-from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
-from connectors.decoding.text.numbers import NumberParser, rounded_rows
-from connectors.decoding.text.parser import BLANKS
-from connectors.decoding.text.times import OTHER_THAN_DATE, TimeParser
-from connectors.decoding.times import zone_named
-from windowed_base.rows.schema import arrow_type
+from .reasons import Flaw, Reason
+from .released import message_converter
+from .text.converter import BooleanParser
+from .text.notation import AmbiguousValue, BadValue, Notation
+from .text.numbers import NumberParser, rounded_rows
+from .text.parser import BLANKS
+from .text.times import OTHER_THAN_DATE, TimeParser
+from .times import zone_named
 
 _NUMBERS = (WholeNumber, OtherNumber)
 # The year 9999 ends before this day since 1970.

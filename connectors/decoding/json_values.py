@@ -22,8 +22,8 @@ from functools import partial
 from itertools import accumulate
 from typing import Any, TypeAlias
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.times import parse_time, zone_named
+from .reasons import Flaw, Reason
+from .times import parse_time, zone_named
 
 # ----------------------------------------------------------------------------
 # Scalar values

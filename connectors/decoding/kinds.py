@@ -10,10 +10,11 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.flattening import IS_JSON
-from connectors.decoding.learner import JSON, NO_VALUE, untyped_as_text
-from connectors.decoding.survey import fields_in
 from windowed_base.rows.schema import VOID, arrow_type, parse_ddl, to_ddl
+
+from .flattening import IS_JSON
+from .learner import JSON, NO_VALUE, untyped_as_text
+from .survey import fields_in
 
 
 def to_type(kind: Any, *, not_null: bool = True) -> pyarrow.DataType:

@@ -16,12 +16,13 @@ from typing import NamedTuple
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.text.converter import DECIMAL, AmbiguousValue, Converter
-from connectors.decoding.text.numbers import CURRENCY_SIGN, IDENTIFIER, rounded_rows
-from connectors.decoding.text.parser import any_matches, matches
-from connectors.decoding.text.times import TIMESTAMP, TIMESTAMP_NTZ
 from windowed_base.rows.conversion import is_number, is_text, shape_of
 from windowed_base.rows.widening import common_type, merge_nested
+
+from .text.converter import DECIMAL, AmbiguousValue, Converter
+from .text.numbers import CURRENCY_SIGN, IDENTIFIER, rounded_rows
+from .text.parser import any_matches, matches
+from .text.times import TIMESTAMP, TIMESTAMP_NTZ
 
 TEXT = pyarrow.string()
 NO_VALUE = pyarrow.null()

@@ -14,11 +14,21 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.connect_types import is_envelope, kind_of_schema, schema_below
-from connectors.decoding.inference import FIELDS_MAX, Inference, keys_in, name_key
-from connectors.decoding.json_batches import plain_pattern
-from connectors.decoding.json_scalars import scalar_converter
-from connectors.decoding.json_values import (
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.conversion import (
+    inner_types,
+    is_number,
+    is_text,
+    lacks_type,
+    leaves,
+    shape_of,
+)
+
+from .connect_types import is_envelope, kind_of_schema, schema_below
+from .inference import FIELDS_MAX, Inference, keys_in, name_key
+from .json_batches import plain_pattern
+from .json_scalars import scalar_converter
+from .json_values import (
     JsonOptions,
     JsonParser,
     Unfit,
@@ -26,8 +36,8 @@ from connectors.decoding.json_values import (
     scalar_of,
     unwrapped,
 )
-from connectors.decoding.kinds import to_kind, to_type
-from connectors.decoding.learner import (
+from .kinds import to_kind, to_type
+from .learner import (
     BLANK,
     EMPTY_OBJECT,
     NO_VALUE,
@@ -41,18 +51,9 @@ from connectors.decoding.learner import (
     replace_parts,
     widen,
 )
-from connectors.decoding.shaping import Shape
-from connectors.decoding.survey import ANY_OBJECT
-from connectors.decoding.text.converter import DECIMAL, Converter, Notation
-from windowed_base.model.wiring import TargetColumns
-from windowed_base.rows.conversion import (
-    inner_types,
-    is_number,
-    is_text,
-    lacks_type,
-    leaves,
-    shape_of,
-)
+from .shaping import Shape
+from .survey import ANY_OBJECT
+from .text.converter import DECIMAL, Converter, Notation
 
 # The type that records have declared, and the guessed one.
 Evidence = tuple[pyarrow.DataType, pyarrow.DataType]

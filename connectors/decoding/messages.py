@@ -10,8 +10,14 @@ from typing import Any, Protocol, TypeAlias
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect import PLACEHOLDER_TEXT
-from connectors.decoding.json_values import (
+from windowed_base.arguments import check_choice, check_count
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, KitWarning, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.schema import schema_of
+
+from .connect import PLACEHOLDER_TEXT
+from .json_values import (
     DECIMAL_COMMA,
     PLACEHOLDER,
     RESPELLED,
@@ -19,16 +25,11 @@ from connectors.decoding.json_values import (
     JsonOptions,
     Note,
 )
-from connectors.decoding.options import did_you_mean, epoch_unit, parsed_options
-from connectors.decoding.reason_arrays import no_reasons, reason_array
-from connectors.decoding.reasons import Flaw
-from connectors.decoding.survey import fields_in
-from connectors.decoding.text.notation import OPTION_PARSERS
-from windowed_base.arguments import check_choice, check_count
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import BadArgument, KitWarning, warn
-from windowed_base.messages.words import Fix
-from windowed_base.rows.schema import schema_of
+from .options import did_you_mean, epoch_unit, parsed_options
+from .reason_arrays import no_reasons, reason_array
+from .reasons import Flaw
+from .survey import fields_in
+from .text.notation import OPTION_PARSERS
 
 BYTES, UTF8, JSON, AVRO = "bytes", "utf8", "json", "avro"
 # The same reason that `json_values` gives.

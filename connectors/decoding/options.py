@@ -6,9 +6,10 @@ from collections.abc import Callable, Mapping
 from difflib import get_close_matches
 from typing import Any
 
-from connectors.decoding.json_values import EPOCH_UNITS
-from connectors.decoding.text.notation import OptionParser
 from windowed_base.messages.errors import BadArgument
+
+from .json_values import EPOCH_UNITS
+from .text.notation import OptionParser
 
 # The arguments that every input with a format takes, and the options that they stand for.
 OPTION_OF = {"epoch_unit": "epochUnit", "time_zone": "timeZone", "truncate_nanos": "truncateNanos"}

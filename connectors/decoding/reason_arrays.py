@@ -14,7 +14,7 @@ from collections.abc import Iterable
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.reasons import Reason
+from .reasons import Reason
 
 _REASON = pyarrow.struct([(name, pyarrow.string()) for name in ("text", "flaw", "role")])
 

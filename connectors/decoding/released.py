@@ -12,7 +12,7 @@ from collections.abc import Collection
 from decimal import Decimal
 from typing import Any
 
-from connectors.decoding.json_values import (
+from .json_values import (
     DOUBLE_DIGITS,
     ROUNDED,
     Convert,

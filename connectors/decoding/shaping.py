@@ -13,12 +13,13 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.json_values import DELETED
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.words import Fix
 from windowed_base.rows.column_choice import ColumnChoice, checked_renames
 from windowed_base.rows.schema import arrow_type
+
+from .inference import name_key
+from .json_values import DELETED
 
 # A column: the names and the numbers of the fields that lead to it, and its own description.
 _Column = tuple[tuple[str, ...], tuple[int, ...], dict[str, Any]]

@@ -11,8 +11,8 @@ from typing import Any, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.json_values import DELETED, Note
-from connectors.decoding.learner import Place
+from .json_values import DELETED, Note
+from .learner import Place
 
 # The keys that lead to a value. The elements of an array have the path of the array.
 Path: TypeAlias = "tuple[str, ...]"

@@ -1,5 +1,5 @@
 """Files as an input, read by byte ranges as they grow. See docs/connectors/file_input.md."""
 
-from connectors.files.input import FileInput
+from .input import FileInput
 
 __all__ = ["FileInput"]

@@ -5,10 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
-from connectors.files.filesystems.removers import Remover, remover_for
-from connectors.files.formats import find_format
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.settings import (
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.column_choice import ColumnChoice
+
+from .filesystems.removers import Remover, remover_for
+from .formats import find_format
+from .formats._typed import TypedFormat
+from .settings import (
     Settings,
     change_fields,
     checked_reader,
@@ -19,8 +22,6 @@ from connectors.files.settings import (
     plan_fields,
     reject_fields,
 )
-from windowed_base.messages.errors import BadArgument
-from windowed_base.rows.column_choice import ColumnChoice
 
 if TYPE_CHECKING:
     import pyarrow

@@ -7,16 +7,17 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.inference import clean_name, name_key
-from connectors.decoding.shaping import checked_columns
-from connectors.files.formats._columns import ALLOWS_MISSING, nearest_name
-from connectors.files.formats._flat import FlatNames, whole_columns
-from connectors.files.formats._typed import TypedFormat, WrongColumns
-from connectors.files.read_errors import ColumnsMismatch
 from windowed_base.arguments import check_flag
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument, KitError
 from windowed_base.messages.words import Fix
+
+from ..decoding.inference import clean_name, name_key
+from ..decoding.shaping import checked_columns
+from .formats._columns import ALLOWS_MISSING, nearest_name
+from .formats._flat import FlatNames, whole_columns
+from .formats._typed import TypedFormat, WrongColumns
+from .read_errors import ColumnsMismatch
 
 _NAMES_SHOWN = 12
 

@@ -11,23 +11,6 @@ from dataclasses import replace
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from connectors.files.arguments import check_arguments, check_reader_can_run
-from connectors.files.filesystems.base import ALL_FILES
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.cleanup import Cleanup
-from connectors.files.planning.listing import Lister, PipelineOutputs
-from connectors.files.planning.planner import Tails
-from connectors.files.planning.windows import WindowPlanner
-from connectors.files.reading.new_plans import PlanCompleter
-from connectors.files.reading.reader import Reader
-from connectors.files.reading.schemas import logged_schema
-from connectors.files.reading.windows import WindowReader
-from connectors.files.repairs import Repairs
-from connectors.files.settings import (
-    MAX_REJECTS,
-    utc_now,
-)
 from windowed_base.arguments import check_dimension, known_arguments
 from windowed_base.clients.hdfs.paths import HdfsPlace
 from windowed_base.clients.local_paths import find_driver_paths
@@ -57,6 +40,24 @@ from windowed_base.model.values import Bounds, Json, Lag, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
 from windowed_base.retries.waiting import current_waits
 from windowed_base.rows.column_choice import ColumnChoice
+
+from .arguments import check_arguments, check_reader_can_run
+from .filesystems.base import ALL_FILES
+from .filesystems.local import LocalFileSystem
+from .formats._typed import TypedFormat
+from .planning.cleanup import Cleanup
+from .planning.listing import Lister, PipelineOutputs
+from .planning.planner import Tails
+from .planning.windows import WindowPlanner
+from .reading.new_plans import PlanCompleter
+from .reading.reader import Reader
+from .reading.schemas import logged_schema
+from .reading.windows import WindowReader
+from .repairs import Repairs
+from .settings import (
+    MAX_REJECTS,
+    utc_now,
+)
 
 if TYPE_CHECKING:
     import pyarrow

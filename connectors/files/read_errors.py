@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 from windowed_base.messages.errors import KitError, KitWarning
 
 if TYPE_CHECKING:
-    from connectors.files.formats._rows import Problem
+    from .formats._rows import Problem
 
 
 class ContentError(KitError):

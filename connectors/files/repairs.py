@@ -9,8 +9,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from connectors.files.filesystems.base import FileId, Tree
-from connectors.files.planning.index import (
+from windowed_base.contracts.past_data import PastData
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.model.values import Json, Plan, Seek
+
+from .filesystems.base import FileId, Tree
+from .planning.index import (
     COPIED_FOLDER,
     Entry,
     FileRange,
@@ -20,18 +24,15 @@ from connectors.files.planning.index import (
     range_key,
     ranges_of,
 )
-from connectors.files.planning.matching import Replacement
-from connectors.files.planning.past_files import find_copied_files, find_past_files
-from connectors.files.planning.resets import Seeker
-from connectors.files.planning.scopes import named
-from connectors.files.planning.windows import WindowPlanner
-from connectors.files.reading.verification import verify_ranges
-from connectors.files.reading.windows import WindowReader
-from connectors.files.reading.zones import logged_zone, with_zone
-from connectors.files.settings import Settings
-from windowed_base.contracts.past_data import PastData
-from windowed_base.messages.errors import SourceChanged
-from windowed_base.model.values import Json, Plan, Seek
+from .planning.matching import Replacement
+from .planning.past_files import find_copied_files, find_past_files
+from .planning.resets import Seeker
+from .planning.scopes import named
+from .planning.windows import WindowPlanner
+from .reading.verification import verify_ranges
+from .reading.windows import WindowReader
+from .reading.zones import logged_zone, with_zone
+from .settings import Settings
 
 # Counting records means reading the files, and a refusal should not wait for more than this.
 _COUNTED_BYTES_MAX = 256 * 2**20

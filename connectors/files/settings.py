@@ -12,18 +12,6 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.flattening import checked_metadata
-from connectors.decoding.options import OPTION_OF, did_you_mean, parsed_options
-from connectors.files.chosen_columns import shaped
-from connectors.files.filesystems.base import FileSystem, compile_pattern
-from connectors.files.filesystems.hdfs import HdfsFileSystem
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.filesystems.objects import ObjectFileSystem
-from connectors.files.formats import Format
-from connectors.files.formats._columns import EVOLVE
-from connectors.files.formats._encodings import check_encoding
-from connectors.files.formats._rows import METADATA
-from connectors.files.formats._typed import TypedFormat, text
 from windowed_base.arguments import check_choice, check_count, check_number
 from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
 from windowed_base.clients.hdfs.paths import (
@@ -43,6 +31,19 @@ from windowed_base.messages.errors import BadArgument
 from windowed_base.model.width import WindowLimits
 from windowed_base.rows.schema import arrow_schema
 from windowed_base.spark_options import answer_spark_option
+
+from ..decoding.flattening import checked_metadata
+from ..decoding.options import OPTION_OF, did_you_mean, parsed_options
+from .chosen_columns import shaped
+from .filesystems.base import FileSystem, compile_pattern
+from .filesystems.hdfs import HdfsFileSystem
+from .filesystems.local import LocalFileSystem
+from .filesystems.objects import ObjectFileSystem
+from .formats import Format
+from .formats._columns import EVOLVE
+from .formats._encodings import check_encoding
+from .formats._rows import METADATA
+from .formats._typed import TypedFormat, text
 
 READERS = ("auto", "driver", "executors")
 ON_BAD_RECORD = ("fail", "set_aside")

@@ -31,8 +31,9 @@ The other classes are warnings.
 
 from __future__ import annotations
 
-from connectors.decoding.messages import NoKeyMatches as NoKeyMatches
 from windowed_base.messages.errors import KitError, KitWarning
+
+from ..decoding.messages import NoKeyMatches as NoKeyMatches
 
 
 class ClientMissing(KitError):

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from connectors.kafka.errors import EarlierRowsMissing
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import warn
 from windowed_base.model.templates import plain_name
 from windowed_base.model.wiring import TargetColumns
+
+from .errors import EarlierRowsMissing
 
 _CATALOG_SCHEMA_AND_TABLE = 3
 

@@ -14,80 +14,6 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from connectors.broker_waits import STALL_TIMEOUT_S
-from connectors.decoding.messages import (
-    AVRO,
-    BYTES,
-    JSON,
-    MAX_REJECTS,
-    checked_json_options,
-)
-from connectors.decoding.shaping import check_fields_are_columns
-from connectors.decoding.survey import fields_in
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.epochs import (
-    TruncationFinder,
-    ranges_with_epochs,
-    rewind_to_truncations,
-    with_present_epochs,
-)
-from connectors.kafka.cluster.lag import LagMeter
-from connectors.kafka.cluster.offsets import (
-    Offsets,
-    Position,
-    Snapshot,
-    count_named,
-    lost_before_planning,
-    lost_before_starting,
-    position_from_json,
-    position_text,
-    position_to_json,
-    ranges_of,
-    records_text,
-    seek_position,
-    to_part,
-    with_new_partitions,
-    without_named,
-)
-from connectors.kafka.cluster.past_records import find_past_records
-from connectors.kafka.cluster.settings import (
-    DEBEZIUM,
-    Decoding,
-    Formats,
-    Settings,
-    checked_decoding,
-    checked_settings,
-    first_position,
-    milliseconds,
-    refuse_keyed_arguments,
-)
-from connectors.kafka.cluster.window_ends import WindowEnds
-from connectors.kafka.errors import (
-    AccessDenied,
-    TableUnknown,
-    TopicMissing,
-)
-from connectors.kafka.handover import warn_of_new_table
-from connectors.kafka.input_warnings import InputWarnings
-from connectors.kafka.reading.columns import TopicColumns, state_at
-from connectors.kafka.reading.decoded import Decoded
-from connectors.kafka.reading.executor_needs import needs_of_tasks
-from connectors.kafka.reading.failures import explain_read_error
-from connectors.kafka.reading.in_tasks import have_pyarrow
-from connectors.kafka.reading.readers import (
-    DRIVER_BYTES_MAX,
-    Measurer,
-    Reading,
-    check_options,
-    explain_stall,
-)
-from connectors.kafka.reading.sampling import plan_within_bytes
-from connectors.kafka.reading.watching import Watcher
-from connectors.kafka.reading.widths import (
-    rejects_limit,
-    usual_limits,
-    widest_limits,
-)
 from windowed_base.arguments import known_arguments
 from windowed_base.contracts import (
     REJECTS,
@@ -119,18 +45,94 @@ from windowed_base.retries.waiting import pause
 from windowed_base.rows.column_choice import ColumnChoice, fits_column
 from windowed_base.spark.tasks import is_cluster
 
+from ..broker_waits import STALL_TIMEOUT_S
+from ..decoding.messages import (
+    AVRO,
+    BYTES,
+    JSON,
+    MAX_REJECTS,
+    checked_json_options,
+)
+from ..decoding.shaping import check_fields_are_columns
+from ..decoding.survey import fields_in
+from .cluster.client import Client, Connection
+from .cluster.epochs import (
+    TruncationFinder,
+    ranges_with_epochs,
+    rewind_to_truncations,
+    with_present_epochs,
+)
+from .cluster.lag import LagMeter
+from .cluster.offsets import (
+    Offsets,
+    Position,
+    Snapshot,
+    count_named,
+    lost_before_planning,
+    lost_before_starting,
+    position_from_json,
+    position_text,
+    position_to_json,
+    ranges_of,
+    records_text,
+    seek_position,
+    to_part,
+    with_new_partitions,
+    without_named,
+)
+from .cluster.past_records import find_past_records
+from .cluster.settings import (
+    DEBEZIUM,
+    Decoding,
+    Formats,
+    Settings,
+    checked_decoding,
+    checked_settings,
+    first_position,
+    milliseconds,
+    refuse_keyed_arguments,
+)
+from .cluster.window_ends import WindowEnds
+from .errors import (
+    AccessDenied,
+    TableUnknown,
+    TopicMissing,
+)
+from .handover import warn_of_new_table
+from .input_warnings import InputWarnings
+from .reading.columns import TopicColumns, state_at
+from .reading.decoded import Decoded
+from .reading.executor_needs import needs_of_tasks
+from .reading.failures import explain_read_error
+from .reading.in_tasks import have_pyarrow
+from .reading.readers import (
+    DRIVER_BYTES_MAX,
+    Measurer,
+    Reading,
+    check_options,
+    explain_stall,
+)
+from .reading.sampling import plan_within_bytes
+from .reading.watching import Watcher
+from .reading.widths import (
+    rejects_limit,
+    usual_limits,
+    widest_limits,
+)
+
 if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import SparkSession
     from pyspark.sql.types import StructType
 
-    from connectors.kafka.cluster.offsets import OffsetRange
-    from connectors.kafka.keyed.debezium.settings import Tables
-    from connectors.kafka.keyed.debezium.windows import ChangeWindows
-    from connectors.kafka.keyed.settings import Keyed
-    from connectors.kafka.keyed.windows import TopicWindows
-    from connectors.kafka.reading.learning import InTasks
     from windowed_base.contracts import Batches, Frame, InputContext
+
+    from .cluster.offsets import OffsetRange
+    from .keyed.debezium.settings import Tables
+    from .keyed.debezium.windows import ChangeWindows
+    from .keyed.settings import Keyed
+    from .keyed.windows import TopicWindows
+    from .reading.learning import InTasks
 
 logger = logging.getLogger(__name__)
 
@@ -158,7 +160,7 @@ def _checked_formats(
         refuse_keyed_arguments(deletes=deletes, missing_fields=missing_fields, key=formats.key)
         decoding = Decoding(DEBEZIUM) if formats.value == DEBEZIUM else checked_decoding(formats)
         return decoding, None
-    from connectors.kafka.keyed.settings import adapt_to_changes, checked_keyed, value_formats
+    from .keyed.settings import adapt_to_changes, checked_keyed, value_formats
 
     keyed = checked_keyed(
         formats, primary_key=primary_key, deletes=deletes, missing_fields=missing_fields
@@ -172,7 +174,7 @@ def _checked_tables(formats: Formats, *, topics: Any, pattern: Any) -> Tables | 
     """Return the tables of value="debezium", or None for any other format."""
     if formats.value != DEBEZIUM:
         return None
-    from connectors.kafka.keyed.debezium.settings import checked_tables
+    from .keyed.debezium.settings import checked_tables
 
     return checked_tables(formats, topics=topics, pattern=pattern)
 
@@ -202,8 +204,8 @@ def _with_states_of(end: Any, earlier: Json) -> Json:
     if not has_module("connectors.kafka.keyed"):
         return {**end, **state_at(earlier)}
     # The earlier position may be that of a keyed input, even if this one is not.
-    from connectors.kafka.keyed.debezium.windows import with_columns_of
-    from connectors.kafka.keyed.windows import frames_at
+    from .keyed.debezium.windows import with_columns_of
+    from .keyed.windows import frames_at
 
     kept: Json = with_columns_of(end | frames_at(earlier), earlier)
     return kept
@@ -458,21 +460,21 @@ class KafkaInput(
     def _create_ends(self) -> WindowEnds:
         if self._keyed is None:
             return WindowEnds(self._connection)
-        from connectors.kafka.keyed.timestamps import CommonTimeEnds
+        from .keyed.timestamps import CommonTimeEnds
 
         return CommonTimeEnds(self._connection)
 
     def _create_change_windows(self) -> ChangeWindows | None:
         if self._tables is None:
             return None
-        from connectors.kafka.keyed.debezium.windows import ChangeWindows
+        from .keyed.debezium.windows import ChangeWindows
 
         return ChangeWindows(self._tables, self._connection)
 
     def _create_topic_windows(self) -> TopicWindows | None:
         if self._context is None or not (self._keyed or self._settings.by_topic):
             return None
-        from connectors.kafka.keyed.windows import TopicWindows
+        from .keyed.windows import TopicWindows
 
         return TopicWindows(self._connection, self._context, self._keyed)
 
@@ -592,7 +594,7 @@ class KafkaInput(
         self._warnings.partitions_added(position, end)
         self._note_logged_names(after)
         if self._windows is not None:
-            from connectors.kafka.keyed.windows import frames_at, rewind_unready_ranges
+            from .keyed.windows import frames_at, rewind_unready_ranges
 
             ready, frames = self._windows.plan(after, pieces, snapshot, self._measurer.take(pieces))
             if not ready and after is not None and frames == frames_at(after):

@@ -5,14 +5,15 @@ from __future__ import annotations
 import time
 from collections.abc import Collection, Iterable
 
-from connectors.kafka.cluster.client import Client
-from connectors.kafka.cluster.offsets import OpenTransaction, Position, Snapshot
-from connectors.kafka.cluster.settings import Settings
-from connectors.kafka.errors import GroupUnknown, NothingMatches, PartitionsAdded, TransactionOpen
-from connectors.notices import given_notices
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import warn
 from windowed_base.messages.words import Fix
+
+from ..notices import given_notices
+from .cluster.client import Client
+from .cluster.offsets import OpenTransaction, Position, Snapshot
+from .cluster.settings import Settings
+from .errors import GroupUnknown, NothingMatches, PartitionsAdded, TransactionOpen
 
 _GROUPS_SHOWN = 10
 

@@ -12,29 +12,6 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 import pyarrow
 
-from connectors.broker_waits import STALL_TIMEOUT_S
-from connectors.decoding.messages import AVRO, BYTES, JSON
-from connectors.kafka.cluster.offsets import Offsets
-from connectors.kafka.cluster.settings import Settings, connection_settings
-from connectors.kafka.input import KafkaInput
-from connectors.kafka.sink_errors import ColumnsUnsuitable, RecordUnsuitable
-from connectors.kafka.writing import doubts, json_text
-from connectors.kafka.writing.avro_output import AvroOutput
-from connectors.kafka.writing.connection import GRANT, SinkConnection, Topic
-from connectors.kafka.writing.encode import METADATA, BadRecordError, Encoder, Encodings, Records
-from connectors.kafka.writing.ledger import NAME_CHARS_MAX, Entry, Ledger, ledger_name
-from connectors.kafka.writing.producers import (
-    FAST,
-    PLAIN,
-    FastProducer,
-    PlainProducer,
-    ProducerError,
-    Tuning,
-    why_not_fast,
-)
-from connectors.kafka.writing.transaction import Memory, Move, Transactions
-from connectors.kafka.writing.widths import widest_input_bytes
-from connectors.notices import given_notices
 from windowed_base.arguments import check_choice, check_number, known_arguments
 from windowed_base.contracts import Sink, SinkContext, TakesWideWindows
 from windowed_base.messages.caller import sink_phrase, words
@@ -55,6 +32,30 @@ from windowed_base.retries.retry import RetryPolicy
 from windowed_base.retries.waiting import pause
 from windowed_base.rows.modes import WriteMode, check_supported, column_names
 from windowed_base.spark.batches import consume_batches
+
+from ..broker_waits import STALL_TIMEOUT_S
+from ..decoding.messages import AVRO, BYTES, JSON
+from ..notices import given_notices
+from .cluster.offsets import Offsets
+from .cluster.settings import Settings, connection_settings
+from .input import KafkaInput
+from .sink_errors import ColumnsUnsuitable, RecordUnsuitable
+from .writing import doubts, json_text
+from .writing.avro_output import AvroOutput
+from .writing.connection import GRANT, SinkConnection, Topic
+from .writing.encode import METADATA, BadRecordError, Encoder, Encodings, Records
+from .writing.ledger import NAME_CHARS_MAX, Entry, Ledger, ledger_name
+from .writing.producers import (
+    FAST,
+    PLAIN,
+    FastProducer,
+    PlainProducer,
+    ProducerError,
+    Tuning,
+    why_not_fast,
+)
+from .writing.transaction import Memory, Move, Transactions
+from .writing.widths import widest_input_bytes
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Frame

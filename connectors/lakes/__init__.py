@@ -1,5 +1,5 @@
 """The inputs for Delta Lake and Apache Iceberg tables."""
 
-from connectors.lakes.inputs import DeltaInput, IcebergInput
+from .inputs import DeltaInput, IcebergInput
 
 __all__ = ["DeltaInput", "IcebergInput"]

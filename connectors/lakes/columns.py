@@ -8,14 +8,15 @@ from difflib import get_close_matches
 
 import pyarrow
 
-from connectors.lakes.settings import Settings
-from connectors.lakes.table import FIELD_ID, HAS_DEFAULT, Head
 from windowed_base.contracts import Migration
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.words import Fix
 from windowed_base.rows.change_columns import RESERVED
 from windowed_base.rows.widening import holds_type
+
+from .settings import Settings
+from .table import FIELD_ID, HAS_DEFAULT, Head
 
 
 @dataclass(frozen=True)

@@ -9,27 +9,6 @@ from dataclasses import replace
 
 import pyarrow
 
-from connectors.lakes.columns import choose_layout, describe_migration
-from connectors.lakes.errors import (
-    CopiedAgain,
-    LakeUnavailable,
-    MigrationFollowed,
-    OnlyNewestSnapshot,
-    SlowKeySearch,
-    history_hidden,
-    window_lost,
-)
-from connectors.lakes.lag import LagMeter
-from connectors.lakes.original import find_original
-from connectors.lakes.planner import Draft, Planner
-from connectors.lakes.plans import build_plan, news_of, position_without
-from connectors.lakes.position import Position, is_position, position_from_json, position_to_json
-from connectors.lakes.reading import Reader, Step, Window
-from connectors.lakes.settings import EARLIEST, LATEST, Settings, parse_start
-from connectors.lakes.spans import MADE_AGAIN, Listing, spans_of
-from connectors.lakes.starts import find_start, move_position
-from connectors.lakes.table import Head, Table, VersionGone
-from connectors.lakes.tracing import trace_table
 from windowed_addons.mirrors.abilities import FeedsMirror, Original
 from windowed_addons.ownership.abilities import Trace, TracesTables
 from windowed_base.contracts import (
@@ -60,6 +39,28 @@ from windowed_base.messages.words import Fix
 from windowed_base.model.news import as_skipped
 from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
+
+from .columns import choose_layout, describe_migration
+from .errors import (
+    CopiedAgain,
+    LakeUnavailable,
+    MigrationFollowed,
+    OnlyNewestSnapshot,
+    SlowKeySearch,
+    history_hidden,
+    window_lost,
+)
+from .lag import LagMeter
+from .original import find_original
+from .planner import Draft, Planner
+from .plans import build_plan, news_of, position_without
+from .position import Position, is_position, position_from_json, position_to_json
+from .reading import Reader, Step, Window
+from .settings import EARLIEST, LATEST, Settings, parse_start
+from .spans import MADE_AGAIN, Listing, spans_of
+from .starts import find_start, move_position
+from .table import Head, Table, VersionGone
+from .tracing import trace_table
 
 _GONE = (VersionGone, FileNotFoundError)
 

@@ -14,9 +14,10 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.lakes.table import FIELD_ID, Piece, RangeTest, Table, Version, VersionGone
 from windowed_base.rows.spill import Spill
 from windowed_base.state.keys import with_keys, without_keys
+
+from .table import FIELD_ID, Piece, RangeTest, Table, Version, VersionGone
 
 # The driver needs seconds to read so many keys.
 _SLOW_SEARCH_ROWS = 5_000_000

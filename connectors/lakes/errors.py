@@ -15,10 +15,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from connectors.lakes.table import Commit, Head
 from windowed_base.messages.errors import KitError, KitWarning, pipeline_command
 from windowed_base.messages.words import Fix
 from windowed_base.model.values import Plan
+
+from .table import Commit, Head
 
 
 class LakeUnavailable(KitError):

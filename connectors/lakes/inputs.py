@@ -7,14 +7,15 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from connectors.lakes.core import LakeInput
-from connectors.lakes.settings import Settings
 from windowed_addons.lakes.arguments import checked_catalog, default_folder
 from windowed_base.arguments import known_arguments
 from windowed_base.clients.buckets.object_store import PATIENCE_S
 from windowed_base.clients.local_paths import find_driver_paths
 from windowed_base.model.driver_paths import LAKE_CATALOG
 from windowed_base.rows.modes import Columns
+
+from .core import LakeInput
+from .settings import Settings
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog
@@ -87,7 +88,7 @@ class DeltaInput(LakeInput):
         storage_options: Mapping[str, object] | None = None,
         patience_s: float = PATIENCE_S,
     ) -> None:
-        from connectors.lakes.delta.table import DeltaTable
+        from .delta.table import DeltaTable
 
         settings = Settings(
             scope=scope,
@@ -174,7 +175,7 @@ class IcebergInput(LakeInput):
         reader: str = "auto",
         patience_s: float = PATIENCE_S,
     ) -> None:
-        from connectors.lakes.iceberg.table import IcebergTable
+        from .iceberg.table import IcebergTable
 
         settings = Settings(
             scope=scope,

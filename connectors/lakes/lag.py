@@ -5,10 +5,11 @@ from __future__ import annotations
 import time
 from itertools import islice
 
-from connectors.lakes.position import Position
-from connectors.lakes.spans import Listing, count_rows
-from connectors.lakes.table import Commit, Head, Piece, Table, Version, VersionGone
 from windowed_base.model.values import Lag
+
+from .position import Position
+from .spans import Listing, count_rows
+from .table import Commit, Head, Piece, Table, Version, VersionGone
 
 # Of a longer backlog, only the age is reported.
 _COMMITS_MAX = 1000

@@ -6,12 +6,13 @@ from collections.abc import Iterator
 
 import pyarrow
 
-from connectors.lakes.columns import choose_layout, find_migration
-from connectors.lakes.position import Position
-from connectors.lakes.reading import Step, Window, frame_schema, read_slices
-from connectors.lakes.settings import Settings
-from connectors.lakes.table import Table, VersionGone
 from windowed_addons.mirrors.abilities import Original
+
+from .columns import choose_layout, find_migration
+from .position import Position
+from .reading import Step, Window, frame_schema, read_slices
+from .settings import Settings
+from .table import Table, VersionGone
 
 
 def find_original(table: Table, settings: Settings, held: Position | None) -> Original:

@@ -16,22 +16,23 @@ from itertools import chain, islice
 
 import pyarrow
 
-from connectors.lakes.columns import (
+from windowed_base.contracts import InputContext, Migration, TableCopy
+
+from .columns import (
     Layout,
     choose_layout,
     describe_migration,
     find_migration,
     find_reason_to_copy,
 )
-from connectors.lakes.duplicates import find_duplicates
-from connectors.lakes.errors import RowsChanged, history_hidden, rows_changed, versions_lost
-from connectors.lakes.position import Cause, Copy, Position
-from connectors.lakes.reading import Reader
-from connectors.lakes.rows.steps import COMPARED_POSITIONS
-from connectors.lakes.settings import Settings
-from connectors.lakes.spans import MADE_AGAIN, Listing, Span, join_partial_commits
-from connectors.lakes.table import Commit, Head, Piece, Table, Version, VersionGone
-from windowed_base.contracts import InputContext, Migration, TableCopy
+from .duplicates import find_duplicates
+from .errors import RowsChanged, history_hidden, rows_changed, versions_lost
+from .position import Cause, Copy, Position
+from .reading import Reader
+from .rows.steps import COMPARED_POSITIONS
+from .settings import Settings
+from .spans import MADE_AGAIN, Listing, Span, join_partial_commits
+from .table import Commit, Head, Piece, Table, Version, VersionGone
 
 # This bounds the size of a plan, and the time until the first rows of a backlog arrive.
 _COMMITS_MAX = 1000

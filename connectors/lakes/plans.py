@@ -10,12 +10,13 @@ from collections.abc import Sequence
 from dataclasses import asdict, replace
 from typing import Any
 
-from connectors.lakes.planner import Draft
-from connectors.lakes.position import Position, position_from_json, position_to_json
-from connectors.lakes.spans import count_rows, span_to_part
-from connectors.lakes.table import Piece
 from windowed_base.contracts import FrameNews, Migration, TableCopy
 from windowed_base.model.values import Part, Plan
+
+from .planner import Draft
+from .position import Position, position_from_json, position_to_json
+from .spans import count_rows, span_to_part
+from .table import Piece
 
 # The part of a window that has no rows, and only moves the position or changes the columns.
 _NO_ROWS = Part("(position)", {})

@@ -10,9 +10,10 @@ from typing import Any, Literal, NamedTuple, TypeAlias
 
 import pyarrow
 
-from connectors.lakes.columns import Layout
-from connectors.lakes.table import BEFORE_FIRST, Head, Table, Version
 from windowed_base.model.values import Json
+
+from .columns import Layout
+from .table import BEFORE_FIRST, Head, Table, Version
 
 Cause: TypeAlias = Literal["first", "reset", "source"]
 

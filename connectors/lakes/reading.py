@@ -7,17 +7,18 @@ from collections.abc import Sequence
 
 import pyarrow
 
-from connectors.lakes.rows import comparing
-from connectors.lakes.rows.in_tasks import TaskRead, cost_bytes
-from connectors.lakes.rows.steps import Step, Window, frame_schema, read_slices, read_tally
-from connectors.lakes.table import Piece, Table
-from connectors.tasks import Handover, as_dataframe
 from windowed_base.contracts import Batches, Frame, InputContext
 from windowed_base.messages.errors import KitWarning, warn
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.tasks import is_cluster
 from windowed_base.spark.trying_executors import find_problem
 from windowed_base.spark.versions import spark_schema
+
+from ..tasks import Handover, as_dataframe
+from .rows import comparing
+from .rows.in_tasks import TaskRead, cost_bytes
+from .rows.steps import Step, Window, frame_schema, read_slices, read_tally
+from .table import Piece, Table
 
 __all__ = ["ReadByDriver", "Reader", "Step", "Window", "frame_schema", "read_slices"]
 

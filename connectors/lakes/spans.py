@@ -13,10 +13,11 @@ from typing import Any, Literal
 
 import pyarrow
 
-from connectors.lakes.duplicates import carry_over
-from connectors.lakes.reading import Step
-from connectors.lakes.table import Commit, Head, Piece, Table, Version, VersionGone
 from windowed_base.model.values import Part
+
+from .duplicates import carry_over
+from .reading import Step
+from .table import Commit, Head, Piece, Table, Version, VersionGone
 
 MADE_AGAIN = "the table has another id, as if it was deleted and created again"
 

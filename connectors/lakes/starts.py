@@ -5,11 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 
-from connectors.lakes.columns import choose_layout
-from connectors.lakes.position import Position
-from connectors.lakes.settings import EARLIEST, Settings, Start
-from connectors.lakes.table import BEFORE_FIRST, Head, Table, Version, VersionGone
 from windowed_base.messages.errors import BadArgument
+
+from .columns import choose_layout
+from .position import Position
+from .settings import EARLIEST, Settings, Start
+from .table import BEFORE_FIRST, Head, Table, Version, VersionGone
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 

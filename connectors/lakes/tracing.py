@@ -11,7 +11,7 @@ from windowed_base.model.location import NO_DATABASE
 from windowed_base.model.wiring import held_from_json
 
 if TYPE_CHECKING:
-    from connectors.lakes.table import Table
+    from .table import Table
 
 
 def trace_table(table: Table) -> Trace:

@@ -1,14 +1,14 @@
 """RabbitInput, which reads a queue of RabbitMQ. See docs/connectors/rabbitmq.md."""
 
-from connectors.rabbit.errors import (
+from .errors import (
     DeliveryLimit,
     IdReused,
     IdsChanged,
     QueueNotSafe,
     TimestampLost,
 )
-from connectors.rabbit.input import RabbitInput
-from connectors.rabbit.messages import Message
+from .input import RabbitInput
+from .messages import Message
 
 __all__ = [
     "DeliveryLimit",

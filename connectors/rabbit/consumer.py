@@ -13,14 +13,15 @@ from functools import cached_property, partial
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from connectors.broker_waits import await_answer
-from connectors.rabbit.errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
-from connectors.rabbit.messages import UNREADABLE, Message
-from connectors.rabbit.traits import Request, Traits, find_traits
 from windowed_base.messages.errors import BadArgument, KitError, Outage
 from windowed_base.messages.redaction import redacted
 from windowed_base.messages.waits import CLOSING_GRACE_S, ConnectionSilent, Stopped, Wait
 from windowed_base.retries.waiting import current_waits, waiting_for
+
+from ..broker_waits import await_answer
+from .errors import PikaMissing, QueueMissing, RabbitRefused, RabbitUnavailable
+from .messages import UNREADABLE, Message
+from .traits import Request, Traits, find_traits
 
 # ----------------------------------------------------------------------------
 # Where the queue is

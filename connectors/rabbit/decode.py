@@ -10,14 +10,18 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect import MessageDecoder
-from connectors.decoding.flattening import (
+from windowed_base.contracts import RecordCounts
+from windowed_base.messages.errors import pipeline_command
+from windowed_base.rows.schema import arrow_type
+
+from ..decoding.connect import MessageDecoder
+from ..decoding.flattening import (
     arrow_columns,
     checked_flatten,
     fields_of,
     requiring_values,
 )
-from connectors.decoding.messages import (
+from ..decoding.messages import (
     JSON,
     SHOWN,
     UTF8,
@@ -27,7 +31,7 @@ from connectors.decoding.messages import (
     as_texts,
     remedies_for,
 )
-from connectors.decoding.reason_arrays import (
+from ..decoding.reason_arrays import (
     merge_reasons,
     no_reasons,
     reason_array,
@@ -35,11 +39,8 @@ from connectors.decoding.reason_arrays import (
     reason_texts,
     with_role,
 )
-from connectors.rabbit.errors import BadMessage, TooManyBadMessages
-from connectors.rabbit.messages import RECORDED, SECONDS_MAX
-from windowed_base.contracts import RecordCounts
-from windowed_base.messages.errors import pipeline_command
-from windowed_base.rows.schema import arrow_type
+from .errors import BadMessage, TooManyBadMessages
+from .messages import RECORDED, SECONDS_MAX
 
 # The id of a plan's only part.
 PART = "messages"

@@ -9,30 +9,6 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any
 
-from connectors.broker_waits import STALL_TIMEOUT_S, silence_limit_s
-from connectors.decoding.messages import (
-    BYTES,
-    JSON,
-    MAX_BYTES_PER_WINDOW,
-    MAX_REJECTS,
-    UTF8,
-    checked_json_options,
-    checked_value_decoding,
-)
-from connectors.decoding.released import MARK, NOTICE, is_released
-from connectors.decoding.shaping import check_fields_are_columns, with_excluded_as_json
-from connectors.decoding.spark_types import spark_columns
-from connectors.decoding.survey import fields_in
-from connectors.rabbit.consumer import PREFETCH_MAX, Consumer, checked_hosts
-from connectors.rabbit.decode import PART, REJECTS, Decoder, flattened, message_number
-from connectors.rabbit.errors import IdMissing, RabbitRefused, RabbitUnavailable
-from connectors.rabbit.memory import RESET, IdMemory
-from connectors.rabbit.messages import RECORDED, IdRule, Message, NoId, as_table, earlier_deliveries
-from connectors.rabbit.notices import Notices
-from connectors.rabbit.seen import SeenIds, checksum, id_hash
-from connectors.rabbit.stops import STOP, stop_table, stopped_messages
-from connectors.rabbit.traits import STREAM
-from connectors.tasks import Handover, as_dataframe
 from windowed_base.arguments import (
     check_choice,
     check_count,
@@ -57,6 +33,31 @@ from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
 from windowed_base.retries.retry import RetryPolicy
 from windowed_base.rows.column_choice import ColumnChoice
+
+from ..broker_waits import STALL_TIMEOUT_S, silence_limit_s
+from ..decoding.messages import (
+    BYTES,
+    JSON,
+    MAX_BYTES_PER_WINDOW,
+    MAX_REJECTS,
+    UTF8,
+    checked_json_options,
+    checked_value_decoding,
+)
+from ..decoding.released import MARK, NOTICE, is_released
+from ..decoding.shaping import check_fields_are_columns, with_excluded_as_json
+from ..decoding.spark_types import spark_columns
+from ..decoding.survey import fields_in
+from ..tasks import Handover, as_dataframe
+from .consumer import PREFETCH_MAX, Consumer, checked_hosts
+from .decode import PART, REJECTS, Decoder, flattened, message_number
+from .errors import IdMissing, RabbitRefused, RabbitUnavailable
+from .memory import RESET, IdMemory
+from .messages import RECORDED, IdRule, Message, NoId, as_table, earlier_deliveries
+from .notices import Notices
+from .seen import SeenIds, checksum, id_hash
+from .stops import STOP, stop_table, stopped_messages
+from .traits import STREAM
 
 if TYPE_CHECKING:
     import pyarrow

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from connectors.rabbit.seen import SeenIds, checksum, id_hash
-from connectors.rabbit.stops import STOP
 from windowed_base.messages.errors import RecordingLost
+
+from .seen import SeenIds, checksum, id_hash
+from .stops import STOP
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

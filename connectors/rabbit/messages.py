@@ -12,9 +12,10 @@ from uuid import UUID
 
 import pyarrow
 
-from connectors.decoding.json_values import JsonParser, Unfit
 from windowed_base.arguments import known_arguments
 from windowed_base.messages.errors import BadArgument
+
+from ..decoding.json_values import JsonParser, Unfit
 
 
 @known_arguments

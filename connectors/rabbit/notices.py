@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
-from connectors.decoding.messages import SHOWN
-from connectors.notices import given_notices
-from connectors.rabbit.errors import (
+from windowed_base.messages.errors import KitWarning, warn
+
+from ..decoding.messages import SHOWN
+from ..notices import given_notices
+from .errors import (
     DeliveryLimit,
     IdReused,
     IdsChanged,
     QueueNotSafe,
     TimestampLost,
 )
-from connectors.rabbit.messages import SECONDS_MAX, UNREADABLE, Message
-from connectors.rabbit.traits import Traits
-from windowed_base.messages.errors import KitWarning, warn
+from .messages import SECONDS_MAX, UNREADABLE, Message
+from .traits import Traits
 
 _PERSISTENT = 2
 _REMOVE_LIMIT = "To remove the limit on RabbitMQ 4, set delivery-limit to -1 in a policy."

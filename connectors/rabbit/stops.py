@@ -11,7 +11,7 @@ from collections.abc import Sequence
 
 import pyarrow
 
-from connectors.rabbit.messages import UNREADABLE, Message
+from .messages import UNREADABLE, Message
 
 # The id of such a window's only part.
 STOP = "missing_id"

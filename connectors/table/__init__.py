@@ -2,12 +2,13 @@
 
 from typing import TYPE_CHECKING
 
-from connectors.table.finding import find_tables
-from connectors.table.input import TableInput
 from windowed_base.packages import offer_on_demand
 
+from .finding import find_tables
+from .input import TableInput
+
 if TYPE_CHECKING:
-    from connectors.table.mirrors.input import ChangeInput
+    from .mirrors.input import ChangeInput
 else:
     __getattr__, __dir__ = offer_on_demand(
         globals(),

@@ -17,8 +17,6 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from connectors.table.errors import InfinityAsNumber, ValueUnsupported
-from connectors.tasks import as_dataframe
 from windowed_base.arguments import check_choice
 from windowed_base.messages.errors import warn
 from windowed_base.messages.words import Fix
@@ -40,6 +38,9 @@ from windowed_base.rows.special import PRINTED, marked, may_have, printed
 from windowed_base.rows.spill import Spill
 from windowed_base.rows.unfit import is_mixed, own_field, unmixed
 from windowed_base.spark.versions import spark_schema
+
+from ..tasks import as_dataframe
+from .errors import InfinityAsNumber, ValueUnsupported
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Frame, InputContext

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from connectors.table.settings import Position
 from windowed_base.contracts import InputContext
 from windowed_base.model.values import Plan
 
+from .settings import Position
+
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
+    from .databases.base import Source
 
 
 class Cleanup:

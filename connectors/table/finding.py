@@ -10,18 +10,20 @@ from difflib import get_close_matches
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any
 
-from connectors.table.errors import NothingExcluded, TableUnreadable
-from connectors.table.settings import Settings, frame_name
 from windowed_base.arguments import known_arguments
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument, tell, warn
 
+from .errors import NothingExcluded, TableUnreadable
+from .settings import Settings, frame_name
+
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Engine
 
-    from connectors.table.databases.base import Source
     from windowed_base.clients.sql.databases.catalog import Listed
     from windowed_base.clients.sql.servers import Password
+
+    from .databases.base import Source
 
 logger = logging.getLogger(__name__)
 
@@ -65,7 +67,7 @@ def find_tables(
         >>> find_tables(shop, ["main.*"], exclude=["tmp*"])
         ['main.orders']
     """
-    from connectors.table.databases.by_url import source_of
+    from .databases.by_url import source_of
 
     patterns, exclude = checked_patterns("tables", patterns), checked_patterns("exclude", exclude)
     settings = Settings(

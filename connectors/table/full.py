@@ -15,8 +15,6 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.conversions import ConversionStep, FrameConverter, converted
-from connectors.tasks import Handover, as_dataframe
 from windowed_base.arguments import check_count
 from windowed_base.contracts import NeedsWhole
 from windowed_base.messages.errors import BadArgument
@@ -26,12 +24,16 @@ from windowed_base.rows.declared import declared_key
 from windowed_base.spark.tasks import is_cluster
 from windowed_base.spark.versions import spark_schema
 
+from ..tasks import Handover, as_dataframe
+from .conversions import ConversionStep, FrameConverter, converted
+
 if TYPE_CHECKING:
-    from connectors.table.aside import Aside
-    from connectors.table.databases.base import Source
-    from connectors.table.in_tasks.loads import TaskLoads
-    from connectors.table.in_tasks.pieces import StoredRows
     from windowed_base.contracts import Batches, ExecutorNeeds, Frame, InputContext
+
+    from .aside import Aside
+    from .databases.base import Source
+    from .in_tasks.loads import TaskLoads
+    from .in_tasks.pieces import StoredRows
 
 # The part of a single table or query.
 _ONLY = "rows"
@@ -65,7 +67,7 @@ class FullLoads:
         step: ConversionStep,
         max_connections: int | None,
     ) -> None:
-        from connectors.table.snapshot import Snapshot
+        from .snapshot import Snapshot
 
         self._refresh_s = refresh_s
         if refresh_s is not None:
@@ -98,7 +100,7 @@ class FullLoads:
         self._snapshot.warned.clear()
         # Only the driver writes to the log, so rows that are recorded pass through it anyway.
         if not context.replays_exactly and is_cluster(context.spark):
-            from connectors.table.in_tasks.loads import TaskLoads
+            from .in_tasks.loads import TaskLoads
 
             self._tasks = TaskLoads(
                 self._source,

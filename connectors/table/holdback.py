@@ -19,14 +19,15 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import TYPE_CHECKING
 
-from connectors.table.errors import ReaderPassed
-from connectors.table.settings import ASSUMED_LAG_S, Limit, Value
 from windowed_base.messages.errors import tell, warn
 from windowed_base.retries.waiting import current_waits
 
+from .errors import ReaderPassed
+from .settings import ASSUMED_LAG_S, Limit, Value
+
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
-    from connectors.table.databases.parts.clock import Replay, Transactions
+    from .databases.base import Source
+    from .databases.parts.clock import Replay, Transactions
 
 logger = logging.getLogger(__name__)
 

@@ -14,32 +14,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.json_values import EPOCH_UNITS
-from connectors.notices import given_notices
-from connectors.table.aside import Aside
-from connectors.table.cleanup import Cleanup
-from connectors.table.conversions import ConversionStep, converted
-from connectors.table.errors import FutureRows, LagAssumed, PositionAhead
-from connectors.table.full import FullLoads, refuse_arguments
-from connectors.table.holdback import HoldBack, Top
-from connectors.table.lag import CAUGHT_UP, LagMeter
-from connectors.table.pairs import PairMemory
-from connectors.table.read_ahead import ReadAhead
-from connectors.table.recent import RecentRows
-from connectors.table.reused_ids import ReusedIds
-from connectors.table.settings import (
-    ASSUMED_LAG_S,
-    Limit,
-    Position,
-    Settings,
-    Value,
-    checked_columns,
-    checked_cursor,
-    checked_key,
-    checked_tables,
-    checked_zone,
-)
-from connectors.tasks import Handover, as_dataframe
 from windowed_base.arguments import (
     check_choice,
     check_dimension,
@@ -81,6 +55,33 @@ from windowed_base.rows.unfit import own_field
 from windowed_base.spark.batches import fits_heap
 from windowed_base.spark.tasks import is_cluster
 from windowed_base.spark.versions import spark_schema
+
+from ..decoding.json_values import EPOCH_UNITS
+from ..notices import given_notices
+from ..tasks import Handover, as_dataframe
+from .aside import Aside
+from .cleanup import Cleanup
+from .conversions import ConversionStep, converted
+from .errors import FutureRows, LagAssumed, PositionAhead
+from .full import FullLoads, refuse_arguments
+from .holdback import HoldBack, Top
+from .lag import CAUGHT_UP, LagMeter
+from .pairs import PairMemory
+from .read_ahead import ReadAhead
+from .recent import RecentRows
+from .reused_ids import ReusedIds
+from .settings import (
+    ASSUMED_LAG_S,
+    Limit,
+    Position,
+    Settings,
+    Value,
+    checked_columns,
+    checked_cursor,
+    checked_key,
+    checked_tables,
+    checked_zone,
+)
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -224,8 +225,8 @@ class TableInput(
         rename: Mapping[str, str] | None = None,
         dimension: bool | str | None = None,
     ) -> None:
-        from connectors.table.databases.by_url import source_of
-        from connectors.table.databases.sqlite import Sqlite
+        from .databases.by_url import source_of
+        from .databases.sqlite import Sqlite
 
         if on_committed not in (None, "keep", "delete"):
             allowed = "Pass 'delete', or 'keep' or None to keep the rows"
@@ -358,7 +359,7 @@ class TableInput(
 
     def trace_tables(self) -> Mapping[str, Trace]:
         """Also list the tables of a query, and read the source's own ledger if it has one."""
-        from connectors.table.ownership.tracing import trace_tables
+        from .ownership.tracing import trace_tables
 
         return trace_tables(self._source.link, self._source.catalog, self.locate_tables())
 
@@ -856,9 +857,9 @@ def _create_conversion_step(epoch_unit: str | None) -> ConversionStep:
     """Use the add-on for copies if it is there. `epoch_unit` cannot do without it."""
     if epoch_unit is None and not has_module("connectors.table.copies"):
         return ConversionStep()
-    from connectors.table.copies.meaning.by_type import MEANINGS
-    from connectors.table.copies.meaning.sqlite import sqlite_meanings
-    from connectors.table.copies.meaning.step import Meanings
+    from .copies.meaning.by_type import MEANINGS
+    from .copies.meaning.sqlite import sqlite_meanings
+    from .copies.meaning.step import Meanings
 
     return Meanings((*MEANINGS, *sqlite_meanings(epoch_unit)))
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING
 
-from connectors.table.holdback import HoldBack, Top
-from connectors.table.settings import Limit
 from windowed_base.model.values import Lag
 
+from .holdback import HoldBack, Top
+from .settings import Limit
+
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
+    from .databases.base import Source
 
 CAUGHT_UP = Lag(records=0, seconds=0.0)
 # A run counts its backlog after each window, which must stay cheap.

@@ -14,7 +14,6 @@ from typing import TypeVar
 
 import sqlalchemy as sql
 
-from connectors.table.errors import TableUnavailable, TableUnreadable
 from windowed_base.clients.sql.locating import KnownDatabase, locate_by_asking, locate_by_url
 from windowed_base.clients.sql.server_errors import (
     STILL_RUNNING,
@@ -28,6 +27,8 @@ from windowed_base.clients.urls import redacted
 from windowed_base.messages.errors import KitError, Outage
 from windowed_base.retries.retry import Backoff
 from windowed_base.retries.waiting import current_waits
+
+from .errors import TableUnavailable, TableUnreadable
 
 logger = logging.getLogger(__name__)
 

@@ -16,10 +16,11 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.table.settings import Position, Remembered
 from windowed_base.messages.errors import RecordingLost
 from windowed_base.rows.canonical import row_texts, value_texts
 from windowed_base.rows.unfit import is_mixed, unmixed
+
+from .settings import Position, Remembered
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

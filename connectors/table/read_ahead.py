@@ -13,12 +13,13 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.settings import Limit
 from windowed_base.model.width import WindowLimits
 from windowed_base.retries.threads import ThreadPool
 
+from .settings import Limit
+
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
+    from .databases.base import Source
 
 # A smaller window is fetched so quickly that fresh rows are worth more than the time.
 _WINDOW_BYTES_MIN = 2**21

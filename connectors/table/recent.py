@@ -19,14 +19,15 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.table.errors import ColumnAdded, LateRows
-from connectors.table.pairs import HASH_BYTES, PairMemory, append_rows, hash_rows
-from connectors.table.settings import Limit, Position, Recent, Remembered
 from windowed_base.messages.errors import pipeline_command, warn
 from windowed_base.rows.arrays import make_array
 
+from .errors import ColumnAdded, LateRows
+from .pairs import HASH_BYTES, PairMemory, append_rows, hash_rows
+from .settings import Limit, Position, Recent, Remembered
+
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
+    from .databases.base import Source
 
 # At least this many of the rows that were read last are remembered, and usually at most twice that.
 _RECENT_ROWS = 10_000

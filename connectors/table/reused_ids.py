@@ -11,14 +11,15 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.errors import LateRows
-from connectors.table.pairs import hash_rows
-from connectors.table.settings import Limit, Position
 from windowed_base.messages.errors import pipeline_command, warn
 from windowed_base.rows.unfit import own_field, unmixed
 
+from .errors import LateRows
+from .pairs import hash_rows
+from .settings import Limit, Position
+
 if TYPE_CHECKING:
-    from connectors.table.databases.base import Source
+    from .databases.base import Source
 
 # A single changed row is more likely an update. A few of those that are kept may be missing,
 # because ids have gaps.

@@ -12,13 +12,14 @@ from typing import Any, Literal, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.times import zone_named
 from windowed_base.arguments import check_count
 from windowed_base.messages.errors import BadArgument
 from windowed_base.model.table_names import strip_default_schema
 from windowed_base.model.values import Json
 from windowed_base.retries.retry import check_seconds
 from windowed_base.rows.column_choice import ColumnChoice
+
+from ..decoding.times import zone_named
 
 # A value of the cursor or the key. Anything but a plain number is written as text.
 Value: TypeAlias = int | float | str

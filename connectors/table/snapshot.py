@@ -8,13 +8,14 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.parts.columns import schema_of, with_types
 from windowed_base.clients.sql.databases.types import ResultColumn
 from windowed_base.messages.errors import warn
 from windowed_base.rows.declared import with_key_position
 from windowed_base.rows.spill import Spill
 from windowed_base.rows.unfit import joined, table_of
+
+from .databases.base import Source
+from .databases.parts.columns import schema_of, with_types
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection

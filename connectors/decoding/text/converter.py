@@ -14,14 +14,14 @@ from functools import cache
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from connectors.decoding.text.notation import (
+from .notation import (
     OPTION_PARSERS,
     AmbiguousValue,
     BadValue,
     Guesses,
     Notation,
 )
-from connectors.decoding.text.numbers import (
+from .numbers import (
     DECIMAL,
     IDENTIFIER,
     WEAK_MARKS,
@@ -32,8 +32,8 @@ from connectors.decoding.text.numbers import (
     rounded_rows,
     without_currency,
 )
-from connectors.decoding.text.parser import Parser, any_matches, matches, rows_of, trimmed, without
-from connectors.decoding.text.times import (
+from .parser import Parser, any_matches, matches, rows_of, trimmed, without
+from .times import (
     OTHER_THAN_DATE,
     TIMESTAMP,
     TimeParser,

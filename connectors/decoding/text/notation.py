@@ -9,9 +9,10 @@ from datetime import tzinfo
 from functools import partial
 from typing import Any
 
-from connectors.decoding.text.date_patterns import DatePattern
-from connectors.decoding.times import zone_named
 from windowed_base.messages.words import Fix
+
+from ..times import zone_named
+from .date_patterns import DatePattern
 
 
 class BadValue(Exception):

@@ -12,9 +12,11 @@ from functools import partial
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.notation import AmbiguousValue, BadValue
-from connectors.decoding.text.parser import (
+from windowed_base.messages.words import Fix
+
+from ..reasons import Flaw, Reason
+from .notation import AmbiguousValue, BadValue
+from .parser import (
     GLANCE_ROWS,
     SPACES,
     Parser,
@@ -24,7 +26,6 @@ from connectors.decoding.text.parser import (
     rows_of,
     trimmed,
 )
-from windowed_base.messages.words import Fix
 
 # The most digits of a decimal in Spark. With more, Arrow's cast can overflow without an error.
 MAX_DIGITS = 38

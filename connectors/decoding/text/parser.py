@@ -10,9 +10,10 @@ from contextlib import suppress
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.notation import AmbiguousValue, BadValue
 from windowed_base.rows.arrays import make_array, make_scalar
+
+from ..reasons import Flaw, Reason
+from .notation import AmbiguousValue, BadValue
 
 # Spreadsheets pad and group with no-break and thin spaces too.
 SPACES = " \u00a0\u2009\u202f"

@@ -11,11 +11,12 @@ from functools import partial
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.notation import AmbiguousValue, BadValue, Notation
-from connectors.decoding.text.parser import GLANCE_ROWS, Parser, Shortcut, any_matches
-from connectors.decoding.times import parse_time
 from windowed_base.messages.words import Fix
+
+from ..reasons import Flaw, Reason
+from ..times import parse_time
+from .notation import AmbiguousValue, BadValue, Notation
+from .parser import GLANCE_ROWS, Parser, Shortcut, any_matches
 
 TIMESTAMP = pa.timestamp("us", "UTC")
 TIMESTAMP_NTZ = pa.timestamp("us")

@@ -11,11 +11,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from connectors.files.copies.detection import formats_in, lake_table_in, uploads_in
-from connectors.files.errors import FolderMissing
-from connectors.files.planning.repeated_rows import LakeTable
-from connectors.files.planning.scopes import named
-from connectors.files.settings import filesystem_at
 from windowed_addons.copies.declarations import (
     Call,
     CommandLine,
@@ -37,6 +32,12 @@ from windowed_base.clients.local_paths import HOME, expand_path, find_driver_pat
 from windowed_base.hadoop.default_place import find_remote_url
 from windowed_base.messages.errors import tell
 from windowed_base.messages.redaction import redacted
+
+from ..errors import FolderMissing
+from ..planning.repeated_rows import LakeTable
+from ..planning.scopes import named
+from ..settings import filesystem_at
+from .detection import formats_in, lake_table_in, uploads_in
 
 _WILDCARD = re.compile(r"[*?\[{]")
 _FORMATS_WITH_FIXED_COLUMNS = ("lines", "text")

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import posixpath
 
-from connectors.files.filesystems.base import (
+from ..filesystems.base import (
     ALL_FILES,
     FileSystem,
     Tree,
     compile_pattern,
 )
-from connectors.files.planning.repeated_rows import TEXT_FORMATS, LakeTable, LakeTables
-from connectors.files.planning.rotation import name_of, unrotated
-from connectors.files.planning.uploads import upload_suffixes, without_uploads
-from connectors.files.settings import without_desktop_files
+from ..planning.repeated_rows import TEXT_FORMATS, LakeTable, LakeTables
+from ..planning.rotation import name_of, unrotated
+from ..planning.uploads import upload_suffixes, without_uploads
+from ..settings import without_desktop_files
 
 _SUFFIXES = {
     "csv": (".csv", ".tsv", ".psv"),

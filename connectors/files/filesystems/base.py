@@ -15,11 +15,12 @@ from typing import Any, NamedTuple, Protocol
 import pyarrow
 from pyarrow import compute
 
-from connectors.files.filesystems import file_table
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.filesystems.file_table import ID, LISTED, FileTable, rows_differ, table_of
 from windowed_base.contracts import ExecutorNeeds
 from windowed_base.messages.errors import BadArgument
+
+from . import file_table
+from .file_readers import Read
+from .file_table import ID, LISTED, FileTable, rows_differ, table_of
 
 # ----------------------------------------------------------------------------
 # File identity

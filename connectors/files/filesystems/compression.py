@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 
 if TYPE_CHECKING:
-    from connectors.files.filesystems.file_readers import Read
+    from .file_readers import Read
 
 SUFFIXES = {".gz": "gzip", ".bz2": "bzip2", ".xz": "xz", ".zst": "zstd", ".zip": "zip"}
 _MAGIC = {

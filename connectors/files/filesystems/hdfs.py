@@ -18,8 +18,17 @@ from copy import copy
 from functools import partial
 from typing import Any
 
-from connectors.files.errors import FolderMissing, Unreadable
-from connectors.files.filesystems.base import (
+from windowed_base.clients.hdfs.in_tasks import find_outage, login_of, task_client
+from windowed_base.clients.hdfs.paths import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
+from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.hadoop.cluster import HdfsCluster
+from windowed_base.hadoop.paths import split_path
+from windowed_base.messages.errors import BadArgument, StorageUnsuitable
+from windowlog.storage.hdfs import explain_hdfs_error
+
+from ..errors import FolderMissing, Unreadable
+from .base import (
     NAMES_MAX,
     NEVER_AGAIN,
     Cut,
@@ -33,15 +42,7 @@ from connectors.files.filesystems.base import (
     Tree,
     is_hidden,
 )
-from connectors.files.filesystems.file_readers import Blocks
-from windowed_base.clients.hdfs.in_tasks import find_outage, login_of, task_client
-from windowed_base.clients.hdfs.paths import HdfsPlace, hdfs_path, inside, is_hdfs, parse_place
-from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
-from windowed_base.contracts import ExecutorNeeds
-from windowed_base.hadoop.cluster import HdfsCluster
-from windowed_base.hadoop.paths import split_path
-from windowed_base.messages.errors import BadArgument, StorageUnsuitable
-from windowlog.storage.hdfs import explain_hdfs_error
+from .file_readers import Blocks
 
 _MISSING = "FileNotFoundException"
 _FORBIDDEN = "AccessControlException"

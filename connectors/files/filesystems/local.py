@@ -22,9 +22,11 @@ from typing import Any
 import pyarrow
 from pyarrow import compute
 
-from connectors.files.errors import FolderMissing, Unreadable
-from connectors.files.filesystems import file_table
-from connectors.files.filesystems.base import (
+from windowed_base.contracts import ExecutorNeeds
+
+from ..errors import FolderMissing, Unreadable
+from . import file_table
+from .base import (
     ALL_FILES,
     COPYING_BYTES,
     HIDDEN_BYTES,
@@ -41,9 +43,8 @@ from connectors.files.filesystems.base import (
     is_hidden,
     would_find,
 )
-from connectors.files.filesystems.file_table import LISTED, numbers
-from connectors.files.filesystems.watching import is_local
-from windowed_base.contracts import ExecutorNeeds
+from .file_table import LISTED, numbers
+from .watching import is_local
 
 _AT_FDCWD = -100
 _AT_EMPTY_PATH = 0x1000

@@ -8,7 +8,7 @@ from copy import copy
 from dataclasses import replace
 from functools import cached_property
 
-from connectors.files.filesystems.base import (
+from .base import (
     HEAD_BYTES,
     FileId,
     FileSystem,
@@ -20,15 +20,15 @@ from connectors.files.filesystems.base import (
     head_of,
     listed_as,
 )
-from connectors.files.filesystems.compression import (
+from .compression import (
     Decompressed,
     OfficeDocument,
     Undecodable,
     codec_of,
     with_size,
 )
-from connectors.files.filesystems.file_readers import TAIL_BYTES, Read
-from connectors.files.filesystems.file_table import FileTable
+from .file_readers import TAIL_BYTES, Read
+from .file_table import FileTable
 
 # Each takes up to 4 KiB. This covers the files of the largest window.
 _MEASURED_MAX = 10_000

@@ -12,9 +12,10 @@ from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
-from connectors.files.filesystems.file_readers import AHEAD_BYTES, Read
 from windowed_base.clients.buckets.in_tasks import open_store, reason_of
 from windowed_base.messages.task_errors import ErrorInTask
+
+from .file_readers import AHEAD_BYTES, Read
 
 # The key and the ETag, without its quotes.
 Version = tuple[str, str]

@@ -18,8 +18,15 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, NamedTuple
 
-from connectors.files.errors import FolderMissing, Unreadable
-from connectors.files.filesystems.base import (
+from windowed_base.clients.buckets.in_tasks import try_listing
+from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import BadArgument, ObjectStoreRefused, StorageUnsuitable
+from windowed_base.messages.task_errors import find_task_error
+from windowed_base.retries.threads import ThreadPool
+
+from ..errors import FolderMissing, Unreadable
+from .base import (
     LAKE_FILES,
     NAMES_MAX,
     NEVER_AGAIN,
@@ -33,7 +40,7 @@ from connectors.files.filesystems.base import (
     Tree,
     is_hidden,
 )
-from connectors.files.filesystems.object_readers import (
+from .object_readers import (
     CACHE_BYTES,
     WHOLE_BYTES,
     BlockCache,
@@ -41,12 +48,6 @@ from connectors.files.filesystems.object_readers import (
     Version,
     fetch_range,
 )
-from windowed_base.clients.buckets.in_tasks import try_listing
-from windowed_base.clients.buckets.object_store import ObjectPlace, is_object_url
-from windowed_base.contracts import ExecutorNeeds
-from windowed_base.messages.errors import BadArgument, ObjectStoreRefused, StorageUnsuitable
-from windowed_base.messages.task_errors import find_task_error
-from windowed_base.retries.threads import ThreadPool
 
 # S3 and Google return this many keys for one request, and charge for each request.
 _PAGE_KEYS = 1000

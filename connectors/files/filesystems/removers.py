@@ -15,9 +15,6 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import Any
 
-from connectors.files.filesystems.base import ALL_FILES, FileSystem, OpenFile, compile_pattern
-from connectors.files.filesystems.hdfs import HdfsFileSystem
-from connectors.files.filesystems.local import has_local_writer, status_at
 from windowed_base.clients.hdfs.paths import hdfs_path, inside, is_hdfs
 from windowed_base.clients.hdfs.webhdfs import Refusal, Unanswered, Unavailable, WebHdfs
 from windowed_base.clients.local_paths import HOME, check_local_path, is_file_url
@@ -25,6 +22,10 @@ from windowed_base.clients.urls import shown_place
 from windowed_base.messages.errors import BadArgument
 from windowlog.storage.hdfs import explain_hdfs_error
 from windowlog.storage.local import Disk
+
+from .base import ALL_FILES, FileSystem, OpenFile, compile_pattern
+from .hdfs import HdfsFileSystem
+from .local import has_local_writer, status_at
 
 _MOVE = "move:"
 

@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager
 from functools import partial
 from typing import Any
 
-from connectors.files.filesystems.file_readers import Read, hdfs_file, local_file
-from connectors.files.filesystems.object_readers import TaskObjects
+from .file_readers import Read, hdfs_file, local_file
+from .object_readers import TaskObjects
 
 # Opens the file at an address, to be read up to an offset.
 Opener = Callable[[str, int], AbstractContextManager[Read]]

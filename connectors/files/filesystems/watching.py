@@ -22,7 +22,7 @@ import time
 from collections.abc import Callable
 from contextlib import suppress
 
-from connectors.files.filesystems.base import Tree, is_hidden
+from .base import Tree, is_hidden
 
 logger = logging.getLogger(__name__)
 

@@ -3,6 +3,6 @@
 To add a format, add one module that subclasses `Format`. See design/reading.md.
 """
 
-from connectors.files.formats._base import Format, find_format
+from ._base import Format, find_format
 
 __all__ = ["Format", "find_format"]

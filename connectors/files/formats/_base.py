@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     import pyarrow
     from pyspark.sql import DataFrame
 
-    from connectors.files.filesystems.file_readers import Read
+    from ..filesystems.file_readers import Read
 
 
 class Format(ABC):

@@ -10,18 +10,18 @@ from typing import ClassVar
 
 import pyarrow.compute
 
-from connectors.decoding.arrow_types import map_leaves, spark_type
-from connectors.decoding.inference import name_key
-from connectors.decoding.reasons import Reason
-from connectors.decoding.text.converter import OPTION_PARSERS, Converter, Notation
-from connectors.decoding.text.notation import OptionParser
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.filesystems.object_readers import without_reading_ahead
-from connectors.files.formats._casts import Caster, as_json, plain
-from connectors.files.formats._columns import match_columns
-from connectors.files.formats._flat import FlatNames, leaf
-from connectors.files.formats._julian import Julian
-from connectors.files.formats._typed import (
+from ...decoding.arrow_types import map_leaves, spark_type
+from ...decoding.inference import name_key
+from ...decoding.reasons import Reason
+from ...decoding.text.converter import OPTION_PARSERS, Converter, Notation
+from ...decoding.text.notation import OptionParser
+from ..filesystems.file_readers import Read
+from ..filesystems.object_readers import without_reading_ahead
+from ._casts import Caster, as_json, plain
+from ._columns import match_columns
+from ._flat import FlatNames, leaf
+from ._julian import Julian
+from ._typed import (
     Ambiguous,
     Bad,
     Decoded,

@@ -13,16 +13,17 @@ from typing import Any
 import pyarrow
 from pyarrow import compute, types
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.converter import NOT_AS_INFERRED, AmbiguousValue, Converter, Notation
-from connectors.decoding.text.notation import Guesses
-from connectors.decoding.text.numbers import rounded_rows
-from connectors.decoding.text.parser import rows_of
-from connectors.files.formats._columns import match_columns
-from connectors.files.formats._typed import Ambiguous, WrongColumns
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import as_list
 from windowed_base.rows.schema import LISTS, WIDER, is_uuid
+
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.text.converter import NOT_AS_INFERRED, AmbiguousValue, Converter, Notation
+from ...decoding.text.notation import Guesses
+from ...decoding.text.numbers import rounded_rows
+from ...decoding.text.parser import rows_of
+from ._columns import match_columns
+from ._typed import Ambiguous, WrongColumns
 
 # The converted values, and the reason for each bad row.
 Converted = tuple[pyarrow.Array, dict[int, str]]

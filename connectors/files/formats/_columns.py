@@ -8,9 +8,10 @@ from difflib import get_close_matches
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
-from connectors.files.formats._typed import WrongColumns
 from windowed_base.messages.words import Fix
+
+from ...decoding.inference import name_key
+from ._typed import WrongColumns
 
 EVOLVE = ("fail", "add_columns", "widen", "ignore_extra", "allow_missing", "any")
 # "add_columns" extends the schema before a window is logged, so a column that is still extra when

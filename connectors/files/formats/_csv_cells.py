@@ -13,12 +13,12 @@ from itertools import accumulate
 import pyarrow.compute
 import pyarrow.csv
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.parser import without
-from connectors.files.formats._csv_layout import Layout, first_value, is_empty
-from connectors.files.formats._csv_syntax import Record, Syntax
-from connectors.files.formats._encodings import encoding_advice
-from connectors.files.formats._typed import Bad, LeftOut
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.text.parser import without
+from ._csv_layout import Layout, first_value, is_empty
+from ._csv_syntax import Record, Syntax
+from ._encodings import encoding_advice
+from ._typed import Bad, LeftOut
 
 _INVALID = re.compile("[\ud800-\udfff]")
 

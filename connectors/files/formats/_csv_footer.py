@@ -6,9 +6,9 @@ from collections import deque
 from collections.abc import Iterator
 from itertools import islice, takewhile
 
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._csv_layout import HEAD_ROWS, Layout, is_empty, kind_of, records_of
-from connectors.files.formats._csv_syntax import Record
+from ..filesystems.file_readers import Read
+from ._csv_layout import HEAD_ROWS, Layout, is_empty, kind_of, records_of
+from ._csv_syntax import Record
 
 
 def footer(layout: Layout, read: Read, end: int, most: int) -> list[Record]:

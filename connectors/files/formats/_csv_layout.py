@@ -9,9 +9,9 @@ from itertools import chain, islice, zip_longest
 from statistics import median_high
 from typing import Any, NamedTuple
 
-from connectors.decoding.inference import name_key
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._csv_syntax import Encoding, Record, Syntax
+from ...decoding.inference import name_key
+from ..filesystems.file_readers import Read
+from ._csv_syntax import Encoding, Record, Syntax
 
 # If two fit equally well, the earlier one wins, because it is less likely to be part of a value.
 SEPARATORS = ("\t", "|", ";", ",")

@@ -9,13 +9,14 @@ from decimal import Decimal
 
 import pyarrow.compute
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.text.numbers import without_currency
-from connectors.decoding.text.parser import rows_of
-from connectors.files.formats._csv_cells import Cells
-from connectors.files.formats._csv_layout import Layout, is_empty
-from connectors.files.formats._typed import Ambiguous, WrongColumns
 from windowed_base.messages.words import Fix
+
+from ...decoding.inference import name_key
+from ...decoding.text.numbers import without_currency
+from ...decoding.text.parser import rows_of
+from ._csv_cells import Cells
+from ._csv_layout import Layout, is_empty
+from ._typed import Ambiguous, WrongColumns
 
 # Python's and Arrow's regular expressions both use this pattern, ignoring case.
 SUM_LABEL = (

@@ -18,8 +18,8 @@ from contextlib import suppress
 from itertools import islice
 from typing import NamedTuple
 
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._typed import NotThisFormat, read_exactly
+from ..filesystems.file_readers import Read
+from ._typed import NotThisFormat, read_exactly
 
 # Large enough to hide the cost of the calls for each column, and small enough for the CPU's cache.
 BLOCK_BYTES = 2 * 2**20

@@ -7,8 +7,9 @@ import re
 from contextlib import suppress
 from typing import Any
 
-from connectors.files.formats._encoding_guesses import guessed_encodings
 from windowed_base.messages.errors import BadArgument
+
+from ._encoding_guesses import guessed_encodings
 
 UTF_8 = "utf-8"
 # The mark of UTF-32 LE begins with that of UTF-16 LE, so the order matters.

@@ -12,10 +12,11 @@ from typing import Any
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.inference import name_key
-from connectors.files.formats._columns import is_json
-from connectors.files.formats._typed import WrongColumns
 from windowed_base.messages.words import Fix
+
+from ...decoding.inference import name_key
+from ._columns import is_json
+from ._typed import WrongColumns
 
 Path = tuple[str, ...]
 

@@ -14,7 +14,9 @@ from typing import Any, NamedTuple
 import pyarrow.compute
 from pyarrow import types
 
-from connectors.decoding.inference import (
+from windowed_base.rows.arrays import make_array
+
+from ...decoding.inference import (
     FIELDS_MAX,
     NUMBERS,
     Inference,
@@ -23,32 +25,31 @@ from connectors.decoding.inference import (
     name_key,
     spellings,
 )
-from connectors.decoding.json_keys import FieldNames
-from connectors.decoding.json_scalars import scalar_converter
-from connectors.decoding.json_values import (
+from ...decoding.json_keys import FieldNames
+from ...decoding.json_scalars import scalar_converter
+from ...decoding.json_values import (
     JsonOptions,
     Unfit,
     json_text,
     other_type,
 )
-from connectors.decoding.kinds import to_kind
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.released import RELEASED_EPOCH_HINT, file_epoch_converter
-from connectors.decoding.text.converter import (
+from ...decoding.kinds import to_kind
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.released import RELEASED_EPOCH_HINT, file_epoch_converter
+from ...decoding.text.converter import (
     NOT_AS_INFERRED,
     AmbiguousValue,
     Converter,
     Notation,
 )
-from connectors.decoding.text.numbers import rounded_rows
-from connectors.decoding.text.parser import rows_of
-from connectors.files.formats._columns import (
+from ...decoding.text.numbers import rounded_rows
+from ...decoding.text.parser import rows_of
+from ._columns import (
     IGNORES_EXTRA,
     check_difference,
     is_json,
 )
-from connectors.files.formats._typed import Ambiguous, TypedFormat, WrongColumns
-from windowed_base.rows.arrays import make_array
+from ._typed import Ambiguous, TypedFormat, WrongColumns
 
 # A block with more cells is almost all NULL, and would fill the memory.
 _CELLS_MAX = 5 * 10**7

@@ -12,10 +12,11 @@ from itertools import accumulate, chain
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._typed import NotThisFormat, read_exactly
 from windowed_base.rows.arrays import make_array, make_scalar
+
+from ...decoding.reasons import Flaw, Reason
+from ..filesystems.file_readers import Read
+from ._typed import NotThisFormat, read_exactly
 
 # As Python objects, a block takes about ten times its size.
 BLOCK_BYTES = 2**20

@@ -12,9 +12,10 @@ from typing import NamedTuple
 import pyarrow.compute
 from pyarrow import types
 
-from connectors.decoding.calendars import find_julian_limits
-from connectors.files.formats._typed import WrongColumns
 from windowed_base.rows.conversion import as_list
+
+from ...decoding.calendars import find_julian_limits
+from ._typed import WrongColumns
 
 
 class Julian(NamedTuple):

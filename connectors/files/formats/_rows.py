@@ -13,19 +13,22 @@ from urllib.parse import unquote
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.converter import (
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error, mark_task_error
+from windowed_base.rows.declared import Declared, with_declared
+
+from ...decoding.inference import name_key
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.text.converter import (
     NOT_AS_INFERRED,
     AmbiguousValue,
     Converter,
     Notation,
     can_convert,
 )
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._base import Format
-from connectors.files.formats._columns import is_json
-from connectors.files.formats._typed import (
+from ..filesystems.file_readers import Read
+from ._base import Format
+from ._columns import is_json
+from ._typed import (
     Bad,
     Decoded,
     FileFault,
@@ -33,8 +36,6 @@ from connectors.files.formats._typed import (
     TypedFormat,
     WrongColumns,
 )
-from windowed_base.messages.task_errors import ErrorInTask, find_task_error, mark_task_error
-from windowed_base.rows.declared import Declared, with_declared
 
 METADATA = {"path": pyarrow.string(), "offset": pyarrow.int64()}
 # Tasks return a bad record as a row of nulls, with its Problem in this additional column.

@@ -10,14 +10,15 @@ from typing import Any, ClassVar, NamedTuple, Self
 
 import pyarrow
 
-from connectors.decoding.inference import clean_name, name_key
-from connectors.decoding.learner import NO_VALUE, merge_declared, merge_guesses
-from connectors.decoding.reasons import Reason
-from connectors.decoding.text.notation import Guesses, OptionParser
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._base import Format
 from windowed_base.messages.words import Fix
 from windowed_base.rows.column_choice import ColumnChoice
+
+from ...decoding.inference import clean_name, name_key
+from ...decoding.learner import NO_VALUE, merge_declared, merge_guesses
+from ...decoding.reasons import Reason
+from ...decoding.text.notation import Guesses, OptionParser
+from ..filesystems.file_readers import Read
+from ._base import Format
 
 
 class Bad(NamedTuple):

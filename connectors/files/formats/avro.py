@@ -11,12 +11,12 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.avro_types import name_branches, translate
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._batches import BATCH_ROWS, STORED_BYTES, limited
-from connectors.files.formats._binary import BinaryFormat, StoredTable
-from connectors.files.formats._julian import Julian
-from connectors.files.formats._typed import Decoded, SeekableFile, TypedFormat
+from ...decoding.avro_types import name_branches, translate
+from ..filesystems.file_readers import Read
+from ._batches import BATCH_ROWS, STORED_BYTES, limited
+from ._binary import BinaryFormat, StoredTable
+from ._julian import Julian
+from ._typed import Decoded, SeekableFile, TypedFormat
 
 _SYNC_BYTES = 16
 _HEADER_METADATA = {"type": "map", "values": "bytes"}

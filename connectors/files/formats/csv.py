@@ -17,31 +17,34 @@ from typing import Any, ClassVar
 
 import pyarrow.compute
 
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.converter import (
+from windowed_base.messages.words import Fix
+from windowed_base.rows.arrays import make_array
+
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.text.converter import (
     OPTION_PARSERS,
     AmbiguousValue,
     Converter,
     Notation,
     can_convert,
 )
-from connectors.decoding.text.notation import OptionParser, flag
-from connectors.decoding.text.parser import rows_of
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._columns import distinct_names, match_columns
-from connectors.files.formats._csv_cells import Cells, printable
-from connectors.files.formats._csv_footer import footer, likely_footer
-from connectors.files.formats._csv_layout import (
+from ...decoding.text.notation import OptionParser, flag
+from ...decoding.text.parser import rows_of
+from ..filesystems.file_readers import Read
+from ._columns import distinct_names, match_columns
+from ._csv_cells import Cells, printable
+from ._csv_footer import footer, likely_footer
+from ._csv_layout import (
     Layout,
     find_layout,
     first_value,
     is_empty,
     records_of,
 )
-from connectors.files.formats._csv_non_records import NonRecords
-from connectors.files.formats._csv_syntax import FIELDS_MAX, Encoding, Record, Syntax
-from connectors.files.formats._encodings import encoding_advice
-from connectors.files.formats._typed import (
+from ._csv_non_records import NonRecords
+from ._csv_syntax import FIELDS_MAX, Encoding, Record, Syntax
+from ._encodings import encoding_advice
+from ._typed import (
     EMPTY_TEXT,
     Ambiguous,
     Bad,
@@ -52,8 +55,6 @@ from connectors.files.formats._typed import (
     WrongColumns,
     text,
 )
-from windowed_base.messages.words import Fix
-from windowed_base.rows.arrays import make_array
 
 # Planning looks for the header in this much of a file, wherever the window ends.
 _HEAD_BYTES = 64 * 2**10

@@ -14,20 +14,23 @@ from typing import Any, ClassVar
 import pyarrow.compute
 from pyarrow import types
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.json_batches import read_objects
-from connectors.decoding.json_values import JsonParser, Unfit, other_type
-from connectors.decoding.options import epoch_unit
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.converter import OPTION_PARSERS, AmbiguousValue
-from connectors.decoding.text.notation import OptionParser, flag
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._columns import is_json
-from connectors.files.formats._csv_syntax import Encoding
-from connectors.files.formats._encodings import encoding_advice
-from connectors.files.formats._flat import FlatNames
-from connectors.files.formats._json_columns import Column, Columns
-from connectors.files.formats._json_records import (
+from windowed_base.messages.words import Fix
+from windowed_base.rows.arrays import make_array, make_scalar
+
+from ...decoding.inference import name_key
+from ...decoding.json_batches import read_objects
+from ...decoding.json_values import JsonParser, Unfit, other_type
+from ...decoding.options import epoch_unit
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.text.converter import OPTION_PARSERS, AmbiguousValue
+from ...decoding.text.notation import OptionParser, flag
+from ..filesystems.file_readers import Read
+from ._columns import is_json
+from ._csv_syntax import Encoding
+from ._encodings import encoding_advice
+from ._flat import FlatNames
+from ._json_columns import Column, Columns
+from ._json_records import (
     BLANKS,
     HEAD_BYTES,
     Block,
@@ -40,10 +43,8 @@ from connectors.files.formats._json_records import (
     starts_with_array,
     starts_with_documents,
 )
-from connectors.files.formats._typed import Bad, Decoded, NotThisFormat, TypedFormat, WrongColumns
-from connectors.files.formats.lines import Lines
-from windowed_base.messages.words import Fix
-from windowed_base.rows.arrays import make_array, make_scalar
+from ._typed import Bad, Decoded, NotThisFormat, TypedFormat, WrongColumns
+from .lines import Lines
 
 _SURROGATES = re.compile(r"[\ud800-\udfff]")
 

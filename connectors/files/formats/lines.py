@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 
 import pyarrow.compute
 
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._base import Format
+from ..filesystems.file_readers import Read
+from ._base import Format
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

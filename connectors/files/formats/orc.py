@@ -8,13 +8,13 @@ from typing import Any
 
 import pyarrow.orc
 
-from connectors.decoding.arrow_types import map_leaves
-from connectors.decoding.calendars import GREGORIAN_DAY
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._batches import BATCH_ROWS, DECODED_BYTES, limited, step_rows
-from connectors.files.formats._binary import BinaryFormat, StoredTable, retyped
-from connectors.files.formats._julian import Julian
-from connectors.files.formats._typed import SeekableFile, WrongColumns
+from ...decoding.arrow_types import map_leaves
+from ...decoding.calendars import GREGORIAN_DAY
+from ..filesystems.file_readers import Read
+from ._batches import BATCH_ROWS, DECODED_BYTES, limited, step_rows
+from ._binary import BinaryFormat, StoredTable, retyped
+from ._julian import Julian
+from ._typed import SeekableFile, WrongColumns
 
 # The last field of the postscript. Only the postscript's length, one byte, follows it.
 _ENDING = b"\x82\xf4\x03\x03ORC"

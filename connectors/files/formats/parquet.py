@@ -9,10 +9,10 @@ from functools import cache, partial
 import pyarrow.compute
 import pyarrow.parquet
 
-from connectors.decoding.arrow_types import map_leaves
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.filesystems.object_readers import EXACT_BYTES_MAX
-from connectors.files.formats._batches import (
+from ...decoding.arrow_types import map_leaves
+from ..filesystems.file_readers import Read
+from ..filesystems.object_readers import EXACT_BYTES_MAX
+from ._batches import (
     BATCH_ROWS,
     DECODED_BYTES,
     STORED_BYTES,
@@ -20,9 +20,9 @@ from connectors.files.formats._batches import (
     limited,
     step_rows,
 )
-from connectors.files.formats._binary import BinaryFormat, StoredTable, retyped
-from connectors.files.formats._julian import Julian
-from connectors.files.formats._typed import SeekableFile
+from ._binary import BinaryFormat, StoredTable, retyped
+from ._julian import Julian
+from ._typed import SeekableFile
 
 # Without a buffer, pyarrow loads a whole row group. Each column has its own.
 _BUFFER_BYTES = EXACT_BYTES_MAX

@@ -12,9 +12,10 @@ from typing import Any
 
 import pyarrow.compute
 
-from connectors.files.filesystems.base import FileId, Seen
-from connectors.files.filesystems.file_table import decode_table, encode_table, table_of
 from windowed_base.rows.arrays import empty_table
+
+from ..filesystems.base import FileId, Seen
+from ..filesystems.file_table import decode_table, encode_table, table_of
 
 _TEXT, _NUMBER = pyarrow.string(), pyarrow.int64()
 _SCHEMA = pyarrow.schema(

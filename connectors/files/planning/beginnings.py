@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 
-from connectors.files.errors import FileInDoubt, Notices, advise_on_cumulative_files
-from connectors.files.filesystems.base import HEAD_BYTES, Gone
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.locator import Locator
-from connectors.files.formats import Format
-from connectors.files.formats._typed import FileFault, TypedFormat
-from connectors.files.planning.index import DISTINCT_BYTES, FileRange, Index, printable
+from ..errors import FileInDoubt, Notices, advise_on_cumulative_files
+from ..filesystems.base import HEAD_BYTES, Gone
+from ..filesystems.compression import Undecodable
+from ..filesystems.locator import Locator
+from ..formats import Format
+from ..formats._typed import FileFault, TypedFormat
+from .index import DISTINCT_BYTES, FileRange, Index, printable
 
 
 def warn_of_equal_beginnings(

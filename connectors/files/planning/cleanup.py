@@ -16,11 +16,17 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
 
-from connectors.files.errors import FileKept, Notices, NotRemoved, WriterUnknown, logger
-from connectors.files.filesystems.base import FileId, OpenFile
-from connectors.files.filesystems.locator import Locator
-from connectors.files.filesystems.removers import Remover
-from connectors.files.planning.index import (
+from windowed_base.contracts import InputContext
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json
+
+from ..errors import FileKept, Notices, NotRemoved, WriterUnknown, logger
+from ..filesystems.base import FileId, OpenFile
+from ..filesystems.locator import Locator
+from ..filesystems.removers import Remover
+from .index import (
     FileRange,
     Index,
     printable,
@@ -28,12 +34,7 @@ from connectors.files.planning.index import (
     ranges_of,
     withdrawn_ranges,
 )
-from connectors.files.planning.planner import Tails
-from windowed_base.contracts import InputContext
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import KitError
-from windowed_base.messages.words import Fix
-from windowed_base.model.values import Json
+from .planner import Tails
 
 # A file that is never finished must not keep the log from being purged.
 UNFINISHED_WINDOWS_MAX = 10_000

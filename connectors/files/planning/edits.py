@@ -16,14 +16,15 @@ from dataclasses import dataclass, field, replace
 from datetime import datetime
 from typing import NamedTuple
 
-from connectors.files.filesystems.base import HEAD_BYTES, FileId, OpenFile, Status
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.file_readers import TAIL_BYTES
-from connectors.files.filesystems.locator import Locator
-from connectors.files.formats import Format
-from connectors.files.formats._encodings import UTF_8, marked_encoding
-from connectors.files.planning.index import Entry, FileRange, Index
 from windowed_base.messages.errors import KitError
+
+from ..filesystems.base import HEAD_BYTES, FileId, OpenFile, Status
+from ..filesystems.compression import Undecodable
+from ..filesystems.file_readers import TAIL_BYTES
+from ..filesystems.locator import Locator
+from ..formats import Format
+from ..formats._encodings import UTF_8, marked_encoding
+from .index import Entry, FileRange, Index
 
 _STEP_BYTES = 2**20
 # The samples at the start and the end cover all of a file of this size.

@@ -15,10 +15,14 @@ from typing import Any
 import pyarrow
 from pyarrow import compute
 
-from connectors.files.errors import IndexLost, reset_to
-from connectors.files.filesystems import file_table
-from connectors.files.filesystems.base import FileId, Head, Seen, Tree
-from connectors.files.filesystems.file_table import (
+from windowed_base.messages.errors import NewerFormat, RecordTorn
+from windowed_base.model.values import Json, Part, Plan
+from windowed_base.rows.arrays import empty_table
+
+from ..errors import IndexLost, reset_to
+from ..filesystems import file_table
+from ..filesystems.base import FileId, Head, Seen, Tree
+from ..filesystems.file_table import (
     LISTED,
     FileTable,
     decode_table,
@@ -26,11 +30,8 @@ from connectors.files.filesystems.file_table import (
     numbers,
     table_of,
 )
-from connectors.files.planning.archive import Archive
-from connectors.files.planning.order import FileOrder
-from windowed_base.messages.errors import NewerFormat, RecordTorn
-from windowed_base.model.values import Json, Part, Plan
-from windowed_base.rows.arrays import empty_table
+from .archive import Archive
+from .order import FileOrder
 
 # ----------------------------------------------------------------------------
 # Byte ranges and their JSON in a plan

@@ -8,18 +8,19 @@ import time
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from connectors.files.errors import NothingMatches
-from connectors.files.filesystems.base import ALL_FILES, Tree
-from connectors.files.filesystems.local import LocalFileSystem, link_to
-from connectors.files.filesystems.locator import Decompressor, Locator
-from connectors.files.filesystems.watching import Watcher
-from connectors.files.planning.index import printable
-from connectors.files.planning.uploads import without_uploads
-from connectors.files.settings import Settings
 from windowed_base.clients.folders import check_folders
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument, tell, warn
 from windowed_base.retries.waiting import current_waits
+
+from ..errors import NothingMatches
+from ..filesystems.base import ALL_FILES, Tree
+from ..filesystems.local import LocalFileSystem, link_to
+from ..filesystems.locator import Decompressor, Locator
+from ..filesystems.watching import Watcher
+from ..settings import Settings
+from .index import printable
+from .uploads import without_uploads
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

@@ -24,7 +24,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple, TypeVar
 
-from connectors.files.errors import (
+from ..errors import (
     FileInDoubt,
     Notices,
     Unreadable,
@@ -32,12 +32,12 @@ from connectors.files.errors import (
     reset_to,
     the_pattern,
 )
-from connectors.files.filesystems.base import FileId, Gone, Head, OpenFile, Seen, Tree, head_of
-from connectors.files.filesystems.compression import SUFFIXES, Undecodable
-from connectors.files.filesystems.file_readers import tail_digest
-from connectors.files.filesystems.locator import Locator, content_head
-from connectors.files.planning.edits import Edits
-from connectors.files.planning.index import (
+from ..filesystems.base import FileId, Gone, Head, OpenFile, Seen, Tree, head_of
+from ..filesystems.compression import SUFFIXES, Undecodable
+from ..filesystems.file_readers import tail_digest
+from ..filesystems.locator import Locator, content_head
+from .edits import Edits
+from .index import (
     DISTINCT_BYTES,
     MISSED_FOLDS_MAX,
     Entry,
@@ -46,7 +46,7 @@ from connectors.files.planning.index import (
     printable,
     retired_id,
 )
-from connectors.files.planning.rotation import (
+from .rotation import (
     earlier_names,
     earlier_paths,
     is_renumbered,
@@ -56,7 +56,7 @@ from connectors.files.planning.rotation import (
     uncompressed,
     unrotated,
 )
-from connectors.files.planning.working_set import WorkingSet
+from .working_set import WorkingSet
 
 _T = TypeVar("_T")
 _NS = 10**9

@@ -6,14 +6,15 @@ from collections import defaultdict
 from contextlib import suppress
 from dataclasses import replace
 
-from connectors.files.filesystems.base import FileId, Gone, Seen, Tree
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.file_readers import tail_digest
-from connectors.files.filesystems.locator import Locator
-from connectors.files.planning.edits import checksum_of
-from connectors.files.planning.index import DISTINCT_BYTES, Entry, Index
-from connectors.files.planning.matching import is_restored
 from windowed_base.contracts.past_data import PastData
+
+from ..filesystems.base import FileId, Gone, Seen, Tree
+from ..filesystems.compression import Undecodable
+from ..filesystems.file_readers import tail_digest
+from ..filesystems.locator import Locator
+from .edits import checksum_of
+from .index import DISTINCT_BYTES, Entry, Index
+from .matching import is_restored
 
 # A new file under a new name is compared with this many lost files of its size.
 _COMPARED_MAX = 3

@@ -9,7 +9,11 @@ from datetime import datetime
 from itertools import pairwise
 from typing import NamedTuple, NoReturn, Protocol
 
-from connectors.files.errors import (
+from windowed_base.messages.words import Fix
+from windowed_base.model.width import WindowLimits
+from windowed_base.retries.waiting import current_waits
+
+from ..errors import (
     FOLLOW_CHANGES,
     LEAVE_OUT,
     FileIncomplete,
@@ -25,7 +29,7 @@ from connectors.files.errors import (
     UnreadVanished,
     reset_to,
 )
-from connectors.files.filesystems.base import (
+from ..filesystems.base import (
     HEAD_BYTES,
     NEVER_AGAIN,
     FileId,
@@ -36,26 +40,23 @@ from connectors.files.filesystems.base import (
     head_of,
     listed_as,
 )
-from connectors.files.filesystems.compression import Undecodable, UnsuitableArchive
-from connectors.files.filesystems.file_readers import Read, tail_digest
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.filesystems.locator import Decompressor, Locator
-from connectors.files.formats import Format
-from connectors.files.formats._encodings import (
+from ..filesystems.compression import Undecodable, UnsuitableArchive
+from ..filesystems.file_readers import Read, tail_digest
+from ..filesystems.local import LocalFileSystem
+from ..filesystems.locator import Decompressor, Locator
+from ..formats import Format
+from ..formats._encodings import (
     UTF_8,
     encoding_advice,
     first_invalid,
     marked_encoding,
     why_not_text,
 )
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.edits import Edits, as_checked, checksum_of, join_checksums
-from connectors.files.planning.index import Entry, FileRange, Index, entry_after, printable
-from connectors.files.planning.matching import Matches
-from connectors.files.planning.recognition import refuse_foreign
-from windowed_base.messages.words import Fix
-from windowed_base.model.width import WindowLimits
-from windowed_base.retries.waiting import current_waits
+from ..formats._typed import TypedFormat
+from .edits import Edits, as_checked, checksum_of, join_checksums
+from .index import Entry, FileRange, Index, entry_after, printable
+from .matching import Matches
+from .recognition import refuse_foreign
 
 # Large ranges are cut into parts of this size, so that they can be spread evenly over tasks.
 PART_BYTES = 4 * 2**20

@@ -6,8 +6,9 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from connectors.files.planning.index import Index
 from windowed_base.model.values import Plan
+
+from .index import Index
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

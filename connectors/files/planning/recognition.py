@@ -10,10 +10,11 @@ from __future__ import annotations
 import re
 import shlex
 
-from connectors.files.errors import LEAVE_OUT, reset_to
-from connectors.files.formats import Format
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.words import Fix
+
+from ..errors import LEAVE_OUT, reset_to
+from ..formats import Format
 
 # A text can begin with the same letters, so the bytes after them count too.
 _FORMATS = {

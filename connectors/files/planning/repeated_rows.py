@@ -8,15 +8,16 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import NamedTuple
 
-from connectors.files.errors import FileInDoubt, Notices, the_pattern
-from connectors.files.filesystems.base import (
+from windowed_base.clients.hdfs.paths import is_hdfs
+
+from ..errors import FileInDoubt, Notices, the_pattern
+from ..filesystems.base import (
     LAKE_FILES,
     FileSystem,
 )
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.planning.index import printable
-from connectors.files.planning.uploads import upload_suffixes
-from windowed_base.clients.hdfs.paths import is_hdfs
+from ..filesystems.local import LocalFileSystem
+from .index import printable
+from .uploads import upload_suffixes
 
 # No lake table keeps its rows in these formats.
 TEXT_FORMATS = ("csv", "json", "lines")

@@ -5,14 +5,15 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from connectors.files.errors import UpdatesMayBeUndone
-from connectors.files.filesystems.base import Tree
-from connectors.files.planning.index import FileRange, Index, printable
-from connectors.files.planning.order import FileOrder
-from connectors.files.planning.rotation import unrotated
-from connectors.files.planning.scopes import named
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import pipeline_command, warn
+
+from ..errors import UpdatesMayBeUndone
+from ..filesystems.base import Tree
+from .index import FileRange, Index, printable
+from .order import FileOrder
+from .rotation import unrotated
+from .scopes import named
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

@@ -8,21 +8,24 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import chain
 
-from connectors.files.filesystems.base import (
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Json, Plan, Seek
+
+from ..filesystems.base import (
     HEAD_BYTES,
     FileId,
     OpenFile,
     Tree,
     head_of,
 )
-from connectors.files.filesystems.compression import Undecodable, codec_of
-from connectors.files.filesystems.file_readers import tail_digest
-from connectors.files.filesystems.locator import Locator
-from connectors.files.formats import Format
-from connectors.files.formats._encodings import marked_encoding, why_not_text
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.edits import Edits, checksum_of
-from connectors.files.planning.index import (
+from ..filesystems.compression import Undecodable, codec_of
+from ..filesystems.file_readers import tail_digest
+from ..filesystems.locator import Locator
+from ..formats import Format
+from ..formats._encodings import marked_encoding, why_not_text
+from ..formats._typed import TypedFormat
+from .edits import Edits, checksum_of
+from .index import (
     Entry,
     FileRange,
     Index,
@@ -31,10 +34,8 @@ from connectors.files.planning.index import (
     range_key,
     ranges_of,
 )
-from connectors.files.planning.matching import Replacement
-from connectors.files.planning.planner import encoding_of
-from windowed_base.messages.errors import BadArgument
-from windowed_base.model.values import Json, Plan, Seek
+from .matching import Replacement
+from .planner import encoding_of
 
 _ALLOWED = "Pass 'beginning' or 'end', or for one file PATH@OFFSET, PATH@beginning or PATH@end"
 

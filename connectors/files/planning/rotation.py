@@ -5,7 +5,7 @@ from __future__ import annotations
 import posixpath
 import re
 
-from connectors.files.filesystems.compression import SUFFIXES
+from ..filesystems.compression import SUFFIXES
 
 # app.log.1, app.log-20240131, app.log.2024-01-31_12, app.log.old
 _ROTATED = re.compile(r"(.+?)[-._](?:\d[-._\dT:]*|old)", re.DOTALL)

@@ -19,16 +19,17 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
-from connectors.files.errors import GroupsUnknown, TooManyFiles, logger
-from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen, Tree
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.planning import planner
-from connectors.files.planning.edits import as_checked
-from connectors.files.planning.index import NO_FILES, Entry, FileRange, Index, printable, to_part
-from connectors.files.planning.planner import Cutter
 from windowed_base.messages.errors import BadArgument, tell
 from windowed_base.model.values import Bounds, Json, Plan
+
+from ...decoding.inference import name_key
+from ..errors import GroupsUnknown, TooManyFiles, logger
+from ..filesystems.base import FileId, Gone, OpenFile, Seen, Tree
+from ..filesystems.compression import Undecodable
+from . import planner
+from .edits import as_checked
+from .index import NO_FILES, Entry, FileRange, Index, printable, to_part
+from .planner import Cutter
 
 # With paths of 200 characters, a plan of so many parts nearly fills a record of the log.
 PARTS_MAX = 100_000

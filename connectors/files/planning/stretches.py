@@ -11,17 +11,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, NamedTuple
 
-from connectors.files.filesystems.base import HEAD_BYTES, FileId, OpenFile, Status, head_of
-from connectors.files.filesystems.compression import Undecodable, codec_of
-from connectors.files.filesystems.file_readers import Read, tail_digest
-from connectors.files.filesystems.locator import Decompressor
-from connectors.files.filesystems.object_readers import CHANGED
-from connectors.files.filesystems.task_openers import opener_for
-from connectors.files.formats import Format
-from connectors.files.formats._encodings import marked_encoding, why_not_text
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.edits import checksum_of
-from connectors.files.planning.planner import (
+from windowed_base.retries.threads import ThreadPool
+
+from ..filesystems.base import HEAD_BYTES, FileId, OpenFile, Status, head_of
+from ..filesystems.compression import Undecodable, codec_of
+from ..filesystems.file_readers import Read, tail_digest
+from ..filesystems.locator import Decompressor
+from ..filesystems.object_readers import CHANGED
+from ..filesystems.task_openers import opener_for
+from ..formats import Format
+from ..formats._encodings import marked_encoding, why_not_text
+from ..formats._typed import TypedFormat
+from .edits import checksum_of
+from .planner import (
     Limits,
     Survey,
     TooLong,
@@ -32,8 +34,7 @@ from connectors.files.planning.planner import (
     longest_record,
     part_limit,
 )
-from connectors.files.planning.recognition import may_be_foreign
-from windowed_base.retries.threads import ThreadPool
+from .recognition import may_be_foreign
 
 # A task looks this far back for the start of its first record.
 LOOK_BACK_BYTES = 256 * 2**10

@@ -23,7 +23,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pyarrow
 
-from connectors.files.errors import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell
+
+from ..errors import (
     FOLLOW_CHANGES,
     Notices,
     RowsMayRepeat,
@@ -32,12 +35,10 @@ from connectors.files.errors import (
     logger,
     reset_to,
 )
-from connectors.files.filesystems.base import Tree
-from connectors.files.filesystems.file_table import FileTable
-from connectors.files.planning.index import FileRange, Index, printable
-from connectors.files.settings import Settings
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import tell
+from ..filesystems.base import Tree
+from ..filesystems.file_table import FileTable
+from ..settings import Settings
+from .index import FileRange, Index, printable
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

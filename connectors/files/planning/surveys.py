@@ -14,19 +14,20 @@ from functools import partial
 from itertools import chain, islice, pairwise
 from typing import TYPE_CHECKING, NamedTuple
 
-from connectors.files.errors import Unreadable
-from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen, listed_as
-from connectors.files.filesystems.compression import SUFFIXES
-from connectors.files.filesystems.file_readers import tail_digest
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.planning import planner
-from connectors.files.planning.index import FileRange
-from connectors.files.planning.planner import Candidate, Cutter, Survey
-from connectors.files.planning.stretches import Stretch, StretchReader, survey_in_task
-from connectors.tasks import split_evenly
 from windowed_base.messages.errors import tell
 from windowed_base.model.width import WindowLimits
 from windowed_base.spark.tasks import count_tasks, is_cancelled, run_in_tasks
+
+from ...tasks import split_evenly
+from ..errors import Unreadable
+from ..filesystems.base import FileId, Gone, OpenFile, Seen, listed_as
+from ..filesystems.compression import SUFFIXES
+from ..filesystems.file_readers import tail_digest
+from ..filesystems.local import LocalFileSystem
+from . import planner
+from .index import FileRange
+from .planner import Candidate, Cutter, Survey
+from .stretches import Stretch, StretchReader, survey_in_task
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

@@ -12,8 +12,8 @@ from dataclasses import replace
 
 from pyarrow import compute
 
-from connectors.files.filesystems.base import FileId, Seen, Tree
-from connectors.files.filesystems.file_table import FileTable
+from ..filesystems.base import FileId, Seen, Tree
+from ..filesystems.file_table import FileTable
 
 _UPLOADS = (".filepart", ".crdownload")
 # A job of version 0.6.0 may have read half of such a file, so these have a flag of their own.

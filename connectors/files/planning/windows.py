@@ -13,36 +13,37 @@ from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from connectors.files.errors import (
+from windowed_base.messages.errors import tell
+from windowed_base.model.values import Bounds, Json, Lag, Plan
+from windowed_base.model.width import WindowLimits, with_usual_windows
+from windowed_base.retries.waiting import current_waits
+from windowed_base.spark.tasks import is_cluster
+
+from ..errors import (
     FileInDoubt,
     FileRewritten,
     FileTruncated,
     Notices,
     UnreadVanished,
 )
-from connectors.files.filesystems.base import OpenFile, Tree
-from connectors.files.filesystems.local import LocalFileSystem, is_mounted_bucket
-from connectors.files.filesystems.locator import Locator
-from connectors.files.formats import Format
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.beginnings import warn_of_equal_beginnings
-from connectors.files.planning.edits import Edits
-from connectors.files.planning.index import FileRange, ranges_of, to_part
-from connectors.files.planning.listing import Lister
-from connectors.files.planning.matching import Matcher, Matches
-from connectors.files.planning.planner import Candidate, Cutter, Planner, Tails
-from connectors.files.planning.progress import Progress
-from connectors.files.planning.rereads import warn_of_undone_updates
-from connectors.files.planning.scopes import Scope, named
-from connectors.files.planning.successors import Successors
-from connectors.files.planning.surveys import Surveyor
-from connectors.files.planning.uploads import upload_suffixes
-from connectors.files.settings import WIDEST_LIMITS, Settings
-from windowed_base.messages.errors import tell
-from windowed_base.model.values import Bounds, Json, Lag, Plan
-from windowed_base.model.width import WindowLimits, with_usual_windows
-from windowed_base.retries.waiting import current_waits
-from windowed_base.spark.tasks import is_cluster
+from ..filesystems.base import OpenFile, Tree
+from ..filesystems.local import LocalFileSystem, is_mounted_bucket
+from ..filesystems.locator import Locator
+from ..formats import Format
+from ..formats._typed import TypedFormat
+from ..settings import WIDEST_LIMITS, Settings
+from .beginnings import warn_of_equal_beginnings
+from .edits import Edits
+from .index import FileRange, ranges_of, to_part
+from .listing import Lister
+from .matching import Matcher, Matches
+from .planner import Candidate, Cutter, Planner, Tails
+from .progress import Progress
+from .rereads import warn_of_undone_updates
+from .scopes import Scope, named
+from .successors import Successors
+from .surveys import Surveyor
+from .uploads import upload_suffixes
 
 if TYPE_CHECKING:
     import pyarrow

@@ -13,11 +13,11 @@ from dataclasses import replace
 import pyarrow
 from pyarrow import compute
 
-from connectors.files.filesystems.base import NEVER_AGAIN, FileId, Seen, Tree
-from connectors.files.filesystems.compression import SUFFIXES
-from connectors.files.filesystems.file_table import LISTED, FileTable, table_of, unmatched
-from connectors.files.planning.index import MISSING_FILES_MAX, Index
-from connectors.files.planning.rotation import original_paths
+from ..filesystems.base import NEVER_AGAIN, FileId, Seen, Tree
+from ..filesystems.compression import SUFFIXES
+from ..filesystems.file_table import LISTED, FileTable, table_of, unmatched
+from .index import MISSING_FILES_MAX, Index
+from .rotation import original_paths
 
 # The first plan of a listing is quick with few new files. Each later batch searches all columns
 # again, so those are larger.

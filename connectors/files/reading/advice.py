@@ -14,26 +14,27 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.options import OPTION_OF
-from connectors.decoding.reasons import Flaw
-from connectors.decoding.text.notation import Guesses
-from connectors.decoding.text.numbers import find_currency
-from connectors.files.errors import NotText
-from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.formats._encoding_guesses import guessed_encodings
-from connectors.files.formats._rows import BAD_RECORD, Problem, Rows, Stopped
-from connectors.files.formats._typed import FileFault, TypedFormat
-from connectors.files.formats.csv import Csv
-from connectors.files.planning.index import printable
-from connectors.files.planning.planner import encoding_of
-from connectors.files.read_errors import ContentError
-from connectors.files.reading.inference import Sampler
-from connectors.files.reading.line_numbers import LineFinder
-from connectors.files.reading.samples import SAMPLE_BYTES
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import is_text
+
+from ...decoding.options import OPTION_OF
+from ...decoding.reasons import Flaw
+from ...decoding.text.notation import Guesses
+from ...decoding.text.numbers import find_currency
+from ..errors import NotText
+from ..filesystems.base import FileId, Gone, OpenFile, Seen
+from ..filesystems.compression import Undecodable
+from ..formats._encoding_guesses import guessed_encodings
+from ..formats._rows import BAD_RECORD, Problem, Rows, Stopped
+from ..formats._typed import FileFault, TypedFormat
+from ..formats.csv import Csv
+from ..planning.index import printable
+from ..planning.planner import encoding_of
+from ..read_errors import ContentError
+from .inference import Sampler
+from .line_numbers import LineFinder
+from .samples import SAMPLE_BYTES
 
 _FIXES_MAX = 3
 _STEPS_MAX = 6

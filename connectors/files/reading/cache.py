@@ -17,16 +17,19 @@ from typing import NamedTuple
 
 import pyarrow
 
-from connectors.files.filesystems.base import OpenFile
-from connectors.files.filesystems.compression import codec_of
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.formats import Format
-from connectors.files.formats._rows import Rows
-from connectors.files.formats._typed import LeftOut, read_exactly
-from connectors.files.planning.edits import join_checksums
-from connectors.files.planning.index import FileRange
-from connectors.files.planning.planner import (
+from windowed_base.messages.caller import with_caller
+from windowed_base.rows.spill import Spill
+
+from ..filesystems.base import OpenFile
+from ..filesystems.compression import codec_of
+from ..filesystems.file_readers import Read
+from ..filesystems.local import LocalFileSystem
+from ..formats import Format
+from ..formats._rows import Rows
+from ..formats._typed import LeftOut, read_exactly
+from ..planning.edits import join_checksums
+from ..planning.index import FileRange
+from ..planning.planner import (
     MISFITS_MAX,
     Candidate,
     Limits,
@@ -34,10 +37,8 @@ from connectors.files.planning.planner import (
     encoding_of,
     part_ends,
 )
-from connectors.files.reading.left_out import Lines, summarised
-from connectors.files.settings import Settings
-from windowed_base.messages.caller import with_caller
-from windowed_base.rows.spill import Spill
+from ..settings import Settings
+from .left_out import Lines, summarised
 
 # After a smaller window, a thread and a temporary file would cost more than they save.
 WINDOW_BYTES_MIN = 2**20

@@ -7,8 +7,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import cached_property
 from typing import NoReturn
 
-from connectors.files.errors import Unreadable
-from connectors.files.filesystems.base import (
+from windowed_base.messages.errors import Choice, SourceChanged, pipeline_command
+
+from ..errors import Unreadable
+from ..filesystems.base import (
     Cut,
     FileId,
     Gone,
@@ -16,13 +18,12 @@ from connectors.files.filesystems.base import (
     head_of,
     listed_as,
 )
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.file_readers import tail_digest
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.filesystems.locator import Locator
-from connectors.files.planning.index import FileRange, printable
-from connectors.files.planning.rotation import earlier_names, name_of
-from windowed_base.messages.errors import Choice, SourceChanged, pipeline_command
+from ..filesystems.compression import Undecodable
+from ..filesystems.file_readers import tail_digest
+from ..filesystems.local import LocalFileSystem
+from ..filesystems.locator import Locator
+from ..planning.index import FileRange, printable
+from ..planning.rotation import earlier_names, name_of
 
 _NO_FILE = "no such file (deleted or replaced?)"
 _PUT_BACK = "put the file back, or a copy of it under the same name"

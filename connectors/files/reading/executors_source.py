@@ -16,11 +16,6 @@ from typing import TYPE_CHECKING, Any, cast
 import pyarrow
 from pyspark.accumulators import Accumulator, AccumulatorParam
 
-from connectors.files.filesystems.task_openers import Opener, opener_for
-from connectors.files.formats import Format
-from connectors.files.formats._rows import Rows
-from connectors.files.reading.left_out import Lines, summarised
-from connectors.files.reading.task_ranges import TaskRange, open_range
 from windowed_base.spark.sessions import is_connect
 from windowed_base.spark.shipping import pickled
 from windowed_base.spark.versions import (
@@ -28,6 +23,12 @@ from windowed_base.spark.versions import (
     load_source,
     spark_schema,
 )
+
+from ..filesystems.task_openers import Opener, opener_for
+from ..formats import Format
+from ..formats._rows import Rows
+from .left_out import Lines, summarised
+from .task_ranges import TaskRange, open_range
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

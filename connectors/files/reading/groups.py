@@ -7,13 +7,13 @@ from functools import partial
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats import Format
-from connectors.files.formats._rows import PROBLEM
-from connectors.files.planning.index import FileRange
-from connectors.files.planning.scopes import GROUPS_MAX
-from connectors.files.reading.scans import AnyRange, Question, Scanner
+from ...decoding.inference import name_key
+from ..filesystems.file_readers import Read
+from ..formats import Format
+from ..formats._rows import PROBLEM
+from ..planning.index import FileRange
+from ..planning.scopes import GROUPS_MAX
+from .scans import AnyRange, Question, Scanner
 
 
 def find_groups(

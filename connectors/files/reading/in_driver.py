@@ -12,17 +12,18 @@ from functools import partial
 
 import pyarrow
 
-from connectors.files.filesystems.base import OpenFile
-from connectors.files.formats import Format
-from connectors.files.formats._rows import Rows, Stopped
-from connectors.files.formats._typed import LeftOut
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.cache import CachedRanges
-from connectors.files.reading.checker import Checker
-from connectors.files.reading.left_out import Lines, summarised
-from connectors.files.reading.problems import Reporter
 from windowed_base.retries.threads import ThreadPool
 from windowed_base.rows.spill import Spill
+
+from ..filesystems.base import OpenFile
+from ..formats import Format
+from ..formats._rows import Rows, Stopped
+from ..formats._typed import LeftOut
+from ..planning.index import FileRange
+from .cache import CachedRanges
+from .checker import Checker
+from .left_out import Lines, summarised
+from .problems import Reporter
 
 # As many as the tasks of a window of the default size. More would mostly wait for Python's lock.
 THREADS_MAX = 4

@@ -14,8 +14,14 @@ from typing import NamedTuple
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.inference import clean_name, name_key
-from connectors.decoding.learner import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, KitWarning, UnrelatedColumns, warn
+from windowed_base.model.wiring import TargetColumns
+from windowed_base.rows.conversion import is_number, shape_of
+from windowed_base.rows.guesses import refuse_unrelated_columns
+
+from ...decoding.inference import clean_name, name_key
+from ...decoding.learner import (
     EMPTY_OBJECT,
     TEXT,
     Fitted,
@@ -27,29 +33,29 @@ from connectors.decoding.learner import (
     untyped_as_text,
     untyped_places,
 )
-from connectors.decoding.text.converter import DECIMAL, AmbiguousValue, Converter, Notation
-from connectors.files.chosen_columns import chosen, some_names
-from connectors.files.filesystems.base import FileId, Gone, OpenFile, Seen
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.locator import Locator
-from connectors.files.formats._columns import ALLOWS_MISSING
-from connectors.files.formats._rows import Problem, with_folder_columns
-from connectors.files.formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
-from connectors.files.formats.csv import WITH_HEADER, WITHOUT_HEADER
-from connectors.files.planning.index import FileRange, printable
-from connectors.files.planning.planner import encoding_of
-from connectors.files.read_errors import (
+from ...decoding.text.converter import DECIMAL, AmbiguousValue, Converter, Notation
+from ..chosen_columns import chosen, some_names
+from ..filesystems.base import FileId, Gone, OpenFile, Seen
+from ..filesystems.compression import Undecodable
+from ..filesystems.locator import Locator
+from ..formats._columns import ALLOWS_MISSING
+from ..formats._rows import Problem, with_folder_columns
+from ..formats._typed import Ambiguous, FileFault, NotThisFormat, TypedFormat
+from ..formats.csv import WITH_HEADER, WITHOUT_HEADER
+from ..planning.index import FileRange, printable
+from ..planning.planner import encoding_of
+from ..read_errors import (
     AmbiguousFile,
     AmbiguousNumber,
     ColumnsMismatch,
     ContentError,
     WrongFormat,
 )
-from connectors.files.reading import samples
-from connectors.files.reading.line_numbers import LineFinder
-from connectors.files.reading.notations import shown_in
-from connectors.files.reading.problems import Reporter
-from connectors.files.reading.sampled_texts import (
+from . import samples
+from .line_numbers import LineFinder
+from .notations import shown_in
+from .problems import Reporter
+from .sampled_texts import (
     TEXT_BYTES_MAX,
     Texts,
     checked,
@@ -57,13 +63,8 @@ from connectors.files.reading.sampled_texts import (
     row_warnings,
     sampled_values,
 )
-from connectors.files.reading.samples import Sample
-from connectors.files.reading.scans import Question, Scanner
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import KitError, KitWarning, UnrelatedColumns, warn
-from windowed_base.model.wiring import TargetColumns
-from windowed_base.rows.conversion import is_number, shape_of
-from windowed_base.rows.guesses import refuse_unrelated_columns
+from .samples import Sample
+from .scans import Question, Scanner
 
 # The sample is read before the first window, which should not take more than seconds.
 SAMPLE_FILES = 20

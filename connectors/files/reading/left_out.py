@@ -6,15 +6,16 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
-from connectors.files.formats._typed import EMPTY_TEXT, LeftOut
-from connectors.files.planning.index import printable
-from connectors.files.read_errors import EmptyTextLost
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import tell, warn
 from windowed_base.messages.words import Fix
 
+from ..formats._typed import EMPTY_TEXT, LeftOut
+from ..planning.index import printable
+from ..read_errors import EmptyTextLost
+
 if TYPE_CHECKING:
-    from connectors.files.planning.index import FileRange
+    from ..planning.index import FileRange
 
 # Lines of one kind in one range: (path, start, kind, their number, the first offsets and texts).
 # Tasks send these to the driver, so they consist of built-in types.

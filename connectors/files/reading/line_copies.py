@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.files.formats.lines import SCHEMA, Lines
-from connectors.local_copy import copy_tasks
+from ...local_copy import copy_tasks
+from ..formats.lines import SCHEMA, Lines
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

@@ -9,10 +9,10 @@ from collections.abc import Collection, Iterable, Sequence
 from itertools import islice, pairwise
 from typing import NamedTuple
 
-from connectors.files.filesystems.base import FileId, OpenFile
-from connectors.files.filesystems.file_readers import Read, tail_digest
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.scans import AnyRange, Question, Scanner
+from ..filesystems.base import FileId, OpenFile
+from ..filesystems.file_readers import Read, tail_digest
+from ..planning.index import FileRange
+from .scans import AnyRange, Question, Scanner
 
 _SCAN_BYTES = 2**20
 # Tasks count a file in stretches of this size. It must not cut a unit of UTF-16 or UTF-32.

@@ -9,21 +9,22 @@ from functools import cached_property, partial
 from itertools import compress
 from typing import TYPE_CHECKING
 
-from connectors.files.arguments import CheckedArguments
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats import Format
-from connectors.files.planning.index import FileRange, printable, ranges_of, to_part
-from connectors.files.planning.repeated_rows import LakeTables, warn_of_roll_ups, warn_of_uploads
-from connectors.files.planning.windows import WindowPlanner
-from connectors.files.read_errors import BadFileRecord, ColumnsMismatch, TooManyRejects
-from connectors.files.reading.groups import find_groups
-from connectors.files.reading.reader import Reader, Request
-from connectors.files.reading.scans import AnyRange, Question
-from connectors.files.reading.schemas import NoSchema, Schemas
-from connectors.files.reading.text_tables import name_text_tables
-from connectors.files.reading.windows import WindowReader
-from connectors.files.reading.zones import logged_zone, with_zone
 from windowed_base.model.values import Json, Plan
+
+from ..arguments import CheckedArguments
+from ..filesystems.file_readers import Read
+from ..formats import Format
+from ..planning.index import FileRange, printable, ranges_of, to_part
+from ..planning.repeated_rows import LakeTables, warn_of_roll_ups, warn_of_uploads
+from ..planning.windows import WindowPlanner
+from ..read_errors import BadFileRecord, ColumnsMismatch, TooManyRejects
+from .groups import find_groups
+from .reader import Reader, Request
+from .scans import AnyRange, Question
+from .schemas import NoSchema, Schemas
+from .text_tables import name_text_tables
+from .windows import WindowReader
+from .zones import logged_zone, with_zone
 
 if TYPE_CHECKING:
     import pyarrow

@@ -12,15 +12,16 @@ from functools import partial
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.text.numbers import decimal_marks
-from connectors.decoding.text.times import date_orders
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.sampled_texts import Texts, read_texts
-from connectors.files.reading.scans import AnyRange, Question, Scanner
 from windowed_base.rows.conversion import is_number
+
+from ...decoding.inference import name_key
+from ...decoding.text.numbers import decimal_marks
+from ...decoding.text.times import date_orders
+from ..filesystems.file_readers import Read
+from ..formats._typed import TypedFormat
+from ..planning.index import FileRange
+from .sampled_texts import Texts, read_texts
+from .scans import AnyRange, Question, Scanner
 
 # Most files have ISO dates, and this glance at their start spares them a second reading.
 _GLANCE_BYTES = 64 * 2**10

@@ -8,12 +8,13 @@ from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from connectors.files.filesystems.base import FileSystem
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.filesystems.object_readers import CHANGED
-from connectors.files.filesystems.task_openers import Opener, opener_for
 from windowed_base.spark.tasks import run_in_tasks
 from windowed_base.spark.versions import count_slots
+
+from ..filesystems.base import FileSystem
+from ..filesystems.local import LocalFileSystem
+from ..filesystems.object_readers import CHANGED
+from ..filesystems.task_openers import Opener, opener_for
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

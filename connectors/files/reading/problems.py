@@ -9,13 +9,17 @@ from itertools import groupby
 
 import pyarrow
 
-from connectors.files.errors import reset_to
-from connectors.files.filesystems.base import OpenFile
-from connectors.files.formats import Format
-from connectors.files.formats._rows import BAD_RECORD, Problem, storable
-from connectors.files.formats._typed import Ambiguous, WrongColumns
-from connectors.files.planning.index import FileRange, printable
-from connectors.files.read_errors import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import Choice, pipeline_command
+from windowed_base.messages.words import Fix
+
+from ..errors import reset_to
+from ..filesystems.base import OpenFile
+from ..formats import Format
+from ..formats._rows import BAD_RECORD, Problem, storable
+from ..formats._typed import Ambiguous, WrongColumns
+from ..planning.index import FileRange, printable
+from ..read_errors import (
     AmbiguousFile,
     BadFileRecord,
     ColumnsMismatch,
@@ -23,12 +27,9 @@ from connectors.files.read_errors import (
     TooManyRejects,
     WrongFormat,
 )
-from connectors.files.reading.checker import Checker, leaving_out, skip_command
-from connectors.files.reading.line_numbers import LineFinder
-from connectors.files.reading.scans import Scanner
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import Choice, pipeline_command
-from windowed_base.messages.words import Fix
+from .checker import Checker, leaving_out, skip_command
+from .line_numbers import LineFinder
+from .scans import Scanner
 
 REJECTS = pyarrow.schema(
     {

@@ -13,48 +13,50 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.learner import Place
-from connectors.decoding.text.notation import Guesses
-from connectors.files.errors import FolderNotShared
-from connectors.files.filesystems.base import OpenFile
-from connectors.files.filesystems.file_readers import local_file, tail_digest
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.filesystems.locator import Locator
-from connectors.files.filesystems.object_readers import CHANGED
-from connectors.files.formats import Format
-from connectors.files.formats._columns import FOLLOW
-from connectors.files.formats._encodings import UTF_8
-from connectors.files.formats._rows import PROBLEM, Problem, Rows, Stopped
-from connectors.files.formats._typed import EMPTY_TEXT, LeftOut, TypedFormat
-from connectors.files.planning.index import FileRange
-from connectors.files.planning.planner import Candidate, encoding_of
-from connectors.files.reading import cache, scans
-from connectors.files.reading.cache import Cache
-from connectors.files.reading.checker import Checker
-from connectors.files.reading.in_driver import TooCostly, decode_pieces, is_native
-from connectors.files.reading.left_out import LeftOutReport, Lines
-from connectors.files.reading.line_copies import COPIED_LINES, copy_lines
-from connectors.files.reading.line_numbers import LineFinder
-from connectors.files.reading.probe import advise_on_executors
-from connectors.files.reading.problems import REJECTS, Reporter, record_named
-from connectors.files.reading.scans import Scanner
-from connectors.files.reading.shares import divide_window
-from connectors.files.reading.task_ranges import REWRITTEN, TaskRange, locate_ranges, range_in
-from connectors.files.reading.untyped import filled_places, untyped_frame, untyped_table
-from connectors.files.settings import Settings, check_metadata
-from connectors.local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable
-from connectors.tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
 from windowed_base.messages.errors import SourceChanged, warn
 from windowed_base.rows.arrays import empty_table
 from windowed_base.spark.sessions import can_persist
 from windowed_base.spark.tasks import is_cluster, local_cores
 from windowed_base.spark.versions import spark_schema
 
+from ...decoding.learner import Place
+from ...decoding.text.notation import Guesses
+from ...local_copy import COPY_BYTES_MAX, can_copy, copy_table, is_copyable
+from ...tasks import COPY_BYTES_MIN, Handover, as_dataframe, split_evenly
+from ..errors import FolderNotShared
+from ..filesystems.base import OpenFile
+from ..filesystems.file_readers import local_file, tail_digest
+from ..filesystems.local import LocalFileSystem
+from ..filesystems.locator import Locator
+from ..filesystems.object_readers import CHANGED
+from ..formats import Format
+from ..formats._columns import FOLLOW
+from ..formats._encodings import UTF_8
+from ..formats._rows import PROBLEM, Problem, Rows, Stopped
+from ..formats._typed import EMPTY_TEXT, LeftOut, TypedFormat
+from ..planning.index import FileRange
+from ..planning.planner import Candidate, encoding_of
+from ..settings import Settings, check_metadata
+from . import cache, scans
+from .cache import Cache
+from .checker import Checker
+from .in_driver import TooCostly, decode_pieces, is_native
+from .left_out import LeftOutReport, Lines
+from .line_copies import COPIED_LINES, copy_lines
+from .line_numbers import LineFinder
+from .probe import advise_on_executors
+from .problems import REJECTS, Reporter, record_named
+from .scans import Scanner
+from .shares import divide_window
+from .task_ranges import REWRITTEN, TaskRange, locate_ranges, range_in
+from .untyped import filled_places, untyped_frame, untyped_table
+
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
-    from connectors.files.reading.executors_source import RowCounter
     from windowed_base.contracts import Frame
+
+    from .executors_source import RowCounter
 
 logger = logging.getLogger("connectors.files.input")
 
@@ -274,7 +276,7 @@ class Reader:
 
     @cached_property
     def _counter(self) -> RowCounter:
-        from connectors.files.reading.executors_source import RowCounter
+        from .executors_source import RowCounter
 
         return RowCounter()
 
@@ -417,7 +419,7 @@ class Reader:
         self, spark: SparkSession, request: Request, checker: Checker
     ) -> DataFrame | None:
         """Return lines for a local session from a temporary copy, or None if tasks must read."""
-        from connectors.files.reading.executors_source import decode_ranges
+        from .executors_source import decode_ranges
 
         is_lines = self._settings.format.name == "lines"
         size_bytes = sum(piece.length for piece in request.pieces)
@@ -467,7 +469,7 @@ class Reader:
 
     def _lazy_frame(self, spark: SparkSession, request: Request, checker: Checker) -> DataFrame:
         """Return the rows, read in tasks. Spark caches them if rejects must be found first."""
-        from connectors.files.reading.executors_source import load, source_for
+        from .executors_source import load, source_for
 
         scanner = self.scanner(spark, request.name, request.pieces, checker)
         places = self._task_ranges(request.pieces, checker)

@@ -10,17 +10,18 @@ from typing import NamedTuple
 import pyarrow
 import pyarrow.compute
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.text.converter import Converter, Notation
-from connectors.decoding.text.numbers import CURRENCY_SIGN, TWO_MEANINGS
-from connectors.decoding.text.parser import any_matches, matches, trimmed
-from connectors.decoding.text.times import date_orders
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._csv_non_records import SUM_LABEL
-from connectors.files.formats._typed import Bad, FileFault, TypedFormat
-from connectors.files.planning.index import printable
 from windowed_base.messages.caller import words
 from windowed_base.messages.words import Fix
+
+from ...decoding.inference import name_key
+from ...decoding.text.converter import Converter, Notation
+from ...decoding.text.numbers import CURRENCY_SIGN, TWO_MEANINGS
+from ...decoding.text.parser import any_matches, matches, trimmed
+from ...decoding.text.times import date_orders
+from ..filesystems.file_readers import Read
+from ..formats._csv_non_records import SUM_LABEL
+from ..formats._typed import Bad, FileFault, TypedFormat
+from ..planning.index import printable
 
 # A JSON document is sampled whole, and the texts of all files are in memory at once.
 TEXT_BYTES_MAX = 4 * 2**20

@@ -13,15 +13,15 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.files.filesystems.base import FileId, Gone, OpenFile, Status
-from connectors.files.filesystems.compression import Decompressed, codec_of, with_size
-from connectors.files.filesystems.file_readers import Read, tail_digest
-from connectors.files.formats._rows import with_folder_columns
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.index import FileRange
-from connectors.files.planning.planner import encoding_of
-from connectors.files.reading.sampled_texts import Texts, read_texts
-from connectors.files.reading.scans import AnyRange, Question, Scanner
+from ..filesystems.base import FileId, Gone, OpenFile, Status
+from ..filesystems.compression import Decompressed, codec_of, with_size
+from ..filesystems.file_readers import Read, tail_digest
+from ..formats._rows import with_folder_columns
+from ..formats._typed import TypedFormat
+from ..planning.index import FileRange
+from ..planning.planner import encoding_of
+from .sampled_texts import Texts, read_texts
+from .scans import AnyRange, Question, Scanner
 
 SAMPLE_BYTES = 2**20
 

@@ -14,17 +14,18 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from connectors.files.filesystems.base import Gone
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.local import LocalFileSystem
-from connectors.files.filesystems.locator import Locator
-from connectors.files.filesystems.task_openers import Opener, opener_for
-from connectors.files.formats._rows import Stopped
-from connectors.files.formats._typed import FileFault
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.task_ranges import TaskRange, locate_ranges, open_range
-from connectors.tasks import split_evenly
 from windowed_base.spark.tasks import count_tasks, run_in_tasks
+
+from ...tasks import split_evenly
+from ..filesystems.base import Gone
+from ..filesystems.compression import Undecodable
+from ..filesystems.local import LocalFileSystem
+from ..filesystems.locator import Locator
+from ..filesystems.task_openers import Opener, opener_for
+from ..formats._rows import Stopped
+from ..formats._typed import FileFault
+from ..planning.index import FileRange
+from .task_ranges import TaskRange, locate_ranges, open_range
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

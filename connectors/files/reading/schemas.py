@@ -32,26 +32,6 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.date_columns import (
-    date_columns_entry,
-    logged_date_columns,
-    warn_of_unread_days,
-)
-from connectors.decoding.inference import count_numbered, name_key
-from connectors.decoding.learner import NO_VALUE, Place, part_finder, with_untyped
-from connectors.decoding.options import did_you_mean
-from connectors.decoding.released import MARK, NOTICE, is_released
-from connectors.decoding.text.notation import Guesses
-from connectors.files.chosen_columns import some_names
-from connectors.files.errors import NothingMatches
-from connectors.files.filesystems.base import FileId, Seen
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.advice import Adviser
-from connectors.files.reading.inference import Inferred, Sampler, as_logged, with_columns
-from connectors.files.reading.notations import shown_by_window
-from connectors.files.reading.widening import Widening
-from connectors.files.reading.zones import logged_zone, with_zone
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import BadArgument, KitError, tell, warn
 from windowed_base.messages.words import Fix
@@ -60,6 +40,27 @@ from windowed_base.model.wiring import TargetColumns
 from windowed_base.rows.column_choice import is_excluded_by
 from windowed_base.rows.conversion import completed
 from windowed_base.rows.schema import arrow_schema, to_ddl
+
+from ...decoding.date_columns import (
+    date_columns_entry,
+    logged_date_columns,
+    warn_of_unread_days,
+)
+from ...decoding.inference import count_numbered, name_key
+from ...decoding.learner import NO_VALUE, Place, part_finder, with_untyped
+from ...decoding.options import did_you_mean
+from ...decoding.released import MARK, NOTICE, is_released
+from ...decoding.text.notation import Guesses
+from ..chosen_columns import some_names
+from ..errors import NothingMatches
+from ..filesystems.base import FileId, Seen
+from ..formats._typed import TypedFormat
+from ..planning.index import FileRange
+from .advice import Adviser
+from .inference import Inferred, Sampler, as_logged, with_columns
+from .notations import shown_by_window
+from .widening import Widening
+from .zones import logged_zone, with_zone
 
 logger = logging.getLogger("connectors.files.input")
 

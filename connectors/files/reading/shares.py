@@ -8,13 +8,14 @@ from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats import Format
-from connectors.files.formats._binary import BinaryFormat
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.scans import AnyRange, Question, Scanner
-from connectors.tasks import split_evenly
 from windowed_base.spark.tasks import count_tasks
+
+from ...tasks import split_evenly
+from ..filesystems.file_readers import Read
+from ..formats import Format
+from ..formats._binary import BinaryFormat
+from ..planning.index import FileRange
+from .scans import AnyRange, Question, Scanner
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

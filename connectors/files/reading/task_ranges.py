@@ -9,12 +9,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from typing import NamedTuple
 
-from connectors.files.filesystems.base import Gone, OpenFile
-from connectors.files.filesystems.compression import Decompressed, codec_of, with_size
-from connectors.files.filesystems.file_readers import Read, tail_digest
-from connectors.files.filesystems.locator import Locator
-from connectors.files.filesystems.task_openers import Opener
-from connectors.files.planning.index import FileRange
+from ..filesystems.base import Gone, OpenFile
+from ..filesystems.compression import Decompressed, codec_of, with_size
+from ..filesystems.file_readers import Read, tail_digest
+from ..filesystems.locator import Locator
+from ..filesystems.task_openers import Opener
+from ..planning.index import FileRange
 
 # Spark passes only the text of a task's error to the driver, which looks for these words.
 REWRITTEN = "have changed since the window was planned"

@@ -8,16 +8,17 @@ import re
 from collections.abc import Sequence
 from contextlib import suppress
 
-from connectors.files.errors import logger
-from connectors.files.filesystems.base import Gone
-from connectors.files.filesystems.compression import Undecodable
-from connectors.files.filesystems.locator import Locator
-from connectors.files.formats._csv_layout import SEPARATORS
-from connectors.files.planning.index import FileRange, printable
-from connectors.files.planning.rotation import uncompressed
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import tell
 from windowed_base.messages.words import Fix
+
+from ..errors import logger
+from ..filesystems.base import Gone
+from ..filesystems.compression import Undecodable
+from ..filesystems.locator import Locator
+from ..formats._csv_layout import SEPARATORS
+from ..planning.index import FileRange, printable
+from ..planning.rotation import uncompressed
 
 _SAMPLE_BYTES = 16 * 2**10
 # In a bucket, each sample costs a request.

@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 import pyarrow
 from pyarrow import types
 
-from connectors.decoding.learner import Place, with_untyped
 from windowed_base.rows.conversion import as_list, convert, lacks_type
+
+from ...decoding.learner import Place, with_untyped
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from connectors.files.filesystems.base import OpenFile
-from connectors.files.planning.edits import checksum_of
-from connectors.files.planning.index import FileRange, printable
-from connectors.files.reading.checker import Checker, is_untouched, leaving_out
 from windowed_base.messages.errors import SourceChanged
+
+from ..filesystems.base import OpenFile
+from ..planning.edits import checksum_of
+from ..planning.index import FileRange, printable
+from .checker import Checker, is_untouched, leaving_out
 
 
 def verify_ranges(

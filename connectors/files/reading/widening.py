@@ -10,8 +10,10 @@ from itertools import islice
 
 import pyarrow
 
-from connectors.decoding.inference import name_key
-from connectors.decoding.learner import (
+from windowed_base.rows.conversion import shape_of
+
+from ...decoding.inference import name_key
+from ...decoding.learner import (
     NO_VALUE,
     Place,
     part_finder,
@@ -20,19 +22,18 @@ from connectors.decoding.learner import (
     widen,
     with_untyped,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.text.converter import DECIMAL
-from connectors.decoding.text.numbers import with_scale
-from connectors.files.filesystems.file_readers import Read
-from connectors.files.formats._binary import BinaryFormat
-from connectors.files.formats._rows import with_folder_columns
-from connectors.files.formats._typed import Bad, Decoded, FileFault, TypedFormat
-from connectors.files.planning.index import FileRange
-from connectors.files.reading.inference import as_logged, record_type
-from connectors.files.reading.samples import range_with_header
-from connectors.files.reading.scans import AnyRange, Question, Scanner
-from connectors.files.reading.untyped import filled_places
-from windowed_base.rows.conversion import shape_of
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.text.converter import DECIMAL
+from ...decoding.text.numbers import with_scale
+from ..filesystems.file_readers import Read
+from ..formats._binary import BinaryFormat
+from ..formats._rows import with_folder_columns
+from ..formats._typed import Bad, Decoded, FileFault, TypedFormat
+from ..planning.index import FileRange
+from .inference import as_logged, record_type
+from .samples import range_with_header
+from .scans import AnyRange, Question, Scanner
+from .untyped import filled_places
 
 # Of the values of bad records, only a fraction, a long number or a time can widen a type.
 _MAY_WIDEN = re.compile(r"\d[.,:eE][-+]?\d|\d{19}|NaN|Inf")

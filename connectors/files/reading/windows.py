@@ -15,13 +15,20 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.decoding.learner import Place, untyped_places, with_untyped
-from connectors.files.arguments import CheckedArguments
-from connectors.files.errors import FileChanged, FolderValueChanged
-from connectors.files.formats import Format
-from connectors.files.formats._rows import changed_folders
-from connectors.files.formats._typed import TypedFormat
-from connectors.files.planning.index import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import SourceChanged
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json, Plan, Skip
+from windowed_base.model.width import allowed_rejects
+
+from ...decoding.learner import Place, untyped_places, with_untyped
+from ...tasks import as_dataframe
+from ..arguments import CheckedArguments
+from ..errors import FileChanged, FolderValueChanged
+from ..formats import Format
+from ..formats._rows import changed_folders
+from ..formats._typed import TypedFormat
+from ..planning.index import (
     FileRange,
     part_keys,
     printable,
@@ -29,24 +36,18 @@ from connectors.files.planning.index import (
     ranges_of,
     withdrawn_ranges,
 )
-from connectors.files.planning.windows import WindowPlanner
-from connectors.files.reading.checker import Checker
-from connectors.files.reading.inference import Sampler
-from connectors.files.reading.left_out import LeftOutReport
-from connectors.files.reading.problems import record_named
-from connectors.files.reading.reader import Reader, Request
-from connectors.files.reading.scans import Question, Scanner
-from connectors.files.reading.schemas import RULES, Schemas, logged_schema
-from connectors.files.reading.verification import verify_ranges
-from connectors.files.reading.widening import find_filled
-from connectors.files.reading.zones import DefaultZone, logged_zone
-from connectors.files.settings import check_metadata
-from connectors.tasks import as_dataframe
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import SourceChanged
-from windowed_base.messages.words import Fix
-from windowed_base.model.values import Json, Plan, Skip
-from windowed_base.model.width import allowed_rejects
+from ..planning.windows import WindowPlanner
+from ..settings import check_metadata
+from .checker import Checker
+from .inference import Sampler
+from .left_out import LeftOutReport
+from .problems import record_named
+from .reader import Reader, Request
+from .scans import Question, Scanner
+from .schemas import RULES, Schemas, logged_schema
+from .verification import verify_ranges
+from .widening import find_filled
+from .zones import DefaultZone, logged_zone
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Frame, InputContext

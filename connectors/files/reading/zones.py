@@ -14,11 +14,12 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.decoding.text.notation import OPTION_PARSERS
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import tell
 from windowed_base.messages.words import Fix
 from windowed_base.model.values import Plan
+
+from ...decoding.text.notation import OPTION_PARSERS
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

@@ -16,12 +16,25 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from connectors.broker_waits import silence_limit_s
-from connectors.kafka.cluster import security
-from connectors.kafka.cluster.credentials import TLS, Secret, Unfit, prepare_options
-from connectors.kafka.cluster.fetch import Range, keep_batches
-from connectors.kafka.cluster.network import create_client
-from connectors.kafka.cluster.offsets import (
+from windowed_base.messages.errors import BadArgument, KitError, Outage, is_on_terminal, tell
+from windowed_base.messages.waits import Stopped
+from windowed_base.retries import retry
+from windowed_base.retries.retry import Backoff
+from windowed_base.retries.waiting import call_abandonable
+
+from ...broker_waits import silence_limit_s
+from ..errors import (
+    AccessDenied,
+    BrokerNotTrusted,
+    BrokerUnavailable,
+    ClientMissing,
+    GroupTaken,
+)
+from . import security
+from .credentials import TLS, Secret, Unfit, prepare_options
+from .fetch import Range, keep_batches
+from .network import create_client
+from .offsets import (
     NO_EPOCH,
     Offsets,
     OpenTransaction,
@@ -29,21 +42,9 @@ from connectors.kafka.cluster.offsets import (
     Snapshot,
     TopicSnapshot,
 )
-from connectors.kafka.cluster.ranges import Chunks, read_ranges
-from connectors.kafka.cluster.security import TlsFailure, preflight
-from connectors.kafka.cluster.settings import Settings
-from connectors.kafka.errors import (
-    AccessDenied,
-    BrokerNotTrusted,
-    BrokerUnavailable,
-    ClientMissing,
-    GroupTaken,
-)
-from windowed_base.messages.errors import BadArgument, KitError, Outage, is_on_terminal, tell
-from windowed_base.messages.waits import Stopped
-from windowed_base.retries import retry
-from windowed_base.retries.retry import Backoff
-from windowed_base.retries.waiting import call_abandonable
+from .ranges import Chunks, read_ranges
+from .security import TlsFailure, preflight
+from .settings import Settings
 
 if TYPE_CHECKING:
     from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition

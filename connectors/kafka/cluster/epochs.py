@@ -12,8 +12,10 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import (
+from windowed_base.model.values import Json, Plan
+
+from .client import Client, Connection
+from .offsets import (
     NO_EPOCH,
     OffsetRange,
     Position,
@@ -23,7 +25,6 @@ from connectors.kafka.cluster.offsets import (
     position_to_json,
     ranges_of,
 )
-from windowed_base.model.values import Json, Plan
 
 # The replica id by which a request says that it comes from a consumer.
 _CONSUMER = -1

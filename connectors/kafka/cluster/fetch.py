@@ -15,13 +15,14 @@ from typing import Any, TypeAlias, TypeVar
 
 import pyarrow
 
-from connectors.kafka.cluster.columns import HEADERS, Columns, integers, parse_columns, unpacked
-from connectors.kafka.cluster.credentials import prepare_options
-from connectors.kafka.cluster.network import create_client, last_transfer_s
 from windowed_base.messages.task_errors import ErrorInTask, mark_task_error
 from windowed_base.messages.waits import ConnectionSilent, Wait
 from windowed_base.retries.waiting import current_waits
 from windowed_base.rows.arrays import make_scalar
+
+from .columns import HEADERS, Columns, integers, parse_columns, unpacked
+from .credentials import prepare_options
+from .network import create_client, last_transfer_s
 
 # ----------------------------------------------------------------------------
 # Getting whole batches from the consumer

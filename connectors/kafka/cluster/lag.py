@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 
-from connectors.kafka.cluster.offsets import Position, Snapshot, count_unread, with_new_partitions
 from windowed_base.model.values import Lag
+
+from .offsets import Position, Snapshot, count_unread, with_new_partitions
 
 
 class LagMeter:

@@ -20,10 +20,11 @@ from typing import Any
 
 import pyarrow
 
-from connectors.kafka.cluster.columns import HEADERS, Columns, integers
-from connectors.kafka.cluster.fetch import BYTES_AT_ONCE, POLL_MS, Range, size_of
-from connectors.kafka.cluster.security import WITH_PASSWORD
 from windowed_base.retries.waiting import current_waits
+
+from .columns import HEADERS, Columns, integers
+from .fetch import BYTES_AT_ONCE, POLL_MS, Range, size_of
+from .security import WITH_PASSWORD
 
 logger = logging.getLogger(__name__)
 

@@ -16,9 +16,10 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from connectors.broker_waits import await_answer
 from windowed_base.retries.transfers import Uploads
 from windowed_base.retries.waiting import CHECK_EVERY_S, current_waits
+
+from ...broker_waits import await_answer
 
 # After a failed login, the client's thread is told again and again to connect this much later.
 _POSTPONED_S = 1.0

@@ -9,13 +9,6 @@ from datetime import UTC, datetime
 from itertools import pairwise
 from typing import Any, NoReturn, TypeAlias
 
-from connectors.kafka.errors import (
-    ClusterChanged,
-    OffsetsLost,
-    OffsetsTruncated,
-    TopicMissing,
-    TopicRecreated,
-)
 from windowed_base.messages.errors import (
     BadArgument,
     Choice,
@@ -24,6 +17,14 @@ from windowed_base.messages.errors import (
     pipeline_command,
 )
 from windowed_base.model.values import Json, Part, Seek
+
+from ..errors import (
+    ClusterChanged,
+    OffsetsLost,
+    OffsetsTruncated,
+    TopicMissing,
+    TopicRecreated,
+)
 
 # ----------------------------------------------------------------------------
 # Snapshots of the brokers' offsets

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 
-from connectors.kafka.cluster.offsets import (
+from windowed_base.contracts.past_data import PastData
+
+from .offsets import (
     Position,
     Snapshot,
     TopicPosition,
     TopicSnapshot,
     Truncations,
 )
-from windowed_base.contracts.past_data import PastData
 
 
 def find_past_records(

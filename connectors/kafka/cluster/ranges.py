@@ -12,7 +12,9 @@ from typing import Any
 
 import pyarrow
 
-from connectors.kafka.cluster.fetch import (
+from windowed_base.messages.task_errors import ErrorInTask
+
+from .fetch import (
     BYTES_AT_ONCE,
     SCHEMA,
     Range,
@@ -22,8 +24,7 @@ from connectors.kafka.cluster.fetch import (
     open_consumer,
     to_chunks,
 )
-from connectors.kafka.cluster.native import LoginFailed, fetch_natively, is_faster, is_usable
-from windowed_base.messages.task_errors import ErrorInTask
+from .native import LoginFailed, fetch_natively, is_faster, is_usable
 
 # A batch is passed on once it has this many records, or BYTES_AT_ONCE.
 BATCH_RECORDS = 20_000

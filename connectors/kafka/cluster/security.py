@@ -14,8 +14,9 @@ from pathlib import Path
 from typing import Any, NoReturn, TypeAlias
 from urllib.parse import urlsplit
 
-from connectors.kafka.cluster.credentials import Secret
 from windowed_base.messages.errors import BadArgument
+
+from .credentials import Secret
 
 # ----------------------------------------------------------------------------
 # Validating security options

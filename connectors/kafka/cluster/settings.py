@@ -13,9 +13,14 @@ from typing import Any, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.flattening import Fields, checked_flatten, fields_of
-from connectors.decoding.json_values import JsonOptions
-from connectors.decoding.messages import (
+from windowed_base.arguments import check_choice, check_count, check_number, check_window_records
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.column_choice import ColumnChoice
+from windowed_base.rows.schema import schema_of
+
+from ...decoding.flattening import Fields, checked_flatten, fields_of
+from ...decoding.json_values import JsonOptions
+from ...decoding.messages import (
     AVRO,
     BYTES,
     JSON,
@@ -25,22 +30,18 @@ from connectors.decoding.messages import (
     checked_value_decoding,
     kind_of,
 )
-from connectors.decoding.shaping import Shape, checked_columns, checked_rename
-from connectors.kafka.cluster import security
-from connectors.kafka.cluster.fetch import SCHEMA
-from connectors.kafka.cluster.offsets import (
+from ...decoding.shaping import Shape, checked_columns, checked_rename
+from ..registry.client import Address
+from ..registry.connection import check_registry, need_fastavro
+from . import security
+from .fetch import SCHEMA
+from .offsets import (
     Offsets,
     PartitionSnapshot,
     Position,
     Snapshot,
     TopicPosition,
 )
-from connectors.kafka.registry.client import Address
-from connectors.kafka.registry.connection import check_registry, need_fastavro
-from windowed_base.arguments import check_choice, check_count, check_number, check_window_records
-from windowed_base.messages.errors import BadArgument
-from windowed_base.rows.column_choice import ColumnChoice
-from windowed_base.rows.schema import schema_of
 
 # ----------------------------------------------------------------------------
 # Single arguments

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import Position, Snapshot
+from .client import Client, Connection
+from .offsets import Position, Snapshot
 
 
 class WindowEnds:

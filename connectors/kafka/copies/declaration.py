@@ -179,7 +179,7 @@ class KafkaTarget(TakesSparkWrites):
 
     def translate_write(self, request: WriteRequest, frame: DataFrame) -> WriteTarget:
         """Return the topic that Spark's format "kafka" would write."""
-        from connectors.kafka.jobs.spark_writes import TopicWrite
+        from ..jobs.spark_writes import TopicWrite
 
         return TopicWrite(request, frame)
 

@@ -6,8 +6,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from connectors.kafka.cluster import security
 from windowed_addons.copies.declarations.writes import NotHonoured
+
+from ..cluster import security
 
 _PREFIX = "kafka."
 _USE_CLIENT = (

@@ -6,11 +6,12 @@ import hashlib
 import re
 from typing import TYPE_CHECKING, Any
 
-from connectors.kafka.jobs.java_options import translate_options
-from connectors.kafka.sink import KafkaSink
 from windowed_addons.copies.declarations.writes import NotHonoured, WriteRequest, WriteTarget
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.modes import WriteMode
+
+from ..sink import KafkaSink
+from .java_options import translate_options
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame

@@ -9,21 +9,22 @@ from typing import TYPE_CHECKING, NamedTuple
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.flattening import NO_FIELDS
-from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons, with_role
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.keyed.keys import RecordKeys, Sample
-from connectors.kafka.keyed.layout import Layout
-from connectors.kafka.keyed.order import time_ranks
-from connectors.kafka.keyed.settings import APPLY, IGNORE
-from connectors.kafka.reading.missing_fields import are_flagged
 from windowed_addons.mirrors.changes import KEY_BYTES
 from windowed_base.rows.change_columns import POSITION
 from windowed_base.rows.pieces import by_key
 from windowed_base.rows.row_numbers import filtered
 
+from ...decoding.flattening import NO_FIELDS
+from ...decoding.reason_arrays import add_reason, merge_reasons, no_reasons, with_role
+from ...decoding.reasons import Flaw, Reason
+from ..reading.missing_fields import are_flagged
+from .keys import RecordKeys, Sample
+from .layout import Layout
+from .order import time_ranks
+from .settings import APPLY, IGNORE
+
 if TYPE_CHECKING:
-    from connectors.kafka.reading.decode import Parsed
+    from ..reading.decode import Parsed
 
 # A delete that is neither applied nor ignored is a bad record. Sinks store these texts.
 _TOMBSTONE = Reason(f"value{NO_FIELDS}", Flaw.NULL_VALUE)

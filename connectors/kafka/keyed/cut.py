@@ -15,16 +15,16 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Protocol, TypeAlias
 
-from connectors.kafka.cluster.columns import integers
-from connectors.kafka.cluster.fetch import Range
-from connectors.kafka.cluster.offsets import (
+from ..cluster.columns import integers
+from ..cluster.fetch import Range
+from ..cluster.offsets import (
     PartitionSnapshot,
     Position,
     Snapshot,
     share_limit,
     with_new_partitions,
 )
-from connectors.kafka.keyed.order import FOLLOWERS, steady_times
+from .order import FOLLOWERS, steady_times
 
 # Topic and partition.
 Place: TypeAlias = tuple[str, int]

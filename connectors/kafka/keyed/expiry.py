@@ -14,11 +14,12 @@ from functools import cache
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
-from connectors.kafka.errors import DeletesExpired
-from connectors.notices import given_notices
 from windowed_base.messages.errors import warn
+
+from ...notices import given_notices
+from ..cluster.client import Client, Connection
+from ..cluster.offsets import OffsetRange, Snapshot
+from ..errors import DeletesExpired
 
 # Kafka's default, for a user who may not see a topic's settings.
 _DEFAULT_RETENTION_MS = 86_400_000

@@ -19,31 +19,32 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.decoding.json_values import DELETED
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
-from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.cluster.settings import KEEP, NULL, REPORT, Decoding
-from connectors.kafka.errors import KeyMoved
-from connectors.kafka.keyed.changes import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.spill import Spill
+
+from ...decoding.json_values import DELETED
+from ...notices import given_notices
+from ..cluster.client import Client, Connection
+from ..cluster.offsets import OffsetRange, Snapshot
+from ..cluster.ranges import place_of
+from ..cluster.settings import KEEP, NULL, REPORT, Decoding
+from ..errors import KeyMoved
+from ..reading.columns import Records, State, TopicColumns, state_at
+from ..reading.decode import Parsed, select_rejects
+from ..reading.decoded import InOrder
+from .changes import (
     ChangeConverter,
     find_moved_key,
     record_places,
     set_positions,
 )
-from connectors.kafka.keyed.expiry import TombstoneExpiry, advance_caught_up_ms
-from connectors.kafka.keyed.key_columns import KEY_FIELDS, KeyColumns
-from connectors.kafka.keyed.layout import build_layout, has_deleted_field
-from connectors.kafka.keyed.samples import read_earlier_records, stored_ranges
-from connectors.kafka.keyed.settings import IGNORE, Keyed
-from connectors.kafka.reading.columns import Records, State, TopicColumns, state_at
-from connectors.kafka.reading.decode import Parsed, select_rejects
-from connectors.kafka.reading.decoded import InOrder
-from connectors.notices import given_notices
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import tell, warn
-from windowed_base.messages.words import Fix
-from windowed_base.rows.spill import Spill
+from .expiry import TombstoneExpiry, advance_caught_up_ms
+from .key_columns import KEY_FIELDS, KeyColumns
+from .layout import build_layout, has_deleted_field
+from .samples import read_earlier_records, stored_ranges
+from .settings import IGNORE, Keyed
 
 if TYPE_CHECKING:
     from windowed_base.contracts import InputContext

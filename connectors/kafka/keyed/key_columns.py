@@ -13,24 +13,25 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.connect import MessageDecoder
-from connectors.decoding.connect_types import struct_of
-from connectors.decoding.json_values import DELETED, JsonOptions
-from connectors.decoding.messages import JSON
-from connectors.decoding.survey import fields_in
-from connectors.kafka.cluster.client import Connection
-from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.cluster.settings import INT, Decoding
-from connectors.kafka.errors import KeyUnknown
-from connectors.kafka.keyed.keys import RecordKeys, UnclearKeyForm
-from connectors.kafka.keyed.samples import SAMPLE_RECORDS, fetch_first_batch
-from connectors.kafka.keyed.settings import Keyed
-from connectors.kafka.reading.columns import State
-from connectors.kafka.registry.connection import connect, explaining
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import tell
 from windowed_base.messages.words import Fix
+
+from ...decoding.connect import MessageDecoder
+from ...decoding.connect_types import struct_of
+from ...decoding.json_values import DELETED, JsonOptions
+from ...decoding.messages import JSON
+from ...decoding.survey import fields_in
+from ..cluster.client import Connection
+from ..cluster.offsets import OffsetRange
+from ..cluster.ranges import place_of
+from ..cluster.settings import INT, Decoding
+from ..errors import KeyUnknown
+from ..reading.columns import State
+from ..registry.connection import connect, explaining
+from .keys import RecordKeys, UnclearKeyForm
+from .samples import SAMPLE_RECORDS, fetch_first_batch
+from .settings import Keyed
 
 logger = logging.getLogger("connectors.kafka.input")
 

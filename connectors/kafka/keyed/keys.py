@@ -18,20 +18,21 @@ from typing import Any, TypeAlias
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect import MessageDecoder
-from connectors.decoding.connect_types import is_envelope, kind_of_schema
-from connectors.decoding.json_values import JsonOptions, Unfit, scalar_of
-from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
-from connectors.decoding.reason_arrays import add_reason, merge_reasons, no_reasons
-from connectors.decoding.survey import fields_in
-from connectors.kafka.cluster.settings import INT
-from connectors.kafka.keyed.settings import Keyed
-from connectors.kafka.reading.avro_columns import columns_of
-from connectors.kafka.reading.avro_values import AvroDecoder, Columns, schema_id_of, schema_marks
-from connectors.kafka.reading.decode import last_headers
-from connectors.kafka.registry.avro_schemas import HEADER_BYTES, id_header
-from connectors.kafka.registry.client import Registry, Stored
 from windowed_base.rows.schema import arrow_type
+
+from ...decoding.connect import MessageDecoder
+from ...decoding.connect_types import is_envelope, kind_of_schema
+from ...decoding.json_values import JsonOptions, Unfit, scalar_of
+from ...decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
+from ...decoding.reason_arrays import add_reason, merge_reasons, no_reasons
+from ...decoding.survey import fields_in
+from ..cluster.settings import INT
+from ..reading.avro_columns import columns_of
+from ..reading.avro_values import AvroDecoder, Columns, schema_id_of, schema_marks
+from ..reading.decode import last_headers
+from ..registry.avro_schemas import HEADER_BYTES, id_header
+from ..registry.client import Registry, Stored
+from .settings import Keyed
 
 # The kind of each field: a type in the form of `windowed_base.rows.schema`, such as "long".
 Kinds: TypeAlias = Mapping[str, Any]

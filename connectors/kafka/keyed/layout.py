@@ -9,15 +9,16 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.flattening import arrow_columns
-from connectors.decoding.json_values import DELETED
-from connectors.kafka.cluster.settings import Decoding
-from connectors.kafka.keyed.settings import Keyed
 from windowed_addons.mirrors.changes import as_records, with_change_columns
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.words import Fix
 from windowed_base.rows.change_columns import RESERVED
 from windowed_base.rows.schema import arrow_type
+
+from ...decoding.flattening import arrow_columns
+from ...decoding.json_values import DELETED
+from ..cluster.settings import Decoding
+from .settings import Keyed
 
 
 class KeyField(NamedTuple):

@@ -9,7 +9,7 @@ from __future__ import annotations
 import pyarrow
 import pyarrow.compute
 
-from connectors.kafka.cluster.columns import integers
+from ..cluster.columns import integers
 
 # A timestamp is too late if most of this many following ones are earlier. That finds up to four
 # such timestamps in a row.

@@ -9,12 +9,12 @@ from itertools import islice
 
 import pyarrow
 
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
-from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.reading.columns import UNREADABLE
-from connectors.kafka.reading.decode import BatchDecoder, Parsed
-from connectors.kafka.reading.readers import Reading
+from ..cluster.client import Client, Connection
+from ..cluster.offsets import OffsetRange, Snapshot
+from ..cluster.ranges import place_of
+from ..reading.columns import UNREADABLE
+from ..reading.decode import BatchDecoder, Parsed
+from ..reading.readers import Reading
 
 # This much is read to learn the form of the keys, if a window does not show it.
 SAMPLE_RECORDS = 1000

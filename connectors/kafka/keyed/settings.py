@@ -8,9 +8,13 @@ from dataclasses import dataclass, replace
 from json import dumps
 from typing import Any
 
-from connectors.decoding.json_values import DELETED
-from connectors.decoding.messages import AVRO, BYTES, JSON, UTF8
-from connectors.kafka.cluster.settings import (
+from windowed_base.arguments import check_choice
+from windowed_base.messages.errors import BadArgument
+from windowed_base.rows.modes import column_names
+
+from ...decoding.json_values import DELETED
+from ...decoding.messages import AVRO, BYTES, JSON, UTF8
+from ..cluster.settings import (
     INT,
     KEEP,
     NULL,
@@ -20,10 +24,7 @@ from connectors.kafka.cluster.settings import (
     any_kind,
     checked_registry,
 )
-from connectors.kafka.registry.client import Address
-from windowed_base.arguments import check_choice
-from windowed_base.messages.errors import BadArgument
-from windowed_base.rows.modes import column_names
+from ..registry.client import Address
 
 # The values of the argument `deletes`.
 APPLY = "apply"

@@ -6,13 +6,14 @@ import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
 
-from connectors.kafka.cluster.client import A_READ, Client, Connection
-from connectors.kafka.cluster.columns import Columns
-from connectors.kafka.cluster.fetch import Range, Stalled, Undecodable, fetch_ranges
-from connectors.kafka.cluster.offsets import Position, Snapshot
-from connectors.kafka.cluster.window_ends import WindowEnds
-from connectors.kafka.keyed.cut import Place, Stamp, TimeCut
 from windowed_base.messages.errors import tell
+
+from ..cluster.client import A_READ, Client, Connection
+from ..cluster.columns import Columns
+from ..cluster.fetch import Range, Stalled, Undecodable, fetch_ranges
+from ..cluster.offsets import Position, Snapshot
+from ..cluster.window_ends import WindowEnds
+from .cut import Place, Stamp, TimeCut
 
 logger = logging.getLogger("connectors.kafka.cluster.timestamps")
 

@@ -14,25 +14,26 @@ from typing import TYPE_CHECKING, Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.messages import SHOWN
-from connectors.decoding.reasons import Flaw
-from connectors.kafka.cluster.client import Connection
-from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot
-from connectors.kafka.cluster.ranges import Chunks
-from connectors.kafka.cluster.settings import REJECTS
-from connectors.kafka.errors import DeleteFound
-from connectors.kafka.keyed.frame import KeyedFrame, RecordKeyFrame, TopicFrame, frame_state_at
-from connectors.kafka.keyed.settings import APPLY, IGNORE, Keyed
-from connectors.kafka.reading.columns import State
-from connectors.kafka.reading.decode import REJECTS_WITH_FLAW
-from connectors.kafka.reading.decoded import InOrder
-from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
-from connectors.kafka.reading.readers import Reading
-from connectors.tasks import Handover, as_dataframe
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.words import Fix
 from windowed_base.spark.versions import spark_schema
+
+from ...decoding.messages import SHOWN
+from ...decoding.reasons import Flaw
+from ...tasks import Handover, as_dataframe
+from ..cluster.client import Connection
+from ..cluster.offsets import OffsetRange, Position, Snapshot
+from ..cluster.ranges import Chunks
+from ..cluster.settings import REJECTS
+from ..errors import DeleteFound
+from ..reading.columns import State
+from ..reading.decode import REJECTS_WITH_FLAW
+from ..reading.decoded import InOrder
+from ..reading.failures import first_bad_record, too_many_rejects
+from ..reading.readers import Reading
+from .frame import KeyedFrame, RecordKeyFrame, TopicFrame, frame_state_at
+from .settings import APPLY, IGNORE, Keyed
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Frame, InputContext

@@ -15,13 +15,14 @@ from typing import Any, Protocol
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.avro_types import BRANCH
-from connectors.decoding.json_values import Convert, JsonOptions, Note, Unfit
-from connectors.kafka.reading.avro_cursors import Cursors, Unproved, Vector
-from connectors.kafka.reading.avro_logical import is_marked
-from connectors.kafka.reading.avro_scalars import as_vector, read_scalars, shortest, texts
-from connectors.kafka.registry.avro_schemas import HEADER_BYTES, AvroSchema
 from windowed_base.rows.schema import arrow_type
+
+from ...decoding.avro_types import BRANCH
+from ...decoding.json_values import Convert, JsonOptions, Note, Unfit
+from ..registry.avro_schemas import HEADER_BYTES, AvroSchema
+from .avro_cursors import Cursors, Unproved, Vector
+from .avro_logical import is_marked
+from .avro_scalars import as_vector, read_scalars, shortest, texts
 
 # Fewer records of one schema are quicker one by one.
 RECORDS_MIN = 128

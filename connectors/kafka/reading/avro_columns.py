@@ -8,15 +8,16 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.arrow_types import map_leaves, spark_type
-from connectors.decoding.avro_types import BRANCH, column_type
-from connectors.decoding.json_values import path_of
-from connectors.decoding.kinds import to_kind, to_type
-from connectors.decoding.learner import widen
-from connectors.kafka.reading.avro_logical import defer_logical_types, unit_of
-from connectors.kafka.reading.avro_values import Columns
-from connectors.kafka.registry.avro_schemas import AvroSchema, matched
 from windowed_base.rows.schema import schema_of, to_ddl
+
+from ...decoding.arrow_types import map_leaves, spark_type
+from ...decoding.avro_types import BRANCH, column_type
+from ...decoding.json_values import path_of
+from ...decoding.kinds import to_kind, to_type
+from ...decoding.learner import widen
+from ..registry.avro_schemas import AvroSchema, matched
+from .avro_logical import defer_logical_types, unit_of
+from .avro_values import Columns
 
 
 def columns_of(texts: Sequence[str], unwrap: tuple[str, ...]) -> Columns:

@@ -15,8 +15,8 @@ from typing import Any, TypeAlias
 
 import pyarrow
 
-from connectors.kafka.reading.avro_logical import has_foreign_reader
-from connectors.kafka.registry.avro_schemas import AvroSchema
+from ..registry.avro_schemas import AvroSchema
+from .avro_logical import has_foreign_reader
 
 # A NumPy array with one element for each cursor.
 Vector: TypeAlias = Any

@@ -15,13 +15,23 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.avro_types import BRANCH
-from connectors.decoding.json_values import DELETED, Note, path_of
-from connectors.decoding.messages import AVRO
-from connectors.kafka.cluster.settings import Settings
-from connectors.kafka.errors import AvroMissing, ColumnsUnknown, NewerSchema, SchemaDiffers
-from connectors.kafka.reading.avro_columns import changed_leaves, columns_of, other_records, widened
-from connectors.kafka.reading.avro_values import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import BadArgument, KitError, KitWarning, warn
+from windowed_base.messages.words import Fix
+from windowed_base.model.values import Json
+from windowed_base.rows.schema import arrow_type, to_ddl
+
+from ...decoding.avro_types import BRANCH
+from ...decoding.json_values import DELETED, Note, path_of
+from ...decoding.messages import AVRO
+from ...notices import given_notices
+from ..cluster.settings import Settings
+from ..errors import AvroMissing, ColumnsUnknown, NewerSchema, SchemaDiffers
+from ..registry.avro_schemas import AvroSchema
+from ..registry.client import Registry, RegistryError, SchemaId
+from ..registry.connection import connect, explain_registry_error, explaining
+from .avro_columns import changed_leaves, columns_of, other_records, widened
+from .avro_values import (
     ABSENT,
     ALIKE,
     FILLED,
@@ -31,15 +41,6 @@ from connectors.kafka.reading.avro_values import (
     AvroDecoder,
     Columns,
 )
-from connectors.kafka.registry.avro_schemas import AvroSchema
-from connectors.kafka.registry.client import Registry, RegistryError, SchemaId
-from connectors.kafka.registry.connection import connect, explain_registry_error, explaining
-from connectors.notices import given_notices
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import BadArgument, KitError, KitWarning, warn
-from windowed_base.messages.words import Fix
-from windowed_base.model.values import Json
-from windowed_base.rows.schema import arrow_type, to_ddl
 
 # The keys of a position that have schema ids, as in {"value": 7} and {"value": [9, 12]}.
 _IDS, _ADDED = "schema_ids", "added_schema_ids"

@@ -9,10 +9,10 @@ from __future__ import annotations
 from datetime import UTC, datetime, time, timedelta
 from typing import Any
 
-from connectors.decoding.avro_types import as_text, name_branches, types_in
-from connectors.decoding.connect_types import DECIMAL, TIME_KINDS, TIMES, scaled
-from connectors.decoding.json_values import Since1970, Unfit
-from connectors.kafka.registry.avro_schemas import AvroSchema
+from ...decoding.avro_types import as_text, name_branches, types_in
+from ...decoding.connect_types import DECIMAL, TIME_KINDS, TIMES, scaled
+from ...decoding.json_values import Since1970, Unfit
+from ..registry.avro_schemas import AvroSchema
 
 # The `logicalType` that has fastavro call us, and the key below which the schema's own one is kept.
 _OURS = "windowed"

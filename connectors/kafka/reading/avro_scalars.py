@@ -12,12 +12,13 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect_types import TIME_KINDS
-from connectors.decoding.json_values import EPOCH_UNITS, Convert, JsonOptions
-from connectors.decoding.messages import as_texts
-from connectors.kafka.reading.avro_cursors import Cursors, Vector
-from connectors.kafka.reading.avro_logical import COUNTS, meaning_of
 from windowed_base.rows.schema import arrow_type
+
+from ...decoding.connect_types import TIME_KINDS
+from ...decoding.json_values import EPOCH_UNITS, Convert, JsonOptions
+from ...decoding.messages import as_texts
+from .avro_cursors import Cursors, Vector
+from .avro_logical import COUNTS, meaning_of
 
 _BITS = {"byte": 8, "short": 16, "integer": 32, "long": 64}
 # The first day of the year 1 and that of the year 10000, since 1970.

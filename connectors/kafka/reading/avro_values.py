@@ -23,10 +23,12 @@ from uuid import UUID
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.avro_types import BRANCH, Branch, as_text, mark_branch
-from connectors.decoding.connect import Placeholders
-from connectors.decoding.connect_types import scaled
-from connectors.decoding.json_values import (
+from windowed_base.rows.schema import arrow_type
+
+from ...decoding.avro_types import BRANCH, Branch, as_text, mark_branch
+from ...decoding.connect import Placeholders
+from ...decoding.connect_types import scaled
+from ...decoding.json_values import (
     Convert,
     JsonOptions,
     Note,
@@ -41,19 +43,18 @@ from connectors.decoding.json_values import (
     path_of,
     scalar_of,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.reading.avro_batches import by_schema, placed, read_batch
-from connectors.kafka.reading.avro_cursors import Unproved
-from connectors.kafka.reading.avro_logical import Logical, defer_logical_types
-from connectors.kafka.registry.avro_schemas import (
+from ...decoding.reasons import Flaw, Reason
+from ..registry.avro_schemas import (
     HEADER_BYTES,
     AvroSchema,
     Rename,
     id_header,
     matched,
 )
-from connectors.kafka.registry.client import Registry, SchemaId
-from windowed_base.rows.schema import arrow_type
+from ..registry.client import Registry, SchemaId
+from .avro_batches import by_schema, placed, read_batch
+from .avro_cursors import Unproved
+from .avro_logical import Logical, defer_logical_types
 
 # The kinds of notes, each with a subject and then these details.
 WRITER = "writer"  # Records have this schema id.

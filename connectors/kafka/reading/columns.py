@@ -24,47 +24,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.connect import MessageDecoder, Watch
-from connectors.decoding.connect_types import kind_of_schema, schema_below
-from connectors.decoding.date_columns import (
-    DATE_COLUMNS,
-    date_columns_entry,
-    logged_date_columns,
-    warn_of_unread_days,
-)
-from connectors.decoding.flattening import arrow_columns
-from connectors.decoding.inference import FIELDS_MAX
-from connectors.decoding.json_values import DELETED, JsonOptions, Note
-from connectors.decoding.kinds import kind_from_ddl, kind_to_ddl, to_kind, to_type, with_json_marks
-from connectors.decoding.learner import add_fields, untyped_places, with_untyped
-from connectors.decoding.message_types import MessageTypes
-from connectors.decoding.messages import AVRO, JSON, Parse, ValueWarnings
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.released import MARK, NOTICE, is_released
-from connectors.decoding.shaping import Shape, with_excluded_as_json
-from connectors.decoding.survey import Path, fields_in, paths_in
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import OffsetRange, Snapshot
-from connectors.kafka.cluster.ranges import BATCHES_HELD, Chunks
-from connectors.kafka.cluster.settings import Decoding
-from connectors.kafka.errors import (
-    BadRecord,
-    HeaderUnreadable,
-    RecordsDamaged,
-    TableUnknown,
-)
-from connectors.kafka.reading.avro_input import AVRO_STATE, AvroInput
-from connectors.kafka.reading.decode import BatchDecoder, Parsed
-from connectors.kafka.reading.field_reports import FieldReports
-from connectors.kafka.reading.learning import InTasks, Learner
-from connectors.kafka.reading.readers import Reading
-from connectors.kafka.reading.value_format import (
-    UNDECIDED,
-    VALUE_FORMAT,
-    find_value_format,
-    with_json_values,
-)
-from connectors.notices import given_notices
 from windowed_base.messages.errors import BadArgument, KitError, SourceChanged, tell
 from windowed_base.messages.words import Fix
 from windowed_base.model.wiring import TargetColumns
@@ -73,9 +32,52 @@ from windowed_base.rows.guesses import refuse_unrelated_columns
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.tasks import is_cancelled
 
+from ...decoding.connect import MessageDecoder, Watch
+from ...decoding.connect_types import kind_of_schema, schema_below
+from ...decoding.date_columns import (
+    DATE_COLUMNS,
+    date_columns_entry,
+    logged_date_columns,
+    warn_of_unread_days,
+)
+from ...decoding.flattening import arrow_columns
+from ...decoding.inference import FIELDS_MAX
+from ...decoding.json_values import DELETED, JsonOptions, Note
+from ...decoding.kinds import kind_from_ddl, kind_to_ddl, to_kind, to_type, with_json_marks
+from ...decoding.learner import add_fields, untyped_places, with_untyped
+from ...decoding.message_types import MessageTypes
+from ...decoding.messages import AVRO, JSON, Parse, ValueWarnings
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.released import MARK, NOTICE, is_released
+from ...decoding.shaping import Shape, with_excluded_as_json
+from ...decoding.survey import Path, fields_in, paths_in
+from ...notices import given_notices
+from ..cluster.client import Client, Connection
+from ..cluster.offsets import OffsetRange, Snapshot
+from ..cluster.ranges import BATCHES_HELD, Chunks
+from ..cluster.settings import Decoding
+from ..errors import (
+    BadRecord,
+    HeaderUnreadable,
+    RecordsDamaged,
+    TableUnknown,
+)
+from .avro_input import AVRO_STATE, AvroInput
+from .decode import BatchDecoder, Parsed
+from .field_reports import FieldReports
+from .learning import InTasks, Learner
+from .readers import Reading
+from .value_format import (
+    UNDECIDED,
+    VALUE_FORMAT,
+    find_value_format,
+    with_json_values,
+)
+
 if TYPE_CHECKING:
-    from connectors.kafka.reading.avro_values import Columns
     from windowed_base.model.values import Json
+
+    from .avro_values import Columns
 
 logger = logging.getLogger(__name__)
 

@@ -8,9 +8,12 @@ from typing import Any, NamedTuple
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.flattening import NO_FIELDS, arrow_columns
-from connectors.decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
-from connectors.decoding.reason_arrays import (
+from windowed_base.rows.arrays import make_scalar
+from windowed_base.rows.schema import arrow_type
+
+from ...decoding.flattening import NO_FIELDS, arrow_columns
+from ...decoding.messages import AVRO, JSON, UTF8, Parse, Values, as_structs, as_texts
+from ...decoding.reason_arrays import (
     add_reason,
     merge_reasons,
     no_reasons,
@@ -18,13 +21,11 @@ from connectors.decoding.reason_arrays import (
     reason_texts,
     with_role,
 )
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.cluster.settings import KEEP, REJECTS, REPORT, Decoding
-from connectors.kafka.reading.avro_values import AvroDecoder
-from connectors.kafka.reading.missing_fields import NAME_LISTS, MissingFields
-from connectors.kafka.registry.avro_schemas import id_header
-from windowed_base.rows.arrays import make_scalar
-from windowed_base.rows.schema import arrow_type
+from ...decoding.reasons import Flaw, Reason
+from ..cluster.settings import KEEP, REJECTS, REPORT, Decoding
+from ..registry.avro_schemas import id_header
+from .avro_values import AvroDecoder
+from .missing_fields import NAME_LISTS, MissingFields
 
 # Errors choose their remedies by the flaw. It is dropped before the rejects reach the transform.
 REJECTS_WITH_FLAW = REJECTS.append(pyarrow.field("flaw", pyarrow.string()))

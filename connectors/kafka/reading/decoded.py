@@ -10,28 +10,30 @@ from typing import TYPE_CHECKING, TypeAlias
 
 import pyarrow
 
-from connectors.decoding.messages import SHOWN
-from connectors.decoding.spark_types import spark_columns
-from connectors.kafka.cluster.ranges import Chunks, place_of
-from connectors.kafka.cluster.settings import REJECTS, Decoding
-from connectors.kafka.reading import in_tasks
-from connectors.kafka.reading.decode import REJECTS_WITH_FLAW, BatchDecoder, Parsed
-from connectors.kafka.reading.failures import first_bad_record, too_many_rejects
-from connectors.kafka.reading.readers import DRIVER_BYTES_MAX, Reading, TooLarge
-from connectors.local_copy import is_copyable
-from connectors.tasks import Handover, as_dataframe
 from windowed_base.rows.arrays import empty_table
 from windowed_base.rows.spill import Spill
 from windowed_base.spark.sessions import can_persist, is_connect
+
+from ...decoding.messages import SHOWN
+from ...decoding.spark_types import spark_columns
+from ...local_copy import is_copyable
+from ...tasks import Handover, as_dataframe
+from ..cluster.ranges import Chunks, place_of
+from ..cluster.settings import REJECTS, Decoding
+from . import in_tasks
+from .decode import REJECTS_WITH_FLAW, BatchDecoder, Parsed
+from .failures import first_bad_record, too_many_rejects
+from .readers import DRIVER_BYTES_MAX, Reading, TooLarge
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-    from connectors.kafka.cluster.offsets import OffsetRange
-    from connectors.kafka.reading.columns import TopicColumns
     from windowed_base.contracts import Batches, Frame
     from windowed_base.model.values import Json
+
+    from ..cluster.offsets import OffsetRange
+    from .columns import TopicColumns
 
 # A topic and a partition.
 _Place: TypeAlias = tuple[str, int]

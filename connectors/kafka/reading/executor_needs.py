@@ -9,15 +9,16 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from connectors.decoding.messages import AVRO, JSON
-from connectors.kafka.cluster.client import Client, Connection, consumer_options
-from connectors.kafka.cluster.fetch import open_consumer
-from connectors.kafka.cluster.settings import Settings
-from connectors.kafka.reading.in_tasks import have_pyarrow
-from connectors.kafka.reading.readers import chooses_spark
-from connectors.kafka.registry.client import DENIED, Address, Registry, RegistryError
-from connectors.kafka.registry.connection import connect
 from windowed_base.contracts import ExecutorNeeds
+
+from ...decoding.messages import AVRO, JSON
+from ..cluster.client import Client, Connection, consumer_options
+from ..cluster.fetch import open_consumer
+from ..cluster.settings import Settings
+from ..registry.client import DENIED, Address, Registry, RegistryError
+from ..registry.connection import connect
+from .in_tasks import have_pyarrow
+from .readers import chooses_spark
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

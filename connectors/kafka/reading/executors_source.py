@@ -13,15 +13,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, cast
 
-from connectors.kafka.cluster.fetch import Range
-from connectors.kafka.cluster.ranges import read_task
 from windowed_base.spark.versions import data_source_classes, load_source
+
+from ..cluster.fetch import Range
+from ..cluster.ranges import read_task
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
     from pyspark.sql.types import StructType
 
-    from connectors.kafka.reading.in_tasks import TaskDecoder
+    from .in_tasks import TaskDecoder
 
 _spark = data_source_classes()
 _OPTION = "tasks"

@@ -8,21 +8,22 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.messages import remedies_for
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.cluster.fetch import Damaged, Undecodable, Unreadable
-from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.errors import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitError, pipeline_command
+from windowed_base.messages.task_errors import ErrorInTask, find_task_error
+from windowed_base.messages.words import Fix
+
+from ...decoding.messages import remedies_for
+from ...decoding.reasons import Flaw, Reason
+from ..cluster.fetch import Damaged, Undecodable, Unreadable
+from ..cluster.offsets import OffsetRange
+from ..errors import (
     BadRecord,
     CodecMissing,
     HeaderUnreadable,
     RecordsDamaged,
     TooManySetAside,
 )
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import KitError, pipeline_command
-from windowed_base.messages.task_errors import ErrorInTask, find_task_error
-from windowed_base.messages.words import Fix
 
 _PLACE_AND_REASON = re.compile(r"([\w.-]+):(\d+)@(\d+) (.*)", re.ASCII)
 

@@ -8,16 +8,17 @@ from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Any
 
-from connectors.decoding.json_values import DELETED, UNMATCHED, Note
-from connectors.decoding.kinds import kind_to_ddl
-from connectors.decoding.messages import JSON, inner_path, unmatched_keys
-from connectors.decoding.survey import OTHER, SEEN, Path, paths_in
-from connectors.kafka.cluster.settings import Decoding
-from connectors.kafka.errors import NewerSchema, NoRecordMatches
-from connectors.notices import given_notices
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import tell, warn
 from windowed_base.messages.words import Fix
+
+from ...decoding.json_values import DELETED, UNMATCHED, Note
+from ...decoding.kinds import kind_to_ddl
+from ...decoding.messages import JSON, inner_path, unmatched_keys
+from ...decoding.survey import OTHER, SEEN, Path, paths_in
+from ...notices import given_notices
+from ..cluster.settings import Decoding
+from ..errors import NewerSchema, NoRecordMatches
 
 logger = logging.getLogger("connectors.kafka.input")
 

@@ -19,21 +19,22 @@ from weakref import WeakKeyDictionary
 
 import pyarrow
 
-from connectors.decoding.flattening import Fields, arrow_columns, fields_of
-from connectors.decoding.json_values import Note
-from connectors.decoding.messages import NOT_UTF8, UTF8
-from connectors.decoding.reasons import Flaw
-from connectors.decoding.spark_types import spark_columns
-from connectors.kafka.cluster.fetch import SCHEMA
-from connectors.kafka.cluster.ranges import place_of
-from connectors.kafka.cluster.settings import REJECTS, Decoding
-from connectors.kafka.reading.decode import REJECTS_WITH_FLAW, BatchDecoder
-from connectors.kafka.reading.failures import error_marks, task_error_text
 from windowed_base.messages.errors import tell
 from windowed_base.rows.schema import schema_of
 from windowed_base.spark.sessions import without_jvm_logs
 from windowed_base.spark.shipping import pickled, shipped
 from windowed_base.spark.versions import is_valid_utf8, map_in_arrow, with_offsets
+
+from ...decoding.flattening import Fields, arrow_columns, fields_of
+from ...decoding.json_values import Note
+from ...decoding.messages import NOT_UTF8, UTF8
+from ...decoding.reasons import Flaw
+from ...decoding.spark_types import spark_columns
+from ..cluster.fetch import SCHEMA
+from ..cluster.ranges import place_of
+from ..cluster.settings import REJECTS, Decoding
+from .decode import REJECTS_WITH_FLAW, BatchDecoder
+from .failures import error_marks, task_error_text
 
 if TYPE_CHECKING:
     from pyspark.sql import Column, DataFrame, SparkSession

@@ -13,20 +13,21 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.decoding.connect import MessageDecoder
-from connectors.decoding.inference import FIELDS_MAX
-from connectors.decoding.json_values import JsonOptions, Note
-from connectors.decoding.kinds import to_kind
-from connectors.decoding.learner import NO_VALUE
-from connectors.decoding.message_types import Evidence, MessageTypes
-from connectors.decoding.reason_arrays import has_role
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.decoding.survey import OTHER, OTHER_NULL, SEEN, fields_in
-from connectors.kafka.cluster.fetch import Undecodable, Unreadable
-from connectors.kafka.reading.decode import BatchDecoder, Parsed
-from connectors.kafka.reading.failures import with_explanation
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.arrays import make_array
+
+from ...decoding.connect import MessageDecoder
+from ...decoding.inference import FIELDS_MAX
+from ...decoding.json_values import JsonOptions, Note
+from ...decoding.kinds import to_kind
+from ...decoding.learner import NO_VALUE
+from ...decoding.message_types import Evidence, MessageTypes
+from ...decoding.reason_arrays import has_role
+from ...decoding.reasons import Flaw, Reason
+from ...decoding.survey import OTHER, OTHER_NULL, SEEN, fields_in
+from ..cluster.fetch import Undecodable, Unreadable
+from .decode import BatchDecoder, Parsed
+from .failures import with_explanation
 
 if TYPE_CHECKING:
     from windowed_base.rows.spill import Spill

@@ -14,12 +14,12 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as arrow
 
-from connectors.decoding.connect_types import is_envelope
-from connectors.decoding.json_keys import FieldNames
-from connectors.decoding.json_values import DELETED, JsonParser, as_utf8, unwrapped
-from connectors.decoding.survey import Path, fields_in, paths_in
-from connectors.kafka.cluster.settings import Decoding
-from connectors.kafka.reading.avro_values import AvroDecoder, schema_marks
+from ...decoding.connect_types import is_envelope
+from ...decoding.json_keys import FieldNames
+from ...decoding.json_values import DELETED, JsonParser, as_utf8, unwrapped
+from ...decoding.survey import Path, fields_in, paths_in
+from ..cluster.settings import Decoding
+from .avro_values import AvroDecoder, schema_marks
 
 NAME_LISTS = pyarrow.list_(pyarrow.string())
 _ENVELOPE_KEYS = {"schema", "payload"}

@@ -14,11 +14,18 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import pyarrow
 
-from connectors.decoding.messages import AVRO, JSON
-from connectors.kafka.cluster import offsets, security
-from connectors.kafka.cluster.client import A_READ, Client, Connection, consumer_options
-from connectors.kafka.cluster.epochs import TruncationFinder
-from connectors.kafka.cluster.fetch import (
+from windowed_base.messages.errors import BadArgument, KitError, tell
+from windowed_base.messages.task_errors import find_task_error
+from windowed_base.spark.sessions import is_connect, without_jvm_logs
+from windowed_base.spark.tasks import count_tasks, local_cores, run_in_tasks
+from windowed_base.spark.versions import count_slots, scala_module
+
+from ...decoding.messages import AVRO, JSON
+from ...local_copy import COPY_BYTES_MAX, can_copy
+from ..cluster import offsets, security
+from ..cluster.client import A_READ, Client, Connection, consumer_options
+from ..cluster.epochs import TruncationFinder
+from ..cluster.fetch import (
     BYTES_AT_ONCE,
     SCHEMA,
     Range,
@@ -28,20 +35,14 @@ from connectors.kafka.cluster.fetch import (
     fetch_ranges,
     size_of_rows,
 )
-from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.ranges import Chunks, Unreachable, place_of, read_task, unread
-from connectors.kafka.cluster.settings import Settings
-from connectors.kafka.errors import BrokerUnavailable, ReadStalled
-from connectors.kafka.reading.failures import explain_read_error
-from connectors.kafka.reading.in_tasks import TaskDecoder, summarise_partitions
-from connectors.kafka.reading.sampling import Sample, estimate_bytes, if_readable, take_samples
-from connectors.kafka.reading.widths import divide_equally, widest_limits
-from connectors.local_copy import COPY_BYTES_MAX, can_copy
-from windowed_base.messages.errors import BadArgument, KitError, tell
-from windowed_base.messages.task_errors import find_task_error
-from windowed_base.spark.sessions import is_connect, without_jvm_logs
-from windowed_base.spark.tasks import count_tasks, local_cores, run_in_tasks
-from windowed_base.spark.versions import count_slots, scala_module
+from ..cluster.offsets import OffsetRange
+from ..cluster.ranges import Chunks, Unreachable, place_of, read_task, unread
+from ..cluster.settings import Settings
+from ..errors import BrokerUnavailable, ReadStalled
+from .failures import explain_read_error
+from .in_tasks import TaskDecoder, summarise_partitions
+from .sampling import Sample, estimate_bytes, if_readable, take_samples
+from .widths import divide_equally, widest_limits
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession
@@ -593,7 +594,7 @@ class Reading:
             self._log("spark")
             records = read_in_spark(spark, settings, self._pieces, self._record_bytes())
             return decoder.after(records) if decoder else records
-        from connectors.kafka.reading import executors_source
+        from . import executors_source
 
         self._log("executors")
         options = consumer_options(settings)

@@ -11,8 +11,10 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import TypeVar
 
-from connectors.kafka.cluster.client import A_READ, Client, Connection
-from connectors.kafka.cluster.fetch import (
+from windowed_base.model.width import WindowLimits
+
+from ..cluster.client import A_READ, Client, Connection
+from ..cluster.fetch import (
     Stalled,
     Undecodable,
     Unreadable,
@@ -21,9 +23,8 @@ from connectors.kafka.cluster.fetch import (
     size_of,
     to_chunks,
 )
-from connectors.kafka.cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
-from connectors.kafka.cluster.window_ends import WindowEnds
-from windowed_base.model.width import WindowLimits
+from ..cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
+from ..cluster.window_ends import WindowEnds
 
 logger = logging.getLogger(__name__)
 _T = TypeVar("_T")

@@ -12,13 +12,14 @@ from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
 
-from connectors.decoding.messages import AVRO, JSON
-from connectors.kafka.cluster.client import Connection
-from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.settings import Decoding
-from connectors.kafka.reading.readers import Reading
-from connectors.kafka.registry.connection import connect, explaining
 from windowed_base.messages.errors import tell
+
+from ...decoding.messages import AVRO, JSON
+from ..cluster.client import Connection
+from ..cluster.offsets import OffsetRange
+from ..cluster.settings import Decoding
+from ..registry.connection import connect, explaining
+from .readers import Reading
 
 logger = logging.getLogger("connectors.kafka.input")
 

@@ -12,9 +12,9 @@ import time
 from collections.abc import Callable
 from typing import Any
 
-from connectors.kafka.cluster.client import READ_COMMITTED, Connection
-from connectors.kafka.cluster.offsets import Offsets, Snapshot
-from connectors.kafka.cluster.security import is_login_refused
+from ..cluster.client import READ_COMMITTED, Connection
+from ..cluster.offsets import Offsets, Snapshot
+from ..cluster.security import is_login_refused
 
 logger = logging.getLogger(__name__)
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from connectors.kafka.cluster.offsets import OffsetRange
-from connectors.kafka.cluster.settings import DEBEZIUM, WINDOW_RECORDS_MAX, Settings
 from windowed_base.model.values import Plan
 from windowed_base.model.width import DRIVER_WINDOW_BYTES, WindowLimits, allowed_rejects
+
+from ..cluster.offsets import OffsetRange
+from ..cluster.settings import DEBEZIUM, WINDOW_RECORDS_MAX, Settings
 
 _WIDEST_IN_TASKS = WindowLimits(size_bytes=2**36, count=WINDOW_RECORDS_MAX)
 # The rows wait on disk, but ordering keyed records takes about 70 bytes of memory for each.

@@ -22,10 +22,11 @@ from urllib.error import HTTPError
 from urllib.parse import quote
 from urllib.request import HTTPRedirectHandler, HTTPSHandler, Request, build_opener
 
-from connectors.broker_waits import silence_limit_s
 from windowed_base.messages.task_errors import ErrorInTask
 from windowed_base.retries.transfers import Transfers
 from windowed_base.retries.waiting import pause, waiting_for
+
+from ...broker_waits import silence_limit_s
 
 logger = logging.getLogger(__name__)
 

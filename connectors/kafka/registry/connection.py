@@ -12,8 +12,12 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
-from connectors.kafka.errors import AvroMissing, RegistryRefused, RegistryUnavailable
-from connectors.kafka.registry.client import (
+from windowed_base.messages.errors import BadArgument, KitError, Outage
+from windowed_base.messages.task_errors import find_task_error
+from windowed_base.retries.retry import Backoff
+
+from ..errors import AvroMissing, RegistryRefused, RegistryUnavailable
+from .client import (
     DENIED,
     DOWN,
     FOREIGN,
@@ -23,9 +27,6 @@ from connectors.kafka.registry.client import (
     Registry,
     RegistryError,
 )
-from windowed_base.messages.errors import BadArgument, KitError, Outage
-from windowed_base.messages.task_errors import find_task_error
-from windowed_base.retries.retry import Backoff
 
 logger = logging.getLogger(__name__)
 

@@ -13,18 +13,19 @@ from typing import Any, TypeAlias
 import pyarrow
 from pyarrow import types
 
-from connectors.kafka.registry.avro_schemas import HEADER_BYTES, AvroSchema
-from connectors.kafka.registry.client import Registry
-from connectors.kafka.registry.connection import (
+from windowed_base.messages.caller import sink_title
+from windowed_base.messages.errors import BadArgument, warn
+
+from ..registry.avro_schemas import HEADER_BYTES, AvroSchema
+from ..registry.client import Registry
+from ..registry.connection import (
     check_registry,
     connect,
     explaining,
     need_fastavro,
 )
-from connectors.kafka.sink_errors import KeySchemaChanged
-from connectors.kafka.writing.encode import BadRecordError
-from windowed_base.messages.caller import sink_title
-from windowed_base.messages.errors import BadArgument, warn
+from ..sink_errors import KeySchemaChanged
+from .encode import BadRecordError
 
 _Adapt: TypeAlias = Callable[[Any], Any]
 

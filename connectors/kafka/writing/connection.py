@@ -7,11 +7,12 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.settings import Settings
-from connectors.kafka.errors import AccessDenied, BrokerNotTrusted, BrokerUnavailable, ClientMissing
-from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
 from windowed_base.messages.errors import KitError
+
+from ..cluster.client import Client, Connection
+from ..cluster.settings import Settings
+from ..errors import AccessDenied, BrokerNotTrusted, BrokerUnavailable, ClientMissing
+from ..sink_errors import SinkRefused, SinkUnavailable
 
 GRANT = (
     "Correct the credentials in client=, or grant the ACLs that"

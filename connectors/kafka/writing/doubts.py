@@ -6,15 +6,16 @@ import time
 from collections.abc import Mapping
 from datetime import UTC, datetime, timedelta
 
-from connectors.kafka.sink_errors import (
+from windowed_base.messages.caller import sink_title, words
+from windowed_base.messages.errors import KitWarning
+
+from ..sink_errors import (
     ColumnsNotSent,
     TakenAsMetadata,
     TimestampsAtRisk,
     ValueWrapped,
 )
-from connectors.kafka.writing.encode import Encoder
-from windowed_base.messages.caller import sink_title, words
-from windowed_base.messages.errors import KitWarning
+from .encode import Encoder
 
 _RETENTION_MS_DEFAULT = 7 * 86_400_000
 

@@ -12,10 +12,11 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from connectors.kafka.registry.avro_schemas import id_header
-from connectors.kafka.writing.producers import Record
 from windowed_base.rows.pieces import piece_bytes, slices, take
 from windowed_base.rows.spill import Spill
+
+from ..registry.avro_schemas import id_header
+from .producers import Record
 
 # For "key" and "value", the function that encodes a column. Without one it is sent as it is.
 Encodings: TypeAlias = Mapping[str, Callable[[Any], Any]]

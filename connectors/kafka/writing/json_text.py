@@ -13,7 +13,7 @@ import pyarrow
 import pyarrow.compute as compute
 from pyarrow import types
 
-from connectors.kafka.writing.encode import BadRecordError
+from .encode import BadRecordError
 
 _TEXT = pyarrow.string()
 _NOT_FINITE = {"nan": '"NaN"', "inf": '"Infinity"', "-inf": '"-Infinity"'}

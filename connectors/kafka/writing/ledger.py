@@ -12,13 +12,14 @@ import re
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 
-from connectors.kafka.cluster.fetch import Stalled, fetch_ranges, to_chunks
-from connectors.kafka.cluster.offsets import PartitionSnapshot
-from connectors.kafka.sink_errors import SinkRefused, SinkUnavailable
-from connectors.kafka.writing.connection import SinkConnection
 from windowed_base.messages.errors import NewerFormat
 from windowed_base.model.wiring import Held, held_from_json
 from windowed_base.retries.retry import Backoff
+
+from ..cluster.fetch import Stalled, fetch_ranges, to_chunks
+from ..cluster.offsets import PartitionSnapshot
+from ..sink_errors import SinkRefused, SinkUnavailable
+from .connection import SinkConnection
 
 FORMAT = 1
 KEY = b"ledger"

@@ -20,18 +20,19 @@ from functools import partial
 from importlib.util import find_spec
 from typing import Any, Literal, TypeAlias
 
-from connectors.broker_waits import await_answer, silence_limit_s
-from connectors.kafka.cluster import security
-from connectors.kafka.cluster.client import common_options
-from connectors.kafka.cluster.native import LOGIN_FAILED, ONLY_PLAIN, connection_options
-from connectors.kafka.cluster.network import last_transfer_s
-from connectors.kafka.cluster.offsets import Offsets
-from connectors.kafka.writing.connection import SinkConnection
 from windowed_base.messages.caller import words
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.waits import Stopped
 from windowed_base.retries.transfers import Uploads
 from windowed_base.retries.waiting import CHECK_EVERY_S, call_abandonable, current_waits
+
+from ...broker_waits import await_answer, silence_limit_s
+from ..cluster import security
+from ..cluster.client import common_options
+from ..cluster.native import LOGIN_FAILED, ONLY_PLAIN, connection_options
+from ..cluster.network import last_transfer_s
+from ..cluster.offsets import Offsets
+from .connection import SinkConnection
 
 logger = logging.getLogger(__name__)
 

@@ -14,14 +14,15 @@ import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 
-from connectors.kafka.cluster.offsets import Offsets
-from connectors.kafka.writing.ledger import KEY, Entry, Ledger, OpenTransaction
-from connectors.kafka.writing.producers import Producer, ProducerError, Record, Tuning
 from windowed_base.contracts import SinkContext
 from windowed_base.messages.caller import sink_phrase, words
 from windowed_base.messages.errors import CommitUnknown, Fenced, KitError, tell
 from windowed_base.model.wiring import Held
 from windowed_base.retries.waiting import pause, waiting_for
+
+from ..cluster.offsets import Offsets
+from .ledger import KEY, Entry, Ledger, OpenTransaction
+from .producers import Producer, ProducerError, Record, Tuning
 
 logger = logging.getLogger(__name__)
 

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from connectors.kafka.writing.encode import Records
 from windowed_base.model.values import Plan
 from windowed_base.model.width import DRIVER_WINDOW_BYTES
+
+from .encode import Records
 
 # A widened window still commits if the brokers become this many times slower.
 _SLOWDOWN_MAX = 8

@@ -10,11 +10,12 @@ from functools import cached_property
 from typing import Any, NamedTuple
 from urllib.parse import unquote
 
-from connectors.lakes.delta.failures import decoding
-from connectors.lakes.delta.folder import Folder
-from connectors.lakes.delta.vectors import Vector
-from connectors.lakes.table import Version
 from windowed_base.rows import parquet
+
+from ..table import Version
+from .failures import decoding
+from .folder import Folder
+from .vectors import Vector
 
 LOG = "_delta_log"
 _ROW_COUNT = re.compile(r'\{\s*"numRecords"\s*:\s*(\d+)')

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 
-from connectors.lakes.delta.failures import USE_SPARK, Failures
 from windowed_addons.lakes.arguments import name_parts
 from windowed_addons.lakes.spark_catalogs import (
     NO_SESSION,
@@ -14,6 +13,8 @@ from windowed_addons.lakes.spark_catalogs import (
 )
 from windowed_base.clients.buckets.object_store import is_object_url
 from windowed_base.messages.errors import Outage
+
+from .failures import USE_SPARK, Failures
 
 _REASON_CHARS_MAX = 300
 

@@ -11,8 +11,8 @@ from typing import Any
 
 import pyarrow
 
-from connectors.lakes.delta.failures import USE_SPARK, Unreadable
-from connectors.lakes.table import FIELD_ID
+from ..table import FIELD_ID
+from .failures import USE_SPARK, Unreadable
 
 # In a field's metadata if the table maps columns by id. FIELD_ID always has the physical name,
 # which a column keeps when the mapping is turned on.

@@ -6,9 +6,9 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from connectors.lakes.delta.actions import CommitFile, DataFile
-from connectors.lakes.delta.log import Log, has_file
-from connectors.lakes.table import VersionGone
+from ..table import VersionGone
+from .actions import CommitFile, DataFile
+from .log import Log, has_file
 
 RESTORE = "RESTORE"
 # These add only new files, and remove only present ones. The protocol also allows a commit to name

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 import pyarrow
 
-from connectors.lakes.errors import LakeUnavailable, LakeUnreadable
+from ..errors import LakeUnavailable, LakeUnreadable
 
 USE_SPARK = "Read the table with Spark, and write its rows with exactly_once or write_once."
 

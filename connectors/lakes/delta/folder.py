@@ -13,12 +13,13 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.lakes.delta.failures import USE_SPARK, Unreadable
 from windowed_addons.lakes.delta import ObjectStream, TaskBucket
 from windowed_base.clients.buckets.in_tasks import try_listing
 from windowed_base.clients.buckets.object_store import ObjectPlace, bucket_and_key, is_object_url
 from windowed_base.clients.folders import check_folders, remember_folder
 from windowed_base.contracts import ExecutorNeeds
+
+from .failures import USE_SPARK, Unreadable
 
 _URL = re.compile(r"[A-Za-z][\w+.-]*:/")
 

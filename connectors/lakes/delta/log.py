@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any, TypeVar
 
-from connectors.lakes.delta.actions import LOG, Checkpoint, CommitFile, DataFile, commit_path
-from connectors.lakes.delta.definition import Definition
-from connectors.lakes.delta.failures import Unreadable
-from connectors.lakes.delta.folder import Folder, Status
-from connectors.lakes.table import Version, VersionGone
+from ..table import Version, VersionGone
+from .actions import LOG, Checkpoint, CommitFile, DataFile, commit_path
+from .definition import Definition
+from .failures import Unreadable
+from .folder import Folder, Status
 
 _COMMIT = re.compile(r"(\d{20})\.json")
 _CHECKPOINT = re.compile(

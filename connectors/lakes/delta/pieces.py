@@ -10,15 +10,16 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.lakes.delta.actions import DataFile
-from connectors.lakes.delta.failures import USE_SPARK, Failures, Unreadable, decoding
-from connectors.lakes.delta.folder import Folder
-from connectors.lakes.delta.values import FileColumns, UnknownZone, partition_values
-from connectors.lakes.delta.vectors import Vector, read_positions
-from connectors.lakes.table import Piece
 from windowed_base.rows import parquet
 from windowed_base.rows.conversion import Changed
 from windowed_base.rows.pieces import slices
+
+from ..table import Piece
+from .actions import DataFile
+from .failures import USE_SPARK, Failures, Unreadable, decoding
+from .folder import Folder
+from .values import FileColumns, UnknownZone, partition_values
+from .vectors import Vector, read_positions
 
 if TYPE_CHECKING:
     from pyroaring import BitMap64

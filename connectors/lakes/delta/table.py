@@ -9,17 +9,12 @@ from typing import Literal
 
 import pyarrow
 
-from connectors.lakes.delta.actions import LOG, CommitFile, DataFile
-from connectors.lakes.delta.catalog import NameInSpark
-from connectors.lakes.delta.definition import Definition
-from connectors.lakes.delta.effects import RESTORE, Effect, find_effect, is_same
-from connectors.lakes.delta.failures import Failures
-from connectors.lakes.delta.folder import Folder, open_folder
-from connectors.lakes.delta.log import Log
-from connectors.lakes.delta.pieces import ChangedVector, DeltaPiece, FeedFile, WholeFile
-from connectors.lakes.delta.values import lacks_zone
-from connectors.lakes.errors import ZoneAssumed
-from connectors.lakes.table import (
+from windowed_addons.lakes.delta import table_location
+from windowed_base.contracts import ExecutorNeeds
+from windowed_base.messages.errors import BadArgument, Outage, warn
+
+from ..errors import ZoneAssumed
+from ..table import (
     BEFORE_FIRST,
     Commit,
     Head,
@@ -29,9 +24,15 @@ from connectors.lakes.table import (
     Version,
     VersionGone,
 )
-from windowed_addons.lakes.delta import table_location
-from windowed_base.contracts import ExecutorNeeds
-from windowed_base.messages.errors import BadArgument, Outage, warn
+from .actions import LOG, CommitFile, DataFile
+from .catalog import NameInSpark
+from .definition import Definition
+from .effects import RESTORE, Effect, find_effect, is_same
+from .failures import Failures
+from .folder import Folder, open_folder
+from .log import Log
+from .pieces import ChangedVector, DeltaPiece, FeedFile, WholeFile
+from .values import lacks_zone
 
 _LEDGER = "_windowed"
 

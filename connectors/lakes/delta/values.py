@@ -12,10 +12,11 @@ import pyarrow.compute as compute
 from pyarrow import types
 from pyarrow.parquet import ParquetFile
 
-from connectors.decoding.calendars import GREGORIAN_DAY, find_julian_limits
-from connectors.lakes.delta.definition import PARQUET_ID, stored_name
 from windowed_addons.lakes.fields import ById, id_of
 from windowed_base.rows.conversion import Changed, is_bytes
+
+from ...decoding.calendars import GREGORIAN_DAY, find_julian_limits
+from .definition import PARQUET_ID, stored_name
 
 _DAY_US = 86_400_000_000
 _JULIAN_CENTURY_DAYS = 36_525

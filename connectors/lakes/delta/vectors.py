@@ -7,12 +7,12 @@ import zlib
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, NamedTuple
 
-from connectors.lakes.delta.failures import Unreadable
+from .failures import Unreadable
 
 if TYPE_CHECKING:
     from pyroaring import BitMap64
 
-    from connectors.lakes.delta.folder import File
+    from .folder import File
 
 _Z85 = "0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ.-:+=^!/*?&<>()[]{}@%$#"
 _UUID_CHARS = 20

@@ -12,19 +12,20 @@ from typing import Any, TypeVar, cast
 from pyiceberg.catalog.rest import RestCatalog
 from pyiceberg.table import Table
 
-from connectors.lakes.errors import LakeUnavailable, LakeUnreadable
-from connectors.lakes.iceberg.files import NotParquetError
-from connectors.lakes.iceberg.history import History, table_id
-from connectors.lakes.iceberg.manifests import Manifests
-from connectors.lakes.iceberg.pieces import FilePiece, Storage
-from connectors.lakes.iceberg.spark import SessionCatalog
-from connectors.lakes.table import Piece, VersionGone
 from windowed_addons.lakes.fields import UnreadableError
 from windowed_addons.lakes.iceberg.catalog import open_catalog
 from windowed_addons.lakes.iceberg.connection import UNPARSED, Connection
 from windowed_addons.lakes.spark_catalogs import NO_SESSION, START_SESSION, active_session
 from windowed_base.messages.errors import KitError, KitWarning, Outage
 from windowed_base.retries.retry import Backoff
+
+from ..errors import LakeUnavailable, LakeUnreadable
+from ..table import Piece, VersionGone
+from .files import NotParquetError
+from .history import History, table_id
+from .manifests import Manifests
+from .pieces import FilePiece, Storage
+from .spark import SessionCatalog
 
 logger = logging.getLogger("connectors.lake.iceberg.client")
 _Answer = TypeVar("_Answer")

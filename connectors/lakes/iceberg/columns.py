@@ -11,10 +11,11 @@ from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.schema import Schema, index_by_id
 from pyiceberg.table.metadata import TableMetadata
 
-from connectors.decoding.arrow_types import spark_type
-from connectors.lakes.table import FIELD_ID, HAS_DEFAULT
 from windowed_addons.lakes.fields import PARQUET_ID, UnreadableError, id_of
 from windowed_addons.lakes.iceberg.reading import Decoder
+
+from ...decoding.arrow_types import spark_type
+from ..table import FIELD_ID, HAS_DEFAULT
 
 
 class Columns:

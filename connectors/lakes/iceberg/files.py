@@ -14,12 +14,13 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
-from connectors.lakes.iceberg.columns import Columns
-from connectors.lakes.iceberg.manifests import Entry, Manifests, lists_deletes
-from connectors.lakes.iceberg.pieces import Delete, FilePiece, Storage
-from connectors.lakes.table import RangeTest
 from windowed_addons.lakes.fields import UnreadableError
 from windowed_addons.lakes.iceberg.reading import StoredFile
+
+from ..table import RangeTest
+from .columns import Columns
+from .manifests import Entry, Manifests, lists_deletes
+from .pieces import Delete, FilePiece, Storage
 
 
 class NotParquetError(UnreadableError):

@@ -13,12 +13,13 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Snapshot
 
-from connectors.lakes.iceberg.columns import Columns
-from connectors.lakes.iceberg.files import FileChange, Files, as_pieces, net_changes
-from connectors.lakes.iceberg.manifests import Manifests
-from connectors.lakes.iceberg.pieces import FilePiece, Storage
-from connectors.lakes.table import BEFORE_FIRST, Commit, Head, RangeTest, Version, VersionGone
 from windowed_addons.lakes.fields import UnreadableError
+
+from ..table import BEFORE_FIRST, Commit, Head, RangeTest, Version, VersionGone
+from .columns import Columns
+from .files import FileChange, Files, as_pieces, net_changes
+from .manifests import Manifests
+from .pieces import FilePiece, Storage
 
 _REMOVALS = ("deleted-data-files", "added-delete-files", "removed-delete-files")
 # These begin a key in the summaries of Iceberg's Java library and of the kit's sink. Both leave

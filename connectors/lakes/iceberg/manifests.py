@@ -19,8 +19,9 @@ from pyiceberg.manifest import ManifestFile
 from pyiceberg.schema import Schema
 from pyiceberg.table.snapshots import Snapshot
 
-from connectors.lakes.iceberg.pieces import Storage
 from windowed_addons.lakes.fields import UnreadableError
+
+from .pieces import Storage
 
 # The field id of the column file_path in position deletes.
 _PATH_ID = 2147483546

@@ -19,7 +19,6 @@ import pyarrow
 import pyarrow.compute as compute
 from pyroaring import BitMap64
 
-from connectors.lakes.table import Piece
 from windowed_addons.lakes.fields import UnreadableError
 from windowed_addons.lakes.iceberg.file_io import open_io
 from windowed_addons.lakes.iceberg.reading import Decoder, StoredFile
@@ -28,6 +27,8 @@ from windowed_base.rows.pieces import gathered
 from windowed_base.rows.row_numbers import integers, numbered
 from windowed_base.rows.spill import Spill
 from windowed_base.state.keys import with_keys
+
+from ..table import Piece
 
 SignedRows = Iterator[tuple[int, pyarrow.Table]]
 

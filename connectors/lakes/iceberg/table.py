@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.lakes.errors import LakeUnreadable
-from connectors.lakes.table import Commit, Head, Piece, RangeTest, Table, Version
 from windowed_addons.lakes.arguments import check_iceberg_name, checked_catalog, name_parts
 from windowed_addons.lakes.iceberg.reading import StorageProbe
 from windowed_addons.lakes.iceberg.watching import local_path
@@ -18,8 +16,11 @@ from windowed_base.contracts import ExecutorNeeds
 from windowed_base.messages.redaction import redacted
 from windowed_base.retries.retry import check_seconds
 
+from ..errors import LakeUnreadable
+from ..table import Commit, Head, Piece, RangeTest, Table, Version
+
 if TYPE_CHECKING:
-    from connectors.lakes.iceberg.client import Client
+    from .client import Client
 
 _PACKAGES = ("pyarrow", "pyiceberg", "pyroaring")
 
@@ -54,7 +55,7 @@ class IcebergTable(Table):
                     reason="the package pyiceberg is not installed",
                     remedy="Install it: pip install 'windowed-connectors[iceberg]'.",
                 )
-            from connectors.lakes.iceberg.client import Client
+            from .client import Client
 
             self._connected = Client(
                 self._catalog,

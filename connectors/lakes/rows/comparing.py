@@ -13,10 +13,11 @@ from typing import Any
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.lakes.rows.encoding import encode_keys, encode_rows, for_grouping, hash_keys
 from windowed_base.rows.pieces import ROW_BYTES, by_key, map_slices, piece_bytes, slices
 from windowed_base.rows.row_numbers import positions, taken
 from windowed_base.rows.spill import Spill
+
+from .encoding import encode_keys, encode_rows, for_grouping, hash_keys
 
 _ADDED = "added"
 _REMOVED = "removed"

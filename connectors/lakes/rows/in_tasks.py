@@ -18,17 +18,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.lakes.rows import comparing
-from connectors.lakes.rows.steps import (
-    Step,
-    Window,
-    compare_step,
-    frame_schema,
-    read_step,
-    read_tallies,
-)
-from connectors.lakes.table import Piece
-from connectors.tasks import number_readers, split_evenly
 from windowed_base.messages.redaction import redacted
 from windowed_base.messages.task_errors import ErrorInTask, find_task_error
 from windowed_base.rows.conversion import cast_table, inner_types, with_inner
@@ -38,6 +27,18 @@ from windowed_base.spark.batches import collected
 from windowed_base.spark.shipping import shipped
 from windowed_base.spark.tasks import count_tasks
 from windowed_base.spark.versions import map_in_arrow, spark_schema
+
+from ...tasks import number_readers, split_evenly
+from ..table import Piece
+from . import comparing
+from .steps import (
+    Step,
+    Window,
+    compare_step,
+    frame_schema,
+    read_step,
+    read_tallies,
+)
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

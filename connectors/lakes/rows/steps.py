@@ -9,13 +9,14 @@ from typing import Literal
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.lakes.rows import comparing
-from connectors.lakes.rows.encoding import hash_keys
-from connectors.lakes.table import Piece
 from windowed_addons.mirrors.changes import with_change_columns
 from windowed_base.rows.conversion import cast_table, normalized
 from windowed_base.rows.pieces import ROW_BYTES, gathered, slices
 from windowed_base.rows.spill import Spill
+
+from ..table import Piece
+from . import comparing
+from .encoding import hash_keys
 
 # So many positions belong to a step that compares.
 COMPARED_POSITIONS = 2**20

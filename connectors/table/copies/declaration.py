@@ -7,8 +7,6 @@ from contextlib import closing, suppress
 from dataclasses import replace
 from typing import Any
 
-from connectors.table.finding import find_tables
-from connectors.table.settings import Position, Settings, checked_cursor, checked_key
 from windowed_addons.copies.declarations import (
     Call,
     CopyRequest,
@@ -28,6 +26,9 @@ from windowed_addons.copies.declarations.places import (
 )
 from windowed_base.messages.errors import KitError
 from windowed_base.rows.column_choice import ColumnChoice
+
+from ..finding import find_tables
+from ..settings import Position, Settings, checked_cursor, checked_key
 
 # It outlasts a writer's commit, and does not hold up --print if the server is down.
 _LOOKUP_WAIT_S = 1.0
@@ -142,7 +143,7 @@ def _needs_key(database: str, options: Mapping[str, Any], key: Sequence[str]) ->
 
     Errors are left for the run itself to report.
     """
-    from connectors.table.databases.by_url import source_of
+    from ..databases.by_url import source_of
 
     with suppress(KitError):
         cursor = checked_cursor(options["cursor"])

@@ -7,19 +7,20 @@ from typing import Self
 
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.checks import Checks
-from connectors.table.databases.parts.clock import Clock
-from connectors.table.databases.parts.columns import Columns
-from connectors.table.databases.parts.errors import WAITING, Errors
-from connectors.table.databases.parts.fetcher import Fetcher
-from connectors.table.databases.parts.rows import Rows
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Statements
-from connectors.table.link import Link
-from connectors.table.settings import Settings
 from windowed_base.clients.sql.databases.description import Description
 from windowed_base.messages.errors import BadArgument
 from windowed_base.messages.words import Fix
+
+from ..link import Link
+from ..settings import Settings
+from .parts.checks import Checks
+from .parts.clock import Clock
+from .parts.columns import Columns
+from .parts.errors import WAITING, Errors
+from .parts.fetcher import Fetcher
+from .parts.rows import Rows
+from .parts.session import Session
+from .parts.statements import Statements
 
 _NOT_WAITING = Fix("read without waiting, if only one connection writes", {"lag_s": 0})
 

@@ -8,18 +8,19 @@ from typing import Any
 
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.duckdb import DuckDb
-from connectors.table.databases.generic import Generic
-from connectors.table.databases.mysql import MySql
-from connectors.table.databases.postgresql import PostgreSql
-from connectors.table.databases.sqlite import Sqlite
-from connectors.table.settings import Settings
 from windowed_base.clients.sql.databases.description import load_registered_class
 from windowed_base.clients.sql.embedded.duckdb_engines import duckdb_engine
 from windowed_base.clients.sql.embedded.sqlite_engines import sqlite_engine
 from windowed_base.clients.sql.servers import Password, server_engine
 from windowed_base.messages.errors import BadArgument
+
+from ..settings import Settings
+from .base import Source
+from .duckdb import DuckDb
+from .generic import Generic
+from .mysql import MySql
+from .postgresql import PostgreSql
+from .sqlite import Sqlite
 
 _BUILT_IN_SERVERS = ("postgresql", "mysql", "mariadb")
 _BY_DRIVER: dict[str, type[Source]] = {

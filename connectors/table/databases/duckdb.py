@@ -13,19 +13,20 @@ import pyarrow.compute as compute
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.parts.clock import Clock
-from connectors.table.databases.parts.columns import schema_of
-from connectors.table.databases.parts.fetcher import Add, Fetcher
-from connectors.table.databases.parts.rows import Rows
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Expression, Statements
-from connectors.table.settings import Limit, Value
 from windowed_base.clients.sql.databases.catalog import Select
 from windowed_base.clients.sql.databases.duckdb.catalog import DuckDbCatalog, execute_on_driver
 from windowed_base.clients.sql.databases.duckdb.types import DuckDbTypes
 from windowed_base.clients.sql.databases.types import TEXT, ResultColumn
 from windowed_base.clients.sql.embedded.duckdb_engines import doublewrite_of
+
+from ..settings import Limit, Value
+from .base import Source
+from .parts.clock import Clock
+from .parts.columns import schema_of
+from .parts.fetcher import Add, Fetcher
+from .parts.rows import Rows
+from .parts.session import Session
+from .parts.statements import Expression, Statements
 
 _BEFORE_CHRIST = re.compile(r"^(\S+)(.*) BC$")
 # Without a last key, DuckDB reads a whole row group. From this width on, finding one saves time.

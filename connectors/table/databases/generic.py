@@ -10,13 +10,14 @@ from typing import Any
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.parts.columns import Columns
-from connectors.table.databases.parts.fetcher import Fetcher
-from connectors.table.databases.parts.statements import Expression, Statements
-from connectors.table.settings import Value
 from windowed_base.clients.sql.databases.types import TEXT, ResultColumn
 from windowed_base.rows.conversion import Changed, convert
+
+from ..settings import Value
+from .base import Source
+from .parts.columns import Columns
+from .parts.fetcher import Fetcher
+from .parts.statements import Expression, Statements
 
 
 class GenericStatements(Statements):

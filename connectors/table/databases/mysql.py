@@ -13,16 +13,6 @@ from typing import Any
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.mysql_transactions import list_writers
-from connectors.table.databases.parts.checks import Checks
-from connectors.table.databases.parts.clock import Clock, Transactions
-from connectors.table.databases.parts.columns import Columns
-from connectors.table.databases.parts.fetcher import Fetcher
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Expression, Statements, parse_value
-from connectors.table.errors import NullInOrder
-from connectors.table.settings import Value
 from windowed_base.clients.sql.databases.catalog import Select
 from windowed_base.clients.sql.databases.mysql.catalog import MySqlCatalog
 from windowed_base.clients.sql.databases.mysql.types import MySqlTypes
@@ -30,6 +20,17 @@ from windowed_base.clients.sql.databases.types import ResultColumn
 from windowed_base.clients.sql.server_errors import diagnose
 from windowed_base.messages.errors import tell
 from windowed_base.retries.retry import Backoff
+
+from ..errors import NullInOrder
+from ..settings import Value
+from .base import Source
+from .mysql_transactions import list_writers
+from .parts.checks import Checks
+from .parts.clock import Clock, Transactions
+from .parts.columns import Columns
+from .parts.fetcher import Fetcher
+from .parts.session import Session
+from .parts.statements import Expression, Statements, parse_value
 
 logger = logging.getLogger(__name__)
 

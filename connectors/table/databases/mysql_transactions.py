@@ -17,8 +17,9 @@ from typing import Any
 
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.clock import Transactions
 from windowed_base.retries.waiting import pause
+
+from .parts.clock import Transactions
 
 # A statement already has its NOW() while it searches for rows or waits for a lock. trx_started is
 # in the zone of the server's machine. Other statements are not selected, since they may be binary.

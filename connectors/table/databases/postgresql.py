@@ -13,31 +13,6 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.parts.checks import Checks
-from connectors.table.databases.parts.clock import Clock, Replay, Transactions
-from connectors.table.databases.parts.columns import Columns, schema_of
-from connectors.table.databases.parts.errors import WAITING, Errors
-from connectors.table.databases.parts.fetcher import Add, Fetcher
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Expression, Statements
-from connectors.table.databases.postgresql_catalog import (
-    Secured,
-    find_secured_tables,
-    index_command,
-    list_transactions,
-    outdates_snapshot,
-    read_replay,
-    read_setters,
-)
-from connectors.table.databases.postgresql_copy import (
-    copy_psycopg,
-    copy_psycopg2,
-    copy_statement,
-    parse_csv,
-)
-from connectors.table.errors import CachedSequence, HiddenRows
-from connectors.table.settings import Value
 from windowed_base.clients.sql.databases.catalog import Select
 from windowed_base.clients.sql.databases.postgresql.catalog import PostgreSqlCatalog
 from windowed_base.clients.sql.databases.postgresql.types import PostgreSqlTypes
@@ -46,6 +21,32 @@ from windowed_base.clients.sql.server_errors import diagnose
 from windowed_base.messages.errors import KitWarning, Outage
 from windowed_base.retries.retry import Backoff
 from windowed_base.retries.threads import ThreadPool
+
+from ..errors import CachedSequence, HiddenRows
+from ..settings import Value
+from .base import Source
+from .parts.checks import Checks
+from .parts.clock import Clock, Replay, Transactions
+from .parts.columns import Columns, schema_of
+from .parts.errors import WAITING, Errors
+from .parts.fetcher import Add, Fetcher
+from .parts.session import Session
+from .parts.statements import Expression, Statements
+from .postgresql_catalog import (
+    Secured,
+    find_secured_tables,
+    index_command,
+    list_transactions,
+    outdates_snapshot,
+    read_replay,
+    read_setters,
+)
+from .postgresql_copy import (
+    copy_psycopg,
+    copy_psycopg2,
+    copy_statement,
+    parse_csv,
+)
 
 # These last for one transaction, so they also work behind pgbouncer.
 _SETTINGS = sql.text(

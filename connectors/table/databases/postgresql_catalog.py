@@ -12,9 +12,10 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.clock import Replay, Transactions
-from connectors.table.databases.parts.columns import is_computed
 from windowed_base.clients.sql.databases.catalog import Select
+
+from .parts.clock import Replay, Transactions
+from .parts.columns import is_computed
 
 # A transaction has its now() before it has an xid, but never before its virtual xid. A write and
 # nextval() both take a lock that is stronger than a reader's, and keep it until the end.

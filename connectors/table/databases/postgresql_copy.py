@@ -11,9 +11,10 @@ import pyarrow
 import pyarrow.csv
 import pyarrow.types as arrow
 
-from connectors.table.databases.parts.fetcher import PIECE_BYTES
 from windowed_base.rows.postgresql_texts import decoded
 from windowed_base.rows.unfit import table_of
+
+from .parts.fetcher import PIECE_BYTES
 
 # Each piece begins with a line that is skipped, or Arrow would drop a value's byte order mark.
 _FIRST_LINE = b"-\n"

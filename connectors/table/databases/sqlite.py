@@ -16,13 +16,6 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.parts.checks import Checks
-from connectors.table.databases.parts.clock import Clock
-from connectors.table.databases.parts.columns import Columns, is_computed
-from connectors.table.databases.parts.fetcher import Add, Fetcher
-from connectors.table.databases.parts.session import Session
-from connectors.table.settings import Value
 from windowed_base.clients.sql.databases.catalog import Select
 from windowed_base.clients.sql.databases.names import TableName
 from windowed_base.clients.sql.databases.sqlite.catalog import SqliteCatalog
@@ -31,6 +24,14 @@ from windowed_base.clients.sql.databases.types import TEXT, ResultColumn
 from windowed_base.messages.errors import BadArgument, tell
 from windowed_base.rows.declared import Declared, declared_type
 from windowed_base.rows.sqlite_names import UNKNOWN_NAMES
+
+from ..settings import Value
+from .base import Source
+from .parts.checks import Checks
+from .parts.clock import Clock
+from .parts.columns import Columns, is_computed
+from .parts.fetcher import Add, Fetcher
+from .parts.session import Session
 
 logger = logging.getLogger(__name__)
 

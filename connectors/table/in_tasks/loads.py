@@ -15,15 +15,6 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.table.databases.postgresql import PostgreSql
-from connectors.table.errors import LoadedByDriver, TableUnavailable, TableUnreadable
-from connectors.table.in_tasks import reading, server
-from connectors.table.in_tasks.pieces import (
-    StoredRows,
-    TasksFailed,
-    store_rows,
-)
-from connectors.table.snapshot import Snapshot, schema_with_key
 from windowed_base.clients.sql.servers import task_login
 from windowed_base.contracts import ExecutorNeeds
 from windowed_base.messages.errors import warn
@@ -31,13 +22,24 @@ from windowed_base.spark.sessions import can_persist
 from windowed_base.spark.tasks import count_tasks
 from windowed_base.spark.trying_executors import find_problem
 
+from ..databases.postgresql import PostgreSql
+from ..errors import LoadedByDriver, TableUnavailable, TableUnreadable
+from ..snapshot import Snapshot, schema_with_key
+from . import reading, server
+from .pieces import (
+    StoredRows,
+    TasksFailed,
+    store_rows,
+)
+
 if TYPE_CHECKING:
     from sqlalchemy import Connection
 
-    from connectors.table.conversions import ConversionStep
-    from connectors.table.databases.base import Source
     from windowed_base.clients.sql.login import Login
     from windowed_base.contracts import InputContext
+
+    from ..conversions import ConversionStep
+    from ..databases.base import Source
 
 logger = logging.getLogger(__name__)
 

@@ -12,9 +12,6 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.table.conversions import Conversion
-from connectors.table.in_tasks import reading
-from connectors.tasks import as_dataframe, number_readers
 from windowed_base.clients.urls import redacted
 from windowed_base.messages.task_errors import find_task_error
 from windowed_base.rows.spill import Spill
@@ -29,6 +26,10 @@ from windowed_base.spark.versions import (
     spark_schema,
     stored_on_executors,
 )
+
+from ...tasks import as_dataframe, number_readers
+from ..conversions import Conversion
+from . import reading
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession

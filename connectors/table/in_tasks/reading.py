@@ -16,8 +16,6 @@ from uuid import uuid4
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.table.conversions import Conversion, FindSamples
-from connectors.table.databases.postgresql_copy import copy_in_pieces, parse_csv
 from windowed_base.clients.sql.login import Login
 from windowed_base.messages.task_errors import ErrorInTask
 from windowed_base.model.special_kinds import Special
@@ -25,6 +23,9 @@ from windowed_base.rows.row_numbers import positions
 from windowed_base.rows.special import marked, may_have, printed
 from windowed_base.rows.unfit import is_mixed, own_field, unmixed
 from windowed_base.spark.batches import OTHER_COPY
+
+from ..conversions import Conversion, FindSamples
+from ..databases.postgresql_copy import copy_in_pieces, parse_csv
 
 PIECES = "reader bigint, attempt string, kind string, row_count bigint, data binary"
 # The kinds of pieces. An attempt's last one has no data, and counts all rows that it has fetched.

@@ -10,8 +10,8 @@ from typing import Any
 
 import sqlalchemy as sql
 
-from connectors.table.databases.base import Source
-from connectors.table.databases.postgresql_catalog import find_origin
+from ..databases.base import Source
+from ..databases.postgresql_catalog import find_origin
 
 # An earlier server scans the whole table for each range of pages.
 _VERSION_MIN = (14,)

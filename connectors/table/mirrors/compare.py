@@ -15,17 +15,18 @@ from uuid import uuid4
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.aside import Aside
-from connectors.table.mirrors.copier import Copier
-from connectors.table.mirrors.position.state import Position, TableState
-from connectors.table.mirrors.slot.pgoutput import parse_messages
-from connectors.table.mirrors.slot.server import Server, peek
-from connectors.table.mirrors.window.routing import Router
-from connectors.table.mirrors.window.rows import WindowRows
 from windowed_addons.mirrors.abilities import Original
 from windowed_addons.mirrors.keyless import FIELDS, with_key
 from windowed_base.rows.change_columns import ROW_KEY
 from windowed_base.rows.spill import Spill
+
+from ..aside import Aside
+from .copier import Copier
+from .position.state import Position, TableState
+from .slot.pgoutput import parse_messages
+from .slot.server import Server, peek
+from .window.routing import Router
+from .window.rows import WindowRows
 
 _FRAME = "keys"
 _AGAIN = "Run the command again when the job has caught up."

@@ -7,20 +7,21 @@ from collections.abc import Sequence
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.columns import schema_of
-from connectors.table.databases.parts.errors import Errors
-from connectors.table.databases.parts.statements import Expression
-from connectors.table.databases.postgresql import PostgreSql, PostgreSqlSession
-from connectors.table.databases.postgresql_copy import sent_encoding
-from connectors.table.mirrors.catalog.reader import oid_array
-from connectors.table.mirrors.position.coverage import Snapshot
-from connectors.table.mirrors.position.state import TableState
-from connectors.table.mirrors.slot.server import Server
-from connectors.table.settings import Limit, Settings, Value
 from windowed_base.clients.sql.databases.types import ResultColumn
 from windowed_base.rows.declared import declared_type, without_declarations
 from windowed_base.rows.spill import Spill
 from windowed_base.rows.unfit import joined
+
+from ..databases.parts.columns import schema_of
+from ..databases.parts.errors import Errors
+from ..databases.parts.statements import Expression
+from ..databases.postgresql import PostgreSql, PostgreSqlSession
+from ..databases.postgresql_copy import sent_encoding
+from ..settings import Limit, Settings, Value
+from .catalog.reader import oid_array
+from .position.coverage import Snapshot
+from .position.state import TableState
+from .slot.server import Server
 
 _WRITERS = sql.text(
     "SELECT virtualtransaction, pid FROM pg_locks WHERE mode = 'RowExclusiveLock' AND granted"

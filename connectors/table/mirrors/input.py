@@ -13,31 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.notices import given_notices
-from connectors.table.aside import Aside
-from connectors.table.conversions import Conversions, converted
-from connectors.table.copies.meaning.step import Meanings, with_converted_defaults
-from connectors.table.errors import (
-    ChangesLost,
-    ChangesRefused,
-    TableUnavailable,
-    TableUnreadable,
-    UnchangedValues,
-)
-from connectors.table.mirrors.catalog.selection import Selection
-from connectors.table.mirrors.position.state import Position
-from connectors.table.mirrors.position.stored import (
-    Positions,
-    describe_position,
-    frames_at,
-)
-from connectors.table.mirrors.window.frames import Frames
-from connectors.table.mirrors.window.news import (
-    build_warning,
-    news_of,
-    news_to_json,
-)
-from connectors.table.settings import Settings, frame_name
 from windowed_addons.mirrors.abilities import FeedsMirror
 from windowed_addons.ownership.abilities import ReadsTables, Trace, TracesTables
 from windowed_base.arguments import check_count, known_arguments
@@ -59,18 +34,45 @@ from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
 from windowed_base.rows.change_columns import key_of
 
+from ...notices import given_notices
+from ..aside import Aside
+from ..conversions import Conversions, converted
+from ..copies.meaning.step import Meanings, with_converted_defaults
+from ..errors import (
+    ChangesLost,
+    ChangesRefused,
+    TableUnavailable,
+    TableUnreadable,
+    UnchangedValues,
+)
+from ..settings import Settings, frame_name
+from .catalog.selection import Selection
+from .position.state import Position
+from .position.stored import (
+    Positions,
+    describe_position,
+    frames_at,
+)
+from .window.frames import Frames
+from .window.news import (
+    build_warning,
+    news_of,
+    news_to_json,
+)
+
 if TYPE_CHECKING:
     from sqlalchemy import Engine
 
-    from connectors.table.mirrors.lag import LagMeter
-    from connectors.table.mirrors.slot.idle import FailoverTimer
-    from connectors.table.mirrors.tables import Tables
-    from connectors.table.mirrors.window.planner import Planner
-    from connectors.table.mirrors.window.rows import TableRows
     from windowed_addons.mirrors.abilities import Original
     from windowed_base.clients.sql.servers import Password
     from windowed_base.contracts import Frame, FrameNews, InputContext, ProposedChange
     from windowed_base.model.news import Migration
+
+    from .lag import LagMeter
+    from .slot.idle import FailoverTimer
+    from .tables import Tables
+    from .window.planner import Planner
+    from .window.rows import TableRows
 
 # The part of a window that has no rows, and only moves the position.
 _NO_ROWS = "(position)"
@@ -156,7 +158,7 @@ class ChangeInput(
         lock_wait_s: float = 30.0,
         on_bad_record: str = "fail",
     ) -> None:
-        from connectors.table.mirrors.slot.server import Server
+        from .slot.server import Server
 
         self._selection = Selection(tables, exclude, exclude_columns, rename)
         self.column_choice = self._selection.choice
@@ -216,9 +218,10 @@ class ChangeInput(
 
     def trace_tables(self) -> Mapping[str, Trace]:
         """Also read what the source's own ledger says about the named tables."""
-        from connectors.table.ownership.tracing import trace_tables
         from windowed_base.clients.sql.databases.postgresql.catalog import PostgreSqlCatalog
         from windowed_base.clients.sql.databases.postgresql.types import PostgreSqlTypes
+
+        from ..ownership.tracing import trace_tables
 
         catalog = PostgreSqlCatalog(PostgreSqlTypes())
         return trace_tables(self._server, catalog, self.locate_tables())
@@ -240,9 +243,9 @@ class ChangeInput(
 
     def open(self, context: InputContext) -> None:
         """Begin a run. The connection is made on first use."""
-        from connectors.table.mirrors.lag import LagMeter
-        from connectors.table.mirrors.slot.idle import FailoverTimer
-        from connectors.table.mirrors.tables import Tables
+        from .lag import LagMeter
+        from .slot.idle import FailoverTimer
+        from .tables import Tables
 
         self.close()
         self._context = context
@@ -322,7 +325,7 @@ class ChangeInput(
 
         The first plan of a run also creates the publication and the slot if they are missing.
         """
-        from connectors.table.mirrors.slot.server import MIGRATING
+        from .slot.server import MIGRATING
 
         before = self._read_position(after)
         change_query = self._tables.catalog.change_query()
@@ -359,8 +362,8 @@ class ChangeInput(
 
     def _fetch_window(self, before: Position, bounds: Bounds) -> Planner | None:
         """Fetch the rows of a window. Return None if a migration has come meanwhile."""
-        from connectors.table.mirrors.slot.server import current_visibility_test
-        from connectors.table.mirrors.window.planner import Planner
+        from .slot.server import current_visibility_test
+        from .window.planner import Planner
 
         tables = self._tables
         context = self._open_context
@@ -620,7 +623,7 @@ class ChangeInput(
     @contextmanager
     def original(self, frame: str, position: Json) -> Iterator[Original]:
         """Offer a table to `compare`. This takes a free replication slot meanwhile."""
-        from connectors.table.mirrors.compare import open_original, without_set_aside
+        from .compare import open_original, without_set_aside
 
         held = self._read_position(position)
         tables = self._tables.sync_with_catalog(held, publishes=False).tables
@@ -700,8 +703,9 @@ def _checked_name(argument: str, name: object) -> str | None:
 
 def _make_engine(database: Any, password: Password) -> Engine:
     """Return an engine, or raise BadArgument unless it is PostgreSQL with psycopg or psycopg2."""
-    from connectors.table.databases.by_url import dialect_of
     from windowed_base.clients.sql.servers import server_engine
+
+    from ..databases.by_url import dialect_of
 
     if hasattr(database, "render_as_string"):
         database = database.render_as_string(hide_password=False)

@@ -8,13 +8,14 @@ from collections.abc import Iterable, Mapping, Sequence
 
 import sqlalchemy as sql
 
-from connectors.table.errors import ChangesLost, TableUnavailable, TableUnreadable
-from connectors.table.mirrors.position.state import Position, TableState
-from connectors.table.mirrors.slot.pgoutput import Begin, Change, Run, parse_messages
-from connectors.table.mirrors.slot.server import Server, age_s
-from connectors.table.mirrors.window.planner import Planner
-from connectors.table.mirrors.window.routing import Router
 from windowed_base.model.values import Lag
+
+from ..errors import ChangesLost, TableUnavailable, TableUnreadable
+from .position.state import Position, TableState
+from .slot.pgoutput import Begin, Change, Run, parse_messages
+from .slot.server import Server, age_s
+from .window.planner import Planner
+from .window.routing import Router
 
 _SEES_STATISTICS = sql.text(
     "SELECT has_function_privilege('pg_stat_get_live_tuples(oid)', 'EXECUTE')"

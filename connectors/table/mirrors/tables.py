@@ -12,8 +12,13 @@ from functools import partial
 
 import sqlalchemy as sql
 
-from connectors.table.mirrors.catalog.notices import Notices, has_name_of_frame
-from connectors.table.mirrors.catalog.obstacles import (
+from windowed_base.model.templates import plain_name
+from windowed_base.rows.column_choice import fits_column
+from windowed_base.rows.declared import has_declarations
+
+from ..settings import Settings
+from .catalog.notices import Notices, has_name_of_frame
+from .catalog.obstacles import (
     MISSING,
     Obstacle,
     find_lookalike_obstacle,
@@ -22,22 +27,18 @@ from connectors.table.mirrors.catalog.obstacles import (
     missing_grants,
     rights_obstacle,
 )
-from connectors.table.mirrors.catalog.publication import Publication
-from connectors.table.mirrors.catalog.reader import Catalog, CatalogSnapshot, Table
-from connectors.table.mirrors.catalog.selection import Relation, Selection
-from connectors.table.mirrors.copier import Copier
-from connectors.table.mirrors.migrations.detection import MigrationDetector
-from connectors.table.mirrors.migrations.partitioned_and_keyless import (
+from .catalog.publication import Publication
+from .catalog.reader import Catalog, CatalogSnapshot, Table
+from .catalog.selection import Relation, Selection
+from .copier import Copier
+from .migrations.detection import MigrationDetector
+from .migrations.partitioned_and_keyless import (
     copy_keyless_table_if_needed,
     followed_partitions,
     update_partitioned_state,
 )
-from connectors.table.mirrors.position.state import Position, TableState
-from connectors.table.mirrors.slot.server import Server
-from connectors.table.settings import Settings
-from windowed_base.model.templates import plain_name
-from windowed_base.rows.column_choice import fits_column
-from windowed_base.rows.declared import has_declarations
+from .position.state import Position, TableState
+from .slot.server import Server
 
 
 class _GoneTableCopier(Copier):

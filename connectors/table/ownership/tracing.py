@@ -16,9 +16,10 @@ from windowed_base.clients.sql.databases.names import TableName, fold
 from windowed_base.model.wiring import Held, SinkIdentity
 
 if TYPE_CHECKING:
-    from connectors.table.link import Link
     from windowed_base.clients.sql.databases.catalog import Catalog
     from windowed_base.model.location import ResolvedLocation
+
+    from ..link import Link
 
 _LEDGER = "window_ledger"
 _COLUMNS = ("pipeline", "sink", "log_id", "window_id", "positions")

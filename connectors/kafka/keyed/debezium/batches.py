@@ -15,11 +15,11 @@ from functools import partial
 from math import isfinite
 from typing import Any
 
-from connectors.decoding.connect import is_unavailable
-from connectors.decoding.connect_types import DECIMAL, LOGICAL, TIMES
-from connectors.decoding.json_values import JsonOptions, OtherNumber, Unfit
-from connectors.kafka.keyed.debezium.columns import Struct, stored
-from connectors.kafka.reading.avro_logical import Logical
+from ....decoding.connect import is_unavailable
+from ....decoding.connect_types import DECIMAL, LOGICAL, TIMES
+from ....decoding.json_values import JsonOptions, OtherNumber, Unfit
+from ...reading.avro_logical import Logical
+from .columns import Struct, stored
 
 # What a value of the wrong shape can raise.
 MALFORMED = LookupError, TypeError, ValueError, AttributeError, RecursionError

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from connectors.decoding.connect_types import (
+from ....decoding.connect_types import (
     BITS,
     CLOCKS,
     DECIMAL,
@@ -17,10 +17,10 @@ from connectors.decoding.connect_types import (
     scalar_kind,
     scaled,
 )
-from connectors.decoding.json_values import Convert, JsonOptions, Since1970, Unfit, scalar_of
-from connectors.kafka.reading.avro_logical import Logical
-from connectors.kafka.reading.avro_values import plain_scalar_of
-from connectors.kafka.registry.avro_schemas import AvroSchema
+from ....decoding.json_values import Convert, JsonOptions, Since1970, Unfit, scalar_of
+from ...reading.avro_logical import Logical
+from ...reading.avro_values import plain_scalar_of
+from ...registry.avro_schemas import AvroSchema
 
 _AVRO_TYPES = {"int": "int32", "long": "int64", "record": "struct", "enum": "string"}
 _from_base64 = scalar_of("binary", JsonOptions())

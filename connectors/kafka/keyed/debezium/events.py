@@ -9,23 +9,24 @@ from typing import Any, NamedTuple
 
 import pyarrow
 
-from connectors.decoding.connect import is_unavailable
-from connectors.decoding.connect_types import VARIABLE_SCALE_DECIMAL
-from connectors.decoding.json_values import JsonOptions, JsonParser, OtherNumber, Unfit
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.keyed.debezium.batches import MALFORMED, Rows
-from connectors.kafka.keyed.debezium.columns import Struct, from_avro, stored
-from connectors.kafka.keyed.debezium.sources import (
+from windowed_base.rows.change_columns import RESERVED
+from windowed_base.rows.column_choice import ColumnChoice
+
+from ....decoding.connect import is_unavailable
+from ....decoding.connect_types import VARIABLE_SCALE_DECIMAL
+from ....decoding.json_values import JsonOptions, JsonParser, OtherNumber, Unfit
+from ....decoding.reasons import Flaw, Reason
+from ...reading.avro_values import AvroDecoder, Columns
+from ...registry.avro_schemas import id_header
+from ...registry.client import Registry
+from .batches import MALFORMED, Rows
+from .columns import Struct, from_avro, stored
+from .sources import (
     POSTGRESQL,
     LogPosition,
     position_of,
     transaction_of,
 )
-from connectors.kafka.reading.avro_values import AvroDecoder, Columns
-from connectors.kafka.registry.avro_schemas import id_header
-from connectors.kafka.registry.client import Registry
-from windowed_base.rows.change_columns import RESERVED
-from windowed_base.rows.column_choice import ColumnChoice
 
 TOMBSTONE = "tombstone"
 _OPERATIONS = {"r": "copy", "c": "insert", "u": "update", "d": "delete", "t": "truncate"}

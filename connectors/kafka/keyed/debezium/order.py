@@ -8,8 +8,8 @@ from dataclasses import asdict, dataclass, field
 from hashlib import sha256
 from typing import Any, Literal
 
-from connectors.kafka.keyed.debezium.events import TOMBSTONE, Event, Place
-from connectors.kafka.keyed.debezium.sources import BINLOG, SQL_SERVER, LogPosition
+from .events import TOMBSTONE, Event, Place
+from .sources import BINLOG, SQL_SERVER, LogPosition
 
 
 def digest(*values: object) -> str:

@@ -6,12 +6,13 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from connectors.decoding.json_values import JsonOptions
-from connectors.kafka.cluster.settings import Formats, check_topics, checked_registry
-from connectors.kafka.keyed.debezium.table import first_state
-from connectors.kafka.registry.client import Address
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.schema import schema_of
+
+from ....decoding.json_values import JsonOptions
+from ...cluster.settings import Formats, check_topics, checked_registry
+from ...registry.client import Address
+from .table import first_state
 
 
 @dataclass(frozen=True, slots=True)

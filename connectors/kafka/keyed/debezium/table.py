@@ -8,14 +8,15 @@ from typing import Any
 
 import pyarrow
 
-from connectors.decoding.connect_types import BITS, DURATION, NANOS
-from connectors.decoding.reasons import Flaw, Reason
-from connectors.kafka.keyed.debezium.columns import Struct
-from connectors.kafka.keyed.debezium.events import TOMBSTONE, Event
-from connectors.kafka.keyed.debezium.order import Progress, Seen, digest, is_move
-from connectors.kafka.keyed.debezium.sources import ORACLE
 from windowed_addons.mirrors.changes import with_change_columns
 from windowed_base.rows.schema import arrow_type
+
+from ....decoding.connect_types import BITS, DURATION, NANOS
+from ....decoding.reasons import Flaw, Reason
+from .columns import Struct
+from .events import TOMBSTONE, Event
+from .order import Progress, Seen, digest, is_move
+from .sources import ORACLE
 
 _ALTERED = (
     "Debezium sends no changes for the rows that were there, so the sink's may differ. Have it take"

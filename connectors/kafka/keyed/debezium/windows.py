@@ -17,10 +17,17 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.decoding.messages import ValueUnavailable, remedies_for
-from connectors.decoding.reasons import Reason
-from connectors.kafka.cluster.client import Client, Connection
-from connectors.kafka.cluster.offsets import (
+from windowed_base.messages.errors import KitWarning, SourceChanged, tell, warn
+from windowed_base.model.values import Plan
+from windowed_base.retries.waiting import current_waits
+from windowed_base.spark.versions import spark_schema
+
+from ....decoding.messages import ValueUnavailable, remedies_for
+from ....decoding.reasons import Reason
+from ....notices import given_notices
+from ....tasks import Handover, as_dataframe
+from ...cluster.client import Client, Connection
+from ...cluster.offsets import (
     OffsetRange,
     Position,
     Snapshot,
@@ -29,28 +36,22 @@ from connectors.kafka.cluster.offsets import (
     to_part,
     with_new_partitions,
 )
-from connectors.kafka.errors import (
+from ...errors import (
     BadRecord,
     ChangesInDoubt,
     HeaderUnreadable,
     RecordsDamaged,
     TableUnknown,
 )
-from connectors.kafka.keyed.debezium.events import TOMBSTONE, Event, EventDecoder
-from connectors.kafka.keyed.debezium.order import is_move, merged
-from connectors.kafka.keyed.debezium.settings import Tables
-from connectors.kafka.keyed.debezium.sources import POSTGRESQL, losses_of
-from connectors.kafka.keyed.debezium.table import TableChanges, first_state
-from connectors.kafka.keyed.expiry import TombstoneExpiry, advance_caught_up_ms
-from connectors.kafka.reading.failures import bad_record
-from connectors.kafka.reading.readers import Reading
-from connectors.kafka.registry.connection import connect, explaining
-from connectors.notices import given_notices
-from connectors.tasks import Handover, as_dataframe
-from windowed_base.messages.errors import KitWarning, SourceChanged, tell, warn
-from windowed_base.model.values import Plan
-from windowed_base.retries.waiting import current_waits
-from windowed_base.spark.versions import spark_schema
+from ...reading.failures import bad_record
+from ...reading.readers import Reading
+from ...registry.connection import connect, explaining
+from ..expiry import TombstoneExpiry, advance_caught_up_ms
+from .events import TOMBSTONE, Event, EventDecoder
+from .order import is_move, merged
+from .settings import Tables
+from .sources import POSTGRESQL, losses_of
+from .table import TableChanges, first_state
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Frame, InputContext

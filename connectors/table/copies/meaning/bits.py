@@ -6,7 +6,7 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from connectors.table.copies.meaning.base import Column, Meaning
+from .base import Column, Meaning
 
 
 class Flag(Meaning):

@@ -8,11 +8,12 @@ from typing import NamedTuple
 
 import pyarrow
 
-from connectors.table.copies.meaning.base import Meaning
-from connectors.table.copies.meaning.bits import BitField, Flag
-from connectors.table.copies.meaning.numbers import LongNumber, Money
 from windowed_base.rows.conversion import is_bytes, is_text, leaves
 from windowed_base.rows.declared import ENUM, IGNORES_CASE, declared_type
+
+from .base import Meaning
+from .bits import BitField, Flag
+from .numbers import LongNumber, Money
 
 # Each pattern must match the whole of DATABASE:TYPE, and the first that does wins.
 Rules = Sequence[tuple[str, Meaning]]

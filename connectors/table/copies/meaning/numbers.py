@@ -10,12 +10,13 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from connectors.table.copies.meaning.base import Column, Meaning
 from windowed_base.messages.errors import KitError
 from windowed_base.rows.canonical import value_texts
 from windowed_base.rows.declared import Declared, with_declared
 from windowed_base.rows.unfit import is_mixed, mixed, mixed_type
 from windowed_base.rows.widening import DIGITS_MAX, digits_of
+
+from .base import Column, Meaning
 
 # A new column has this many digits before the point. That leaves 20 places, which is what a
 # division in PostgreSQL usually gives.

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.compute as compute
 
-from connectors.table.conversions import Conversion
-from connectors.table.copies.meaning.base import stored_items
 from windowed_base.messages.errors import KitError
 from windowed_base.rows.conversion import is_text
 from windowed_base.rows.declared import Declared, declared_type, with_declared
+
+from ...conversions import Conversion
+from .base import stored_items
 
 if TYPE_CHECKING:
     from windowed_base.model.wiring import TargetColumns

@@ -17,10 +17,6 @@ import pyarrow
 import pyarrow.compute as compute
 import pyarrow.types as arrow
 
-from connectors.decoding.json_values import EPOCH_UNITS
-from connectors.table.copies.meaning.base import Column, Meaning
-from connectors.table.copies.meaning.by_type import Rules
-from connectors.table.copies.meaning.numbers import Digits, LongNumber, measure
 from windowed_base.messages.caller import words
 from windowed_base.messages.words import Fix
 from windowed_base.rows.conversion import is_bytes, is_number, is_text
@@ -30,6 +26,11 @@ from windowed_base.rows.special import is_beyond_python
 from windowed_base.rows.spill import Spill
 from windowed_base.rows.sqlite_names import BOOLEAN_NAMES, NUMBER_NAMES, TIME_NAMES, UNKNOWN_NAMES
 from windowed_base.rows.unfit import is_mixed, mixed, mixed_type
+
+from ....decoding.json_values import EPOCH_UNITS
+from .base import Column, Meaning
+from .by_type import Rules
+from .numbers import Digits, LongNumber, measure
 
 _INTEGER = pyarrow.int64()
 _DOUBLE = pyarrow.float64()

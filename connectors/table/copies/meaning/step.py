@@ -17,7 +17,14 @@ from typing import TYPE_CHECKING
 import pyarrow
 import pyarrow.types as arrow
 
-from connectors.table.conversions import (
+from windowed_base.contracts import NeedsWhole
+from windowed_base.messages.errors import tell
+from windowed_base.model.news import Migration
+from windowed_base.rows.conversion import is_text
+from windowed_base.rows.declared import declared_type, with_declarations
+from windowed_base.rows.unfit import own_field
+
+from ...conversions import (
     MARK,
     Conversion,
     Conversions,
@@ -25,15 +32,9 @@ from connectors.table.conversions import (
     FindSamples,
     FrameConverter,
 )
-from connectors.table.copies.meaning.base import Column, Meaning, items_of, stored_items
-from connectors.table.copies.meaning.by_type import MEANINGS, Rules, find_difference, find_meaning
-from connectors.table.copies.meaning.padding import is_padded, trimming, wants_trimming
-from windowed_base.contracts import NeedsWhole
-from windowed_base.messages.errors import tell
-from windowed_base.model.news import Migration
-from windowed_base.rows.conversion import is_text
-from windowed_base.rows.declared import declared_type, with_declarations
-from windowed_base.rows.unfit import own_field
+from .base import Column, Meaning, items_of, stored_items
+from .by_type import MEANINGS, Rules, find_difference, find_meaning
+from .padding import is_padded, trimming, wants_trimming
 
 if TYPE_CHECKING:
     from windowed_addons.mirrors.abilities import Original

@@ -7,14 +7,15 @@ from typing import NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.columns import DATE_CURSOR_REASON, Columns
-from connectors.table.databases.parts.errors import Errors
-from connectors.table.databases.parts.rows import Rows
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Statements
-from connectors.table.settings import Limit, Settings, Value
 from windowed_base.clients.sql.databases.types import TEXT
 from windowed_base.messages.errors import KitWarning
+
+from ...settings import Limit, Settings, Value
+from .columns import DATE_CURSOR_REASON, Columns
+from .errors import Errors
+from .rows import Rows
+from .session import Session
+from .statements import Statements
 
 _DATE = re.compile(r"\d{4}-\d\d-\d\d")
 _NOT_FINITE = re.compile(r"nan|inf(inity)?", re.IGNORECASE)

@@ -9,13 +9,14 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.columns import Columns
-from connectors.table.databases.parts.rows import Rows
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import as_value, parse_value
-from connectors.table.settings import Settings, Value
 from windowed_base.clients.sql.databases.types import INSTANT, LOCAL_TIME, TEXT
 from windowed_base.messages.errors import BadArgument
+
+from ...settings import Settings, Value
+from .columns import Columns
+from .rows import Rows
+from .session import Session
+from .statements import as_value, parse_value
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,11 +12,6 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.errors import Errors
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Statements
-from connectors.table.errors import NullInOrder
-from connectors.table.settings import Settings
 from windowed_base.clients.sql.databases.catalog import Catalog, Select
 from windowed_base.clients.sql.databases.names import TableName
 from windowed_base.clients.sql.databases.types import ResultColumn, Types
@@ -24,6 +19,12 @@ from windowed_base.messages.words import Fix
 from windowed_base.rows.declared import with_declared
 from windowed_base.rows.pieces import map_slices
 from windowed_base.rows.unfit import mixed_like
+
+from ...errors import NullInOrder
+from ...settings import Settings
+from .errors import Errors
+from .session import Session
+from .statements import Statements
 
 # The width of rows is unknown until the driver has returned them, so it is asked for few.
 ROWS_AT_ONCE = 32

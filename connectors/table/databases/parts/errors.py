@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from connectors.table.errors import OrderUnsuitable, ValueUnsupported
-from connectors.table.link import Link
-from connectors.table.settings import ASSUMED_LAG_S, Settings
 from windowed_base.clients.sql.databases.types import ResultColumn
 from windowed_base.messages.errors import Choice, KitError
 from windowed_base.messages.words import Fix
+
+from ...errors import OrderUnsuitable, ValueUnsupported
+from ...link import Link
+from ...settings import ASSUMED_LAG_S, Settings
 
 WAITING = Fix(f"wait {ASSUMED_LAG_S:g} s for rows that commit late", {"lag_s": int(ASSUMED_LAG_S)})
 

@@ -11,18 +11,19 @@ from typing import Any
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.columns import (
+from windowed_base.clients.sql.databases.catalog import Select
+from windowed_base.clients.sql.databases.types import ResultColumn
+from windowed_base.rows.unfit import mixed, table_of
+
+from .columns import (
     ROWS_AT_ONCE,
     Columns,
     execute_streaming,
     schema_of,
 )
-from connectors.table.databases.parts.errors import Errors
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Statements
-from windowed_base.clients.sql.databases.catalog import Select
-from windowed_base.clients.sql.databases.types import ResultColumn
-from windowed_base.rows.unfit import mixed, table_of
+from .errors import Errors
+from .session import Session
+from .statements import Statements
 
 # A statement's rows are converted to Arrow in pieces of about this size.
 PIECE_BYTES = 2**21

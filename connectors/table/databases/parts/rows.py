@@ -16,12 +16,6 @@ import pyarrow
 import pyarrow.compute as compute
 import sqlalchemy as sql
 
-from connectors.table.databases.parts.columns import Columns
-from connectors.table.databases.parts.errors import Errors
-from connectors.table.databases.parts.fetcher import Fetcher
-from connectors.table.databases.parts.session import Session
-from connectors.table.databases.parts.statements import Expression, Statements, as_value
-from connectors.table.settings import Limit, Settings, Value
 from windowed_base.clients.sql.databases.catalog import Select
 from windowed_base.clients.sql.databases.types import TEXT
 from windowed_base.model.width import WindowLimits
@@ -29,6 +23,13 @@ from windowed_base.rows.pieces import slices
 from windowed_base.rows.special import has_infinity, is_beyond_python, printed
 from windowed_base.rows.spill import Spill
 from windowed_base.rows.unfit import is_mixed, joined, unmixed
+
+from ...settings import Limit, Settings, Value
+from .columns import Columns
+from .errors import Errors
+from .fetcher import Fetcher
+from .session import Session
+from .statements import Expression, Statements, as_value
 
 # A window is fetched in several statements. The first is small, to learn the width of the rows.
 _FIRST_ROWS = 1000

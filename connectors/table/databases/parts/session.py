@@ -7,8 +7,8 @@ from typing import TypeVar
 
 import sqlalchemy as sql
 
-from connectors.table.link import Link
-from connectors.table.settings import Settings
+from ...link import Link
+from ...settings import Settings
 
 _Result = TypeVar("_Result")
 

@@ -12,9 +12,10 @@ import pyarrow
 import pyarrow.types as arrow
 import sqlalchemy as sql
 
-from connectors.table.settings import Settings, Value
 from windowed_base.clients.sql.databases.catalog import Select
 from windowed_base.clients.sql.databases.types import ResultColumn
+
+from ...settings import Settings, Value
 
 _OPERATORS = {"<": operator.lt, "<=": operator.le, ">=": operator.ge, ">": operator.gt}
 Expression = sql.ColumnElement[Any]

@@ -6,22 +6,23 @@ import logging
 from collections.abc import Collection, Mapping, Sequence
 from difflib import get_close_matches
 
-from connectors.table.errors import (
+from windowed_base.messages.caller import words
+from windowed_base.messages.errors import KitWarning, tell, warn
+from windowed_base.messages.words import Fix
+from windowed_base.rows.column_choice import fits_column, fits_table
+
+from ...errors import (
     ColumnLeftOut,
     CopiedAgain,
     HiddenRows,
     NothingExcluded,
     TableLeftOut,
 )
-from connectors.table.finding import fits
-from connectors.table.mirrors.catalog.obstacles import Obstacle
-from connectors.table.mirrors.catalog.reader import CatalogSnapshot, Table
-from connectors.table.mirrors.catalog.selection import Relation, Selection
-from connectors.table.mirrors.slot.server import Server
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import KitWarning, tell, warn
-from windowed_base.messages.words import Fix
-from windowed_base.rows.column_choice import fits_column, fits_table
+from ...finding import fits
+from ..slot.server import Server
+from .obstacles import Obstacle
+from .reader import CatalogSnapshot, Table
+from .selection import Relation, Selection
 
 logger = logging.getLogger("connectors.table.changes.catalog.notices")
 

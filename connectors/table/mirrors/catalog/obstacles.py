@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from connectors.table.mirrors.catalog.reader import Table
 from windowed_base.messages.caller import words
 from windowed_base.messages.words import Fix
 from windowed_base.rows.change_columns import RESERVED, ROW_KEY
+
+from .reader import Table
 
 # From this version on, a replica identity may have only generated columns that are published.
 GENERATED_FROM = 18

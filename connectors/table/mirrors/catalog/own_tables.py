@@ -10,8 +10,8 @@ from collections.abc import Iterator, Sequence
 
 import sqlalchemy as sql
 
-from connectors.table.finding import LEDGER_COLUMNS, is_own
-from connectors.table.mirrors.catalog.selection import Relation
+from ...finding import LEDGER_COLUMNS, is_own
+from .selection import Relation
 
 _CANDIDATES = sql.text("""
     SELECT c.oid::bigint, c.oid::regclass::text, has_schema_privilege(relnamespace, 'USAGE')

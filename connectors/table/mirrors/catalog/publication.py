@@ -7,9 +7,9 @@ from functools import partial
 
 import sqlalchemy as sql
 
-from connectors.table.mirrors.catalog.obstacles import GENERATED_FROM
-from connectors.table.mirrors.catalog.reader import PublicationInfo, Table
-from connectors.table.mirrors.slot.server import Server
+from ..slot.server import Server
+from .obstacles import GENERATED_FROM
+from .reader import PublicationInfo, Table
 
 # The other tables wait meanwhile. After one second, autovacuum gives up its lock.
 _LOCK_WAIT = "SET LOCAL lock_timeout = '1500ms'"

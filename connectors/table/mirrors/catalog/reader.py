@@ -12,13 +12,13 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.mirrors.catalog.own_tables import find_own_tables
-from connectors.table.mirrors.catalog.selection import (
+from ..slot.server import Server
+from .own_tables import find_own_tables
+from .selection import (
     Choice,
     Relation,
     Selection,
 )
-from connectors.table.mirrors.slot.server import Server
 
 _RELATIONS = sql.text("""
     SELECT c.oid::bigint, nspname, relname, relkind::text,

@@ -6,10 +6,11 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from connectors.table.finding import checked_patterns, fits
-from connectors.table.settings import Settings, frame_name
 from windowed_base.messages.errors import BadArgument
 from windowed_base.rows.column_choice import ColumnChoice, checked_exclusions, is_excluded_by
+
+from ...finding import checked_patterns, fits
+from ...settings import Settings, frame_name
 
 
 class Relation(NamedTuple):

@@ -15,13 +15,14 @@ from typing import NamedTuple
 
 import pyarrow
 
-from connectors.table.mirrors.migrations.column_matching import match_column_numbers
-from connectors.table.mirrors.position.columns import ColumnType, FrameColumn, Layout
-from connectors.table.mirrors.position.state import Note, TableState
-from connectors.table.mirrors.slot.pgoutput import Relation
 from windowed_base.contracts import Migration
 from windowed_base.rows.postgresql_texts import decoded, is_special
 from windowed_base.rows.unfit import is_mixed
+
+from ..position.columns import ColumnType, FrameColumn, Layout
+from ..position.state import Note, TableState
+from ..slot.pgoutput import Relation
+from .column_matching import match_column_numbers
 
 CHANGES_SKIPPED = Note("gap", "lacks the versions of the changes that the copy replaces")
 

@@ -16,8 +16,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from connectors.table.mirrors.position.columns import TEXTS, Definition
-from connectors.table.mirrors.slot.pgoutput import Relation
+from ..position.columns import TEXTS, Definition
+from ..slot.pgoutput import Relation
 
 # No column goes from one of these groups of built-in types to another without a rewrite: boolean,
 # bytea, the integers, the floats, date, numeric, uuid, jsonb, the timestamps and the texts.

@@ -7,25 +7,26 @@ from dataclasses import replace
 
 import pyarrow
 
-from connectors.table.errors import ColumnLeftOut
-from connectors.table.mirrors.catalog.reader import Attribute, Table
-from connectors.table.mirrors.copier import Copier
-from connectors.table.mirrors.migrations.backlog import (
-    CHANGES_SKIPPED,
-    migration_between,
-    value_in_older_rows,
-)
-from connectors.table.mirrors.position.columns import (
+from windowed_base.messages.errors import warn
+from windowed_base.rows.declared import declared_type
+
+from ...errors import ColumnLeftOut
+from ..catalog.reader import Attribute, Table
+from ..copier import Copier
+from ..position.columns import (
     ColumnType,
     Definition,
     FrameColumn,
     Layout,
     SourceColumn,
 )
-from connectors.table.mirrors.position.state import Backlog, Copying, Note, TableState
-from connectors.table.mirrors.slot.server import Server
-from windowed_base.messages.errors import warn
-from windowed_base.rows.declared import declared_type
+from ..position.state import Backlog, Copying, Note, TableState
+from ..slot.server import Server
+from .backlog import (
+    CHANGES_SKIPPED,
+    migration_between,
+    value_in_older_rows,
+)
 
 
 class MigrationDetector:

@@ -9,14 +9,14 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
-from connectors.table.mirrors.catalog.reader import Attribute, Table
-from connectors.table.mirrors.migrations.backlog import (
+from ..catalog.reader import Attribute, Table
+from ..position.columns import ColumnType, Definition
+from ..position.coverage import Partition
+from ..position.state import Position, TableState
+from .backlog import (
     CHANGES_SKIPPED,
     migration_between,
 )
-from connectors.table.mirrors.position.columns import ColumnType, Definition
-from connectors.table.mirrors.position.coverage import Partition
-from connectors.table.mirrors.position.state import Position, TableState
 
 
 def copy_keyless_table_if_needed(old: TableState, new: TableState) -> TableState:

@@ -8,10 +8,11 @@ from typing import Any, Literal, NamedTuple
 
 import pyarrow
 
-from connectors.table.mirrors.position.columns import Definition, Layout
-from connectors.table.mirrors.position.coverage import Coverage
-from connectors.table.settings import Value
 from windowed_addons.mirrors.keyless import as_changes
+
+from ...settings import Value
+from .columns import Definition, Layout
+from .coverage import Coverage
 
 Cause = Literal["first", "reset", "source"]
 

@@ -15,16 +15,16 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from connectors.table.mirrors.position.columns import (
+from ...settings import frame_name
+from .columns import (
     ColumnType,
     Definition,
     FrameColumn,
     Layout,
     SourceColumn,
 )
-from connectors.table.mirrors.position.coverage import Coverage
-from connectors.table.mirrors.position.state import Backlog, Copying, Position, TableState, lsn_text
-from connectors.table.settings import frame_name
+from .coverage import Coverage
+from .state import Backlog, Copying, Position, TableState, lsn_text
 
 if TYPE_CHECKING:
     from windowed_base.contracts import Memory

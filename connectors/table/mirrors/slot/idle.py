@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import time
 
-from connectors.table.mirrors.slot.server import Server
+from .server import Server
 
 _EVERY_S = 30.0
 

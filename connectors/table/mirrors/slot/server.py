@@ -14,19 +14,20 @@ from uuid import uuid4
 
 import sqlalchemy as sql
 
-from connectors.table.databases.postgresql import fix_settings
-from connectors.table.databases.postgresql_copy import sent_encoding
-from connectors.table.errors import ChangesLost, ChangesRefused, SlotLeftBehind, TableUnreadable
-from connectors.table.link import Link
-from connectors.table.mirrors.position.coverage import visibility_test
-from connectors.table.mirrors.position.state import Position, lsn_text
-from connectors.table.mirrors.slot.session import LoginRefused, NoReplication, Session
-from connectors.table.mirrors.slot.stream import Sender, Stream, Watch
 from windowed_base.clients.sql.server_errors import RIGHTS, Trouble
 from windowed_base.messages.errors import Outage, pipeline_command, tell, warn
 from windowed_base.messages.waits import ConnectionSilent
 from windowed_base.retries.retry import Backoff
 from windowed_base.retries.waiting import current_waits, pause, waiting_for
+
+from ...databases.postgresql import fix_settings
+from ...databases.postgresql_copy import sent_encoding
+from ...errors import ChangesLost, ChangesRefused, SlotLeftBehind, TableUnreadable
+from ...link import Link
+from ..position.coverage import visibility_test
+from ..position.state import Position, lsn_text
+from .session import LoginRefused, NoReplication, Session
+from .stream import Sender, Stream, Watch
 
 logger = logging.getLogger("connectors.table.changes.slot.server")
 

@@ -16,9 +16,12 @@ from typing import Any, NamedTuple
 
 import sqlalchemy as sql
 
-from connectors.table.mirrors.position.state import lsn_text
-from connectors.table.mirrors.slot import pgoutput
-from connectors.table.mirrors.slot.pgoutput import (
+from windowed_base.messages.waits import ConnectionSilent, Stopped
+from windowed_base.retries.waiting import CHECK_EVERY_S, current_waits, pause, waiting_for
+
+from ..position.state import lsn_text
+from . import pgoutput
+from .pgoutput import (
     BEGIN,
     COMMIT,
     KEEPALIVE,
@@ -30,9 +33,7 @@ from connectors.table.mirrors.slot.pgoutput import (
     table_id_of,
     unwrap_packet,
 )
-from connectors.table.mirrors.slot.session import NoReplication, Session, error_of
-from windowed_base.messages.waits import ConnectionSilent, Stopped
-from windowed_base.retries.waiting import CHECK_EVERY_S, current_waits, pause, waiting_for
+from .session import NoReplication, Session, error_of
 
 _START = (
     "START_REPLICATION SLOT \"{slot}\" LOGICAL {lsn} (proto_version '1',"

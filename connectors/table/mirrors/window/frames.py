@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING
 
 import pyarrow
 
-from connectors.tasks import as_dataframe
 from windowed_base.spark.versions import spark_schema
+
+from ....tasks import as_dataframe
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession

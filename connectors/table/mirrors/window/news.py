@@ -12,16 +12,17 @@ from typing import Any
 
 import pyarrow
 
-from connectors.table.errors import ColumnLeftOut, CopiedAgain, HistoryIncomplete, MigrationFollowed
-from connectors.table.mirrors.position.state import Note
-from connectors.table.mirrors.position.stored import (
-    compress_to_text,
-    decompress_text,
-)
 from windowed_base.contracts import FrameNews, Migration, TableCopy
 from windowed_base.messages.errors import KitWarning
 from windowed_base.model.news import as_skipped
 from windowed_base.model.values import Json, Plan
+
+from ...errors import ColumnLeftOut, CopiedAgain, HistoryIncomplete, MigrationFollowed
+from ..position.state import Note
+from ..position.stored import (
+    compress_to_text,
+    decompress_text,
+)
 
 # The fields of `Migration` that are tuples of column names.
 _NAME_LISTS = ("dropped", "widened", "rewritten", "nullable")

@@ -12,21 +12,22 @@ from functools import partial
 
 import sqlalchemy as sql
 
-from connectors.table.mirrors.copier import Copier
-from connectors.table.mirrors.migrations.backlog import (
+from windowed_addons.mirrors.keyless import with_key
+from windowed_base.contracts import FrameNews, Migration, TableCopy
+from windowed_base.retries.waiting import pause
+
+from ...settings import Settings
+from ..copier import Copier
+from ..migrations.backlog import (
     apply_immediate_migrations,
     end_backlog_if_read,
     migration_between,
 )
-from connectors.table.mirrors.position.state import Note, Position, TableState
-from connectors.table.mirrors.slot.pgoutput import parse_messages
-from connectors.table.mirrors.slot.server import Server
-from connectors.table.mirrors.window.routing import Router
-from connectors.table.mirrors.window.rows import TableRows, WindowRows
-from connectors.table.settings import Settings
-from windowed_addons.mirrors.keyless import with_key
-from windowed_base.contracts import FrameNews, Migration, TableCopy
-from windowed_base.retries.waiting import pause
+from ..position.state import Note, Position, TableState
+from ..slot.pgoutput import parse_messages
+from ..slot.server import Server
+from .routing import Router
+from .rows import TableRows, WindowRows
 
 # Most transactions end at once, and the run's own pauses are longer.
 _WRITER_WAITS_S = (0.01, 0.02, 0.05, 0.1, 0.2)

@@ -10,10 +10,10 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from connectors.table.mirrors.position.coverage import visibility_test
-from connectors.table.mirrors.position.state import TableState
-from connectors.table.mirrors.slot import pgoutput
-from connectors.table.mirrors.slot.pgoutput import (
+from ..position.coverage import visibility_test
+from ..position.state import TableState
+from ..slot import pgoutput
+from ..slot.pgoutput import (
     BEGIN,
     INSERT,
     RELATION,

@@ -13,11 +13,18 @@ from typing import Any
 import pyarrow
 import sqlalchemy as sql
 
-from connectors.table.mirrors.copier import Copier
-from connectors.table.mirrors.migrations.backlog import map_columns
-from connectors.table.mirrors.position.columns import Layout
-from connectors.table.mirrors.position.state import Note, TableState
-from connectors.table.mirrors.slot.pgoutput import (
+from windowed_addons.mirrors.keyless import as_changes
+from windowed_base.clients.sql.databases.types import INSTANT
+from windowed_base.rows.pieces import slices
+from windowed_base.rows.postgresql_texts import decoded, is_special
+from windowed_base.rows.spill import Spill
+from windowed_base.rows.unfit import joined, table_of
+
+from ..copier import Copier
+from ..migrations.backlog import map_columns
+from ..position.columns import Layout
+from ..position.state import Note, TableState
+from ..slot.pgoutput import (
     UNCHANGED,
     Begin,
     Change,
@@ -28,12 +35,6 @@ from connectors.table.mirrors.slot.pgoutput import (
     encode_row,
     parse_columns,
 )
-from windowed_addons.mirrors.keyless import as_changes
-from windowed_base.clients.sql.databases.types import INSTANT
-from windowed_base.rows.pieces import slices
-from windowed_base.rows.postgresql_texts import decoded, is_special
-from windowed_base.rows.spill import Spill
-from windowed_base.rows.unfit import joined, table_of
 
 # Converting messages takes several times their memory, and a null is only one byte of them.
 _PENDING_VALUES = 400_000
