@@ -1,12 +1,15 @@
-"""The inputs, with one package for each source, and the sink for Kafka."""
+"""The inputs, with one package for each source, and the sink for Kafka.
 
-import logging
+A project may have its own `connectors`, and this one is then loaded under another name. So its
+modules import each other relatively, and spell out the names of their loggers.
+"""
+
+import sys
 from typing import TYPE_CHECKING
 
 from windowed_base.packages import offer_on_demand
 
-# If this finds a user's own `windowlog`, Python's error names that file.
-from windowlog import KitError as _KitError  # noqa: F401
+from ._shared_name import share_name as _share_name
 
 if TYPE_CHECKING:
     from .cursor import CursorInput
@@ -42,4 +45,4 @@ __all__ = [
     "find_tables",
 ]
 
-logging.getLogger(__name__).addHandler(logging.NullHandler())
+_share_name(sys.modules[__name__])

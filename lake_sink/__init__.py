@@ -2,8 +2,8 @@
 
 import logging
 
-# This comes first. Its error explains an unusable pyarrow, or names a user's own `windowlog`.
-from windowlog import KitError as _KitError  # noqa: F401
+# This comes first. Its errors explain an unusable pyarrow, and a hidden package of the kit.
+import windowed_base  # noqa: F401
 
 # isort: split
 from lake_sink.delta.sink import DeltaSink

@@ -79,7 +79,6 @@ if TYPE_CHECKING:
     from windowed_base.rows.modes import overwrite as overwrite
     from windowed_base.rows.modes import upsert as upsert
 else:
-    # These are submodules, so that Python's error names a user's own `connectors` that hides ours.
     __getattr__, __dir__ = offer_on_demand(
         globals(),
         {

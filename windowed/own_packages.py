@@ -1,8 +1,7 @@
-"""Tells the kit's packages from a user's modules of the same name, such as `connectors`.
+"""Gives the commands the kit's packages where no code of the user's needs those names.
 
 Python searches the working directory or the script's folder before installed packages. A user's
-job keeps that order, since it may need its own `connectors`. `copy` runs no code of the user's, so
-it takes the packages that lie beside this one.
+job keeps that order. `copy` and its saved jobs take the packages that lie beside this one.
 
 Importing this module imports the shared packages, so `windowed` does that before anything else.
 """
@@ -25,7 +24,7 @@ SAVED_JOB_HEADER = (
 )
 # `windowed` needs these before it can look at a command.
 _SHARED_PACKAGES = ("windowed_base", "windowed_addons", "windowlog")
-# A folder, or an archive of `--py-files`.
+# `windowed_base.packages` has this too, but cannot be imported yet.
 _KIT_ROOT = os.path.dirname(os.path.dirname(__file__))
 
 
@@ -57,24 +56,6 @@ def _finding_here(packages: Sequence[str]) -> Iterator[None]:
         sys.meta_path.remove(finder)
 
 
-def describe_name_clash(error: BaseException) -> str | None:
-    """Name the user's file, if an import or a lookup failed because it hides one of the kit's."""
-    if isinstance(error, ImportError):
-        package = (error.name or "").partition(".")[0]
-    elif isinstance(error, AttributeError) and isinstance(error.obj, ModuleType):
-        package = error.obj.__name__
-    else:
-        return None
-    if package not in PACKAGES or package not in sys.modules:
-        return None
-    module = sys.modules[package]
-    # A folder without __init__.py has no file.
-    path = getattr(module, "__file__", None) or next(iter(module.__path__))
-    if os.path.realpath(os.path.dirname(path)) == os.path.realpath(f"{_KIT_ROOT}/{package}"):
-        return None
-    return f"your {path} hides the kit's package {package}"
-
-
 def _import_shared_packages() -> None:
     """Import the packages that all of `windowed` needs, which precedes any command."""
     # While `python -m` imports the module to run, only `orig_argv` has that module's name.
@@ -85,8 +66,6 @@ def _import_shared_packages() -> None:
         with _finding_here(_SHARED_PACKAGES):
             for package in _SHARED_PACKAGES:
                 importlib.import_module(package)
-    # If this is a user's `windowlog`, Python's error names its file.
-    from windowlog import KitError  # noqa: F401
 
 
 _import_shared_packages()

@@ -3,8 +3,14 @@
 import logging
 
 from windowed_base import _numpy_check  # noqa: F401
+from windowed_base.packages import CONNECTOR_LOGGERS, find_own_name
 
 __all__: list[str] = []
 
-# The shared modules log under this name, which the manual gives.
-logging.getLogger("windowlog").addHandler(logging.NullHandler())
+# Every other package needs these two, so say here if a project's own module hides one.
+find_own_name("windowlog")
+find_own_name("windowed_addons")
+
+# The shared modules log under the first name, which the manual gives.
+for _name in ("windowlog", *CONNECTOR_LOGGERS):
+    logging.getLogger(_name).addHandler(logging.NullHandler())

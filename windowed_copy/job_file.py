@@ -18,6 +18,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any
 
+import windowed
 from windowed.copies.saved_copies import hide_copies_from_git
 from windowed.own_packages import SAVED_JOB_HEADER
 from windowed.pipeline import LOCATED, Pipeline
@@ -31,6 +32,7 @@ from windowed_base.arguments import check_keywords
 from windowed_base.messages.errors import KitError
 from windowed_base.messages.redaction import as_argument
 from windowed_base.model.table_names import strip_default_schema
+from windowed_base.packages import PACKAGES
 
 _WIDTH = 80  # This leaves room for the name in front of a value.
 
@@ -186,6 +188,7 @@ class JobFile:
 
     def _add_import(self, function: str) -> str:
         """Note the import of MODULE.NAME, and return a name that no other import has."""
+        function = _spell_for_users(function)
         name = function.rpartition(".")[2]
         while self._imports.get(name, function) != function:
             name += "_"
@@ -204,9 +207,15 @@ class JobFile:
         return "\n".join(lines)
 
 
+def _spell_for_users(function: str) -> str:
+    """Take the kit's connectors from `windowed`, which works beside a project's `connectors`."""
+    package, _, name = function.rpartition(".")
+    return f"windowed.{name}" if package in PACKAGES and name in dir(windowed) else function
+
+
 def check_call_options(call: Call) -> None:
     """Raise UnknownArgument if the call has an option that its class or function lacks."""
-    check_keywords(pkgutil.resolve_name(call.function), call.options)
+    check_keywords(pkgutil.resolve_name(_spell_for_users(call.function)), call.options)
 
 
 def read_saved_target(path: Path) -> str | None:

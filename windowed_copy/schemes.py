@@ -7,7 +7,6 @@ The kit's own connectors are listed here in the form of entry points, because an
 from __future__ import annotations
 
 import inspect
-import pkgutil
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -26,6 +25,7 @@ from windowed_base.clients.buckets.object_store import is_object_url
 from windowed_base.clients.hdfs.paths import is_hdfs
 from windowed_base.discovery import entry_point_names, load_entry_point
 from windowed_base.messages.errors import BadArgument
+from windowed_base.packages import load_own
 from windowed_copy.paths import check_file_location, detect_database_url
 
 _Connector = TypeVar("_Connector", bound=Declaration)
@@ -94,9 +94,9 @@ def find_connector(line: CommandLine, side: Side[_Connector]) -> tuple[_Connecto
             _check_dialect_exists(side, scheme, text)
     database_url = text if is_database_url(text) else detect_database_url(text)
     if database_url is not None:
-        return pkgutil.resolve_name(side.databases)(), database_url
+        return load_own(side.databases)(), database_url
     check_file_location(line, side.name)
-    return pkgutil.resolve_name(side.files)(), text
+    return load_own(side.files)(), text
 
 
 def is_database_url(text: str) -> bool:
@@ -119,7 +119,7 @@ def _is_file_or_database_scheme(scheme: str) -> bool:
 def _load_by_scheme(side: Side[_Connector], scheme: str) -> _Connector | None:
     """Create the declaration that the kit or an installed package has for a scheme, if any."""
     if scheme in side.by_scheme:
-        registered = pkgutil.resolve_name(side.by_scheme[scheme])
+        registered = load_own(side.by_scheme[scheme])
     else:
         registered = load_entry_point(side.group, scheme)
     if registered is None:

@@ -19,7 +19,7 @@ from .errors import BadPage, FetchRefused, FetchUnavailable
 from .rows import Row
 from .settings import Settings
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.cursor.pages")
 
 # Many APIs limit the requests of each minute.
 _REQUEST_TIMEOUT_S = 60.0

@@ -134,7 +134,7 @@ if TYPE_CHECKING:
     from .keyed.windows import TopicWindows
     from .reading.learning import InTasks
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.input")
 
 # A broker may answer from stale metadata, so a loss is checked again after this pause.
 RECHECK_PAUSE_S = 0.2

@@ -61,7 +61,7 @@ if TYPE_CHECKING:
     from windowed_base.contracts import Frame
     from windowed_base.model.window import Window
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.sink")
 
 # A killed driver's transaction holds consumers back until it times out or the driver is restarted.
 # So only large windows get the brokers' default limit. kafka-python sends 5,000 records a second.

@@ -65,7 +65,7 @@ if TYPE_CHECKING:
 
     from windowed_base.contracts import Frame, InputContext
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.rabbit.input")
 
 _WINDOW_RECORDS = 10_000
 _KEEP_IDS_MAX = 50_000_000

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from .databases.base import Source
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.finding")
 
 _WILDCARD = re.compile(r"[*?\[]")
 _STAGING = re.compile(r"windowed_[a-z]+_[0-9a-f]{8}")

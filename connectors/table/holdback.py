@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from .databases.base import Source
     from .databases.parts.clock import Replay, Transactions
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.holdback")
 
 # A run that will end waits this long for a writer of any schema, or for a replay that stands still.
 _PATIENCE_S = 60.0

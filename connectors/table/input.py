@@ -91,7 +91,7 @@ if TYPE_CHECKING:
     from windowed_base.clients.sql.servers import Password
     from windowed_base.contracts import Batches, Frame, InputContext
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.input")
 
 # The id of a plan's only part.
 PART = "rows"

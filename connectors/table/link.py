@@ -30,7 +30,7 @@ from windowed_base.retries.waiting import current_waits
 
 from .errors import TableUnavailable, TableUnreadable
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.link")
 
 _Result = TypeVar("_Result")
 _FILE_BUSY = re.compile(r"is locked|Could not set lock|[Cc]onflict|different configuration")

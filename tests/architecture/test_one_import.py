@@ -102,10 +102,13 @@ def test_mypy_sees_the_real_types(tmp_path):
     assert types[::2] == types[1::2]
 
 
-@pytest.mark.slow
-def test_a_module_that_hides_a_package_of_the_kit_is_named(tmp_path):
-    (tmp_path / "connectors.py").write_text("")
-    program = f"import sys; sys.path.append({str(ROOT)!r}); from windowed import FileInput"
-    command = [sys.executable, "-c", program]
-    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert "'connectors' is not a package" in done.stderr
+def test_the_package_connectors_does_not_depend_on_its_name():
+    """It is loaded under another name beside a project's own `connectors`."""
+    by_name = re.compile(r"^ *(from|import) connectors\b|getLogger\(__name__\)", re.MULTILINE)
+    sources = (source for source in product() if source.path.as_posix() != "windowed/__init__.py")
+    none_of(
+        f"{source.path}: {match[0]}"
+        for source in sources
+        for match in by_name.finditer((ROOT / source.path).read_text())
+        if source.path.parts[0] == "connectors" or match[1]
+    )

@@ -3,25 +3,20 @@
 from __future__ import annotations
 
 import email
-import os
 import re
-import shutil
-import subprocess
 import sys
-import venv
 import zipfile
 from pathlib import Path
 
 import pytest
 from packaging.requirements import Requirement
 
-from tests.architecture.source import PRODUCT, ROOT, files
+from tests.architecture.source import PRODUCT, files
+from tests.architecture.wheels import install, run
 from tests.machine import need_java
 
 pytestmark = pytest.mark.usefixtures("outside")
 
-# A test environment borrows our packages, except the kit and those that it must work without.
-NOT_BORROWED = re.compile("windowed|pandas|polars|numpy|hypothesis|__pycache__")
 
 SCRIPT = """
 import sys
@@ -127,22 +122,6 @@ def test_the_earlier_module_name_still_loads(request):
 """
 
 
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Built from a copy of what is in the project, so that nothing is left in it."""
-    home = tmp_path_factory.mktemp("wheel")
-    for path in files():
-        (home / "source" / path).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(ROOT / path, home / "source" / path)
-    command = [sys.executable, "-m", "build", "--wheel", "--no-isolation", "--outdir", str(home)]
-    done = subprocess.run(
-        [*command, str(home / "source")], capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    [built] = home.glob("*.whl")
-    return built
-
-
 def test_the_wheel_has_the_packages_and_nothing_else(wheel: Path) -> None:
     """Every module and py.typed; no tests, samples or benchmarks."""
     assert wheel.name.startswith("windowed_connectors-")
@@ -174,7 +153,7 @@ def test_the_metadata_says_what_a_user_needs(wheel: Path) -> None:
 def test_the_platform_wheel_has_the_same_code_and_leaves_spark_alone(wheel, tmp_path):
     script = wheel.parent / "source/.ci/platform_wheel.py"
     build = [sys.executable, script, "--no-build-isolation", "--extras", "delta,avro"]
-    _run(build, tmp_path)
+    run(build, tmp_path)
     [built] = tmp_path.glob("*-0platform-py3-none-any.whl")
     usual, platform = zipfile.ZipFile(wheel), zipfile.ZipFile(built)
     differing = [name for name in usual.namelist() if usual.read(name) != platform.read(name)]
@@ -188,15 +167,6 @@ def test_the_platform_wheel_has_the_same_code_and_leaves_spark_alone(wheel, tmp_
     # The newest that can be imported beside NumPy 1.
     bounds = [one.specifier for one in always if one.name == "pyarrow"]
     assert [v for v in ("1", "25.0.1", "26") if all(v in one for one in bounds)] == ["25.0.1"]
-
-
-def _run(command: list[str], where: Path) -> str:
-    environment = os.environ | {"PYSPARK_PYTHON": command[0], "PYTHONPATH": ""}
-    done = subprocess.run(
-        command, env=environment, cwd=where, capture_output=True, text=True, check=False
-    )
-    assert done.returncode == 0, done.stdout + done.stderr
-    return done.stdout
 
 
 @pytest.mark.spark
@@ -218,13 +188,13 @@ def test_it_installs_with_all_that_it_needs(wheel: Path, tmp_path: Path) -> None
 @pytest.mark.parametrize("editable", [False, True])
 def test_the_pytest_plugin_loads_without_warnings_or_imports(wheel, tmp_path, editable):
     what = ["--no-build-isolation", "-e", str(wheel.parent / "source")] if editable else [wheel]
-    python = _install(tmp_path, "--no-deps", *what)
+    python = install(tmp_path, "--no-deps", *what)
     (tmp_path / "test_plugin.py").write_text(PLUGIN_TEST)
-    assert "3 passed" in _run([python, "-I", "-m", "pytest", "-Werror", "test_plugin.py"], tmp_path)
+    assert "3 passed" in run([python, "-I", "-m", "pytest", "-Werror", "test_plugin.py"], tmp_path)
 
 
 def test_the_command_works_as_the_module_does(wheel, tmp_path):
-    python = _install(tmp_path, "--no-deps", wheel)
+    python = install(tmp_path, "--no-deps", wheel)
     (tmp_path / "jobs").mkdir()
     (tmp_path / "jobs" / "counts.py").write_text(SCRIPT.partition("spark = None")[0])
     calls = {
@@ -233,39 +203,22 @@ def test_the_command_works_as_the_module_does(wheel, tmp_path):
     }
     shown = set()
     for name, call in calls.items():
-        assert _run([*call, "--help"], tmp_path).startswith(f"Usage: {name} [")
-        shown.add(_run([*call, "show", "jobs.counts:pipeline"], tmp_path))
+        assert run([*call, "--help"], tmp_path).startswith(f"Usage: {name} [")
+        shown.add(run([*call, "show", "jobs.counts:pipeline"], tmp_path))
     [text] = shown
     assert "elsewhere" in text
     copy = [*calls["windowed"], "copy", "in", "duckdb:///copy.duckdb", "--table", "lines"]
-    assert "2 records read" in _run(copy, tmp_path)
-    assert "nothing new" in _run(copy, tmp_path)
-
-
-def _install(home: Path, *arguments: str) -> Path:
-    """Install into a new environment and return its Python."""
-    # It has no pip of its own, which would take as long as all the rest: this one's fills it.
-    venv.create(home / "env", with_pip=False)
-    if "--no-deps" in arguments:
-        [packages] = (home / "env" / "lib").glob("python*/site-packages")
-        # An environment of `make spark-versions` has its own packages before those that it borrows.
-        places = [Path(place) for place in sys.path[::-1] if place.endswith("site-packages")]
-        for path in {path.name: path for place in places for path in place.glob("*")}.values():
-            if not NOT_BORROWED.search(path.name) and path.name != "borrowed.pth":
-                (packages / path.name).symlink_to(path)
-    python = home / "env" / "bin" / "python"
-    pip = [sys.executable, "-m", "pip", "--python", str(python), "--disable-pip-version-check"]
-    _run([*pip, "install", "--quiet", "--no-compile", *arguments], home)
-    return python
+    assert "2 records read" in run(copy, tmp_path)
+    assert "nothing new" in run(copy, tmp_path)
 
 
 def _use(wheel: Path, home: Path, *options: str) -> None:
-    python = _install(home, *options, f"{wheel}[testing]")
+    python = install(home, *options, f"{wheel}[testing]")
     (home / "elsewhere").mkdir()
     (home / "elsewhere" / "script.py").write_text(SCRIPT)
     # The project below starts Spark in any case. Only the full installation starts it twice.
     arguments = [] if options else ["--spark"]
-    said = _run([str(python), "-I", "script.py", *arguments], home / "elsewhere")
+    said = run([str(python), "-I", "script.py", *arguments], home / "elsewhere")
     assert "elsewhere: window 1 committed in" in said
     assert said.splitlines()[-1].startswith(str(home / "env"))
     _test_a_project(python, home / "project")
@@ -274,5 +227,5 @@ def _use(wheel: Path, home: Path, *options: str) -> None:
 def _test_a_project(python: Path, project: Path) -> None:
     project.mkdir()
     (project / "test_words.py").write_text(TEST)
-    said = _run([str(python), "-I", "-m", "pytest", "-q", "-p", "no:cacheprovider"], project)
+    said = run([str(python), "-I", "-m", "pytest", "-q", "-p", "no:cacheprovider"], project)
     assert "4 passed" in said

@@ -66,8 +66,8 @@ def test_a_command_names_the_file_that_breaks_a_job(form, code):
     path = add_module(form.format("connectors"))
     Path("job.py").write_text(code)
     message = run(*MODULE, "show", "job.py:build()", status=1)
-    assert f"your {path} hides the kit's package connectors" in message
-    assert "Rename" in message
+    assert f"your {path} hides the kit's {ROOT}/connectors/__init__.py" in message
+    assert "from windowed import FileInput" in message
 
 
 def test_a_misspelt_import_blames_no_file():
@@ -80,7 +80,8 @@ def test_a_misspelt_import_blames_no_file():
 )
 def test_a_program_is_told_which_file_hides_windowlog(package):
     path = add_module("windowlog.py")
-    assert path in run(sys.executable, "-c", f"import {package}", status=1).splitlines()[-1]
+    error = run(sys.executable, "-c", f"import {package}", status=1).splitlines()[-1]
+    assert f"your {path} hides the kit's {ROOT}/windowlog/__init__.py" in error
 
 
 def test_a_job_may_use_its_own_module_of_such_a_name():

@@ -25,7 +25,7 @@ from windowed.copies.saved_copies import find_copies, is_locator, name_copies
 from windowed.engine import lifecycle, moves
 from windowed.model.components import NO_SESSION, close_quietly
 from windowed.model.run_errors import ChoiceRefused, NotLocated
-from windowed.own_packages import SAVED_JOB_HEADER, describe_name_clash, importing_own_packages
+from windowed.own_packages import SAVED_JOB_HEADER, importing_own_packages
 from windowed.pipeline import LOCATED, Pipeline, locator_in_process, locator_note
 from windowed.progress import count_text
 from windowed.recovery.naming import command_line
@@ -38,6 +38,7 @@ from windowed_base.messages.errors import KitError, RecordingLost
 from windowed_base.messages.redaction import in_message
 from windowed_base.messages.suggestions import IN_THIS_PROCESS, spell_command
 from windowed_base.model.values import Plan
+from windowed_base.packages import PACKAGES, describe_clash
 
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
@@ -303,8 +304,16 @@ def _load(locator: str, place: str) -> ModuleType:
 
 
 def _refuse_name_clash(locator: str, error: BaseException) -> None:
-    if clash := describe_name_clash(error):
+    """Name both files, if an import or a lookup has failed in a module that hides the kit's."""
+    package = ""
+    if isinstance(error, ImportError):
+        package = (error.name or "").partition(".")[0]
+    elif isinstance(error, AttributeError) and isinstance(error.obj, ModuleType):
+        package = error.obj.__name__
+    if package in PACKAGES and (clash := describe_clash(package)):
         remedy = "Rename your module, if the job needs the kit's."
+        if package == "connectors":
+            remedy = "Import the kit's connectors as in `from windowed import FileInput`."
         raise _problem(locator, f"{clash} ({error})", remedy) from error
 
 

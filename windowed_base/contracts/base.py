@@ -8,7 +8,7 @@ from functools import cache
 from typing import TYPE_CHECKING, Any, Self, TypeAlias, TypeVar, cast
 
 from windowed_base.arguments import known_arguments
-from windowed_base.packages import PACKAGES
+from windowed_base.packages import is_own_module
 
 __all__ = [
     "Batches",
@@ -77,8 +77,7 @@ def inheritable(method: _Method) -> _Method:
 
 def is_from_kit(definition: object) -> bool:
     """Tell whether a class or method is defined in one of the kit's packages."""
-    module = getattr(definition, "__module__", None) or ""
-    return module.partition(".")[0] in PACKAGES
+    return is_own_module(getattr(definition, "__module__", None) or "")
 
 
 def required_methods(cls: type) -> list[str]:

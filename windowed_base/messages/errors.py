@@ -52,6 +52,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from enum import Enum
+from types import FrameType
 from typing import Any, ClassVar, Self
 
 from windowed_base.messages.caller import caller, sink_title, words
@@ -61,7 +62,7 @@ from windowed_base.messages.remedies import Remedy
 from windowed_base.messages.suggestions import PIPELINE as PIPELINE
 from windowed_base.messages.suggestions import fill_in_pipeline
 from windowed_base.messages.words import Fix
-from windowed_base.packages import PACKAGES, logger_name
+from windowed_base.packages import is_own_file, logger_name
 
 _DRY = "Each command only shows what it would do until --apply is added."
 
@@ -566,8 +567,10 @@ class MirrorBack(KitWarning):
 # ----------------------------------------------------------------------------
 # Warnings and notices
 
-# Stack frames in these packages are not the user's code.
-_OURS = (*PACKAGES, "contextlib")
+
+def _is_users_code(frame: FrameType) -> bool:
+    is_contextlib = frame.f_globals.get("__name__") == "contextlib"
+    return not (is_contextlib or is_own_file(frame.f_globals.get("__file__")))
 
 
 def warn(warning: KitWarning, *, logged: str | None = None) -> None:
@@ -590,7 +593,7 @@ def warn(warning: KitWarning, *, logged: str | None = None) -> None:
     logger = logging.getLogger(logger_name(frame.f_globals.get("__name__", "")))
     kind = type(warning).__name__
     _log(logger, logging.WARNING, f"{warning} [{kind}]", logged and f"{logged} [{kind}]")
-    while frame.f_back is not None and frame.f_globals.get("__name__", "").split(".")[0] in _OURS:
+    while frame.f_back is not None and not _is_users_code(frame):
         frame = frame.f_back
     code, module = frame.f_code, frame.f_globals.get("__name__") or "<string>"
     with _not_repeated(warning, logger):

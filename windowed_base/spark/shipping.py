@@ -18,7 +18,7 @@ from importlib import import_module
 from types import ModuleType
 from typing import TypeVar
 
-from windowed_base.packages import PACKAGES
+from windowed_base.packages import PACKAGES, is_own_module
 
 # PySpark has one registry for the process. A thread must not clear it while another one pickles.
 _registry_lock = threading.RLock()
@@ -35,10 +35,17 @@ def shipping() -> Iterator[None]:
     """Have PySpark pickle the kit's code by value until the block ends."""
     pickler = import_module("pyspark.cloudpickle")
     with _registry_lock, ExitStack() as registered:
-        for name in (sys.modules.keys() & PACKAGES) - pickler.list_registry_pickle_by_value():
+        for name in _list_own_modules() - pickler.list_registry_pickle_by_value():
             pickler.register_pickle_by_value(sys.modules[name])
             registered.callback(pickler.unregister_pickle_by_value, sys.modules[name])
         yield
+
+
+def _list_own_modules() -> set[str]:
+    """Return the kit's loaded packages. `connectors` may also hold a project's own modules."""
+    names = {name for name in [*sys.modules] if name.rpartition(".")[0] == "connectors"}
+    names |= (sys.modules.keys() & PACKAGES) - {"connectors"}
+    return set(filter(is_own_module, names))
 
 
 def pickled(value: object) -> bytes:
@@ -52,7 +59,7 @@ def pickled(value: object) -> bytes:
             Code that calls `times.local` brings that whole module. Under pytest, its `__loader__`
             holds open files, and names such as `@pytest_ar` refer to pytest.
             """
-            if isinstance(one, ModuleType) and one.__name__.partition(".")[0] in PACKAGES:
+            if isinstance(one, ModuleType) and is_own_module(one.__name__):
                 own = {k: v for k, v in vars(one).items() if not k.startswith(("__", "@"))}
                 return cloudpickle.dynamic_subimport, (one.__name__, own)
             # Spark 3.5's pickler would copy the markers of dataclasses, which are compared by `is`.

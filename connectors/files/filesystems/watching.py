@@ -24,7 +24,7 @@ from contextlib import suppress
 
 from .base import Tree, is_hidden
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.files.filesystems.watching")
 
 # All programs of a user share one limit, which is 8,192 watches on older kernels.
 FOLDERS_MAX = 4096

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from kafka import KafkaAdminClient, KafkaConsumer, TopicPartition
     from kafka.structs import OffsetAndTimestamp
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.cluster.client")
 
 
 # ----------------------------------------------------------------------------

@@ -26,7 +26,7 @@ from .columns import HEADERS, Columns, integers
 from .fetch import BYTES_AT_ONCE, POLL_MS, Range, size_of
 from .security import WITH_PASSWORD
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.cluster.native")
 
 # Batches below both limits are small. librdkafka unpacks a whole fetch at once, which highly
 # compressed large records would make too large.

@@ -79,7 +79,7 @@ if TYPE_CHECKING:
 
     from .avro_values import Columns
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.reading.columns")
 
 _LOGGED = {"value": "schema", "key": "key_schema"}
 _NEW_COPY = "new_copy"

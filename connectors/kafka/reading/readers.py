@@ -47,7 +47,7 @@ from .widths import divide_equally, widest_limits
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, DataFrameReader, SparkSession
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.reading.readers")
 _Summary = TypeVar("_Summary")
 
 

@@ -26,7 +26,7 @@ from ..cluster.fetch import (
 from ..cluster.offsets import OffsetRange, Position, Snapshot, plan_ranges
 from ..cluster.window_ends import WindowEnds
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.reading.sampling")
 _T = TypeVar("_T")
 
 # So few records fit into memory even at Kafka's default limit of 1 MiB each.

@@ -16,7 +16,7 @@ from ..cluster.client import READ_COMMITTED, Connection
 from ..cluster.offsets import Offsets, Snapshot
 from ..cluster.security import is_login_refused
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.reading.watching")
 
 # A fetch is renewed after this long, and only then includes new partitions.
 WAIT_MS = 5_000

@@ -28,7 +28,7 @@ from windowed_base.retries.waiting import pause, waiting_for
 
 from ...broker_waits import silence_limit_s
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.registry.client")
 
 # The kinds of RegistryError.
 DOWN, DENIED, UNTRUSTED, FOREIGN, INVALID = "down", "denied", "untrusted", "foreign", "invalid"

@@ -28,7 +28,7 @@ from .client import (
     RegistryError,
 )
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.registry.connection")
 
 _KEYS = ("url", "username", "password", "ssl_cafile")
 _REMEDIES = {

@@ -34,7 +34,7 @@ from ..cluster.network import last_transfer_s
 from ..cluster.offsets import Offsets
 from .connection import SinkConnection
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.writing.producers")
 
 PLAIN, FAST = "kafka-python", "confluent-kafka"
 # Topic, value, key, partition, timestamp in milliseconds, headers.

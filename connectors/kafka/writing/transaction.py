@@ -24,7 +24,7 @@ from ..cluster.offsets import Offsets
 from .ledger import KEY, Entry, Ledger, OpenTransaction
 from .producers import Producer, ProducerError, Record, Tuning
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.kafka.writing.transaction")
 
 # Between its fence and its first record, the other driver only reads the ledger.
 _BEGIN_S = 5.0

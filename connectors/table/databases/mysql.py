@@ -32,7 +32,7 @@ from .parts.fetcher import Fetcher
 from .parts.session import Session
 from .parts.statements import Expression, Statements, parse_value
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.databases.mysql")
 
 # By default, ORDER BY looks at only 1,024 bytes of a text, while a comparison looks at all.
 # A server's sql_select_limit would cut a full load short.

@@ -33,7 +33,7 @@ from .parts.columns import Columns, is_computed
 from .parts.fetcher import Add, Fetcher
 from .parts.session import Session
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.databases.sqlite")
 
 # What the values of a column without an affinity can be. A double would round a long integer.
 _INTEGER = "integer"

@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from ..conversions import ConversionStep
     from ..databases.base import Source
 
-logger = logging.getLogger(__name__)
+logger = logging.getLogger("connectors.table.in_tasks.loads")
 
 # The driver reads a smaller table in less time than the jobs take to start.
 TASKS_FROM_BYTES = 32 * 2**20

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import pkgutil
 from typing import TYPE_CHECKING
 
 from windowed_addons.copies.declarations.writes import (
@@ -11,6 +10,7 @@ from windowed_addons.copies.declarations.writes import (
     WriteRequest,
     WriteTarget,
 )
+from windowed_base.packages import load_own
 
 if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
@@ -42,7 +42,7 @@ def translate_write(request: WriteRequest, frame: DataFrame) -> WriteTarget:
             remedy=f"Choose one of {', '.join(_DECLARATIONS)}, or keep Spark's writer.",
         )
     name = _FILES if is_hive_table else _DECLARATIONS[request.format]
-    declaration: TakesSparkWrites = pkgutil.resolve_name(name)()
+    declaration: TakesSparkWrites = load_own(name)()
     return declaration.translate_write(request, frame)
 
 
