@@ -106,9 +106,10 @@ def test_the_package_connectors_does_not_depend_on_its_name():
     """It is loaded under another name beside a project's own `connectors`."""
     by_name = re.compile(r"^ *(from|import) connectors\b|getLogger\(__name__\)", re.MULTILINE)
     sources = (source for source in product() if source.path.as_posix() != "windowed/__init__.py")
-    none_of(
+    found = [
         f"{source.path}: {match[0]}"
         for source in sources
         for match in by_name.finditer((ROOT / source.path).read_text())
         if source.path.parts[0] == "connectors" or match[1]
-    )
+    ]
+    none_of(found)
