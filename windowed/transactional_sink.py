@@ -108,6 +108,8 @@ class TransactionalSink(Sink):
 
         Override this in every sink. A job then refuses to start after the target was dropped.
         Otherwise it reports that nothing is new, or fills a new target with only the later rows.
+        A target that has never had rows may be missing, as in a store that creates it with the
+        first row.
         """
         return True
 
@@ -126,15 +128,22 @@ class TransactionalSink(Sink):
         return ledger.entry_in(ledger.read())
 
     def target(self) -> TargetState:
-        """Name the other sinks that have written this target, so that a new name is noticed."""
+        """Name the other sinks that have written this target, so that a new name is noticed.
+
+        If all committed windows were empty, a missing target counts as an empty one, not as lost.
+        """
         ledger = self.__run.ledger
+        mark = ledger.read()
         ours = ledger.context.log_id, self.identity().target
         others = {
             name: entry.window_id
-            for name, entry in sorted(ledger.read().entries.items())
+            for name, entry in sorted(mark.entries.items())
             if name != ledger.context.sink and (entry.log_id, entry.identity.target) == ours
         }
-        return TargetState(self.target_exists(), tuple(others), tuple(others.values()))
+        own_entry = ledger.entry_in(mark)
+        has_windows = own_entry is not None and bool(own_entry.positions)
+        exists = self.target_exists() or (has_windows and not ledger.has_had_rows(mark))
+        return TargetState(exists, tuple(others), tuple(others.values()))
 
     def adopt(self, before: Held | None, after: Held) -> None:
         """Move the mark without rows."""
@@ -142,7 +151,14 @@ class TransactionalSink(Sink):
         mark = ledger.read()
         if ledger.entry_in(mark) != (before and _as_stored(before)):
             raise ledger.fenced()
-        ledger.move(mark, after, _no_rows())
+        if before is None and after.window_id == 0:
+            has_had_rows = False
+        elif self.target_exists():
+            has_had_rows = True  # Its rows may stand for the windows that the mark passes over.
+        else:
+            # An entry without positions gives up the rows of a lost target.
+            has_had_rows = bool(after.positions) and ledger.has_had_rows(mark)
+        ledger.move(mark, after, _no_rows(), has_had_rows=has_had_rows)
 
     def stage(self, window: Window, frame: Output) -> None:
         """Fetch the rows into the driver."""
@@ -165,7 +181,8 @@ class TransactionalSink(Sink):
             raise ledger.not_held(window.id, _describe(error)) from error
         if not window.follows(ledger.entry_in(mark), self.identity()):
             raise ledger.fenced()
-        ledger.move(mark, window.held_by(self.identity(), ledger.context.run_id), rows)
+        entry = window.held_by(self.identity(), ledger.context.run_id)
+        ledger.move(mark, entry, rows, has_had_rows=rows.num_rows > 0 or ledger.has_had_rows(mark))
         run.staged = None
         run.row_count = rows.num_rows
 
@@ -211,10 +228,14 @@ class _Mark:
 
     All sinks of a pipeline in one store share a mark. A renamed sink could not find the entry of
     its old name otherwise, and would write the same rows again.
+
+    `without_rows` names the sinks whose targets have had no rows. Version 0.6.0 neither writes nor
+    keeps these names, so each sink in its marks counts as having had rows.
     """
 
     text: str | None
     entries: Mapping[str, Held]
+    without_rows: frozenset[str] = frozenset()
 
 
 class _Ledger:
@@ -234,7 +255,7 @@ class _Ledger:
             reason = f"read_mark() returned a value of type {type(text).__name__}"
             raise self._unusable(reason, "Make it return the mark as a str, or None.")
         try:
-            return _Mark(text, _decode(text, self.context.pipeline))
+            return _decode(text, self.context.pipeline)
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             reason = f"its {len(text)} characters are not a mark that the kit has written"
             remedy = (
@@ -247,10 +268,16 @@ class _Ledger:
         """Return this sink's entry."""
         return mark.entries.get(self.context.sink)
 
-    def move(self, old: _Mark, entry: Held, rows: pyarrow.Table) -> None:
+    def has_had_rows(self, mark: _Mark) -> bool:
+        """Tell whether this sink's target has had rows, or may have had some."""
+        return self.context.sink in mark.entries.keys() - mark.without_rows
+
+    def move(self, old: _Mark, entry: Held, rows: pyarrow.Table, *, has_had_rows: bool) -> None:
         """Commit the rows and the entry. Only the mark that is read back says what has happened."""
         self.check_usable()
-        new_text = _encode({**old.entries, self.context.sink: entry})
+        sink = self.context.sink
+        without_rows = old.without_rows - {sink} if has_had_rows else old.without_rows | {sink}
+        new_text = _encode({**old.entries, sink: entry}, without_rows)
         failure = None
         try:
             self._sink.write(self.context.pipeline, rows, old.text, new_text)
@@ -285,7 +312,7 @@ class _Ledger:
                 # The commit may still be on its way. It needs the old mark, so replace that by one
                 # with the same entries. At most one of the two writes can succeed.
                 with suppress(Exception):
-                    same_entries = _encode(old.entries)
+                    same_entries = _encode(old.entries, old.without_rows)
                     self._sink.write(self.context.pipeline, _no_rows(), old.text, same_entries)
                 found = self.read()
         except (MarkUnusable, NewerFormat) as error:
@@ -321,18 +348,21 @@ class _Ledger:
         return MarkUnusable(sink=context.sink, key=context.pipeline, reason=reason, remedy=remedy)
 
 
-def _encode(entries: Mapping[str, Held]) -> str:
+def _encode(entries: Mapping[str, Held], without_rows: frozenset[str]) -> str:
     """Return a mark. Its random token makes it differ from every earlier one."""
     sinks = {name: asdict(entry) for name, entry in entries.items()}
     body = {"format": MARK_FORMAT, "sinks": sinks, "token": secrets.token_hex(16)}
+    if without_rows:
+        body["without_rows"] = sorted(without_rows)
     return json.dumps(body, sort_keys=True)
 
 
-def _decode(text: str, key: str) -> dict[str, Held]:
+def _decode(text: str, key: str) -> _Mark:
     body = json.loads(text)
     if body["format"] > MARK_FORMAT:
         raise NewerFormat(name=f"{key!r} (a mark)", version=body["format"], known=MARK_FORMAT)
-    return {name: held_from_json(entry) for name, entry in body["sinks"].items()}
+    entries = {name: held_from_json(entry) for name, entry in body["sinks"].items()}
+    return _Mark(text, entries, frozenset(body.get("without_rows", ())))
 
 
 def _as_stored(entry: Held) -> Held:

@@ -3,6 +3,7 @@
 import json
 import pickle
 from dataclasses import replace
+from itertools import product
 
 import pyarrow
 import pytest
@@ -24,9 +25,19 @@ from windowed import (
     write_once,
 )
 from windowed.errors import JobNameTaken, SinkRenamed, TargetChanged, TargetLost
-from windowed.testing import SinkContract, crash_everywhere, run_batches
+from windowed.jobs.runs import JobSinkChanged
+from windowed.testing import RowsInput, SinkContract, crash_everywhere, run_batches
 from windowed.testing.sink_story import PIPELINE, Story, frame, hold
 from windowed_base.messages.errors import LedgerNotMoved, MarkUnusable, NewerFormat
+
+# What version 0.6.0 has stored after one empty window.
+MARK_OF_0_6_0 = (
+    '{"format": 1, "sinks": {"out": {"digest": "8a7b8355e5d2a742381f08fd00e850f36c54d5ab5261cfa'
+    'c3601ae099f58afd7", "identity": {"mode": "append", "target": "words"}, "log_id": "79ff5bc2'
+    '-3674-4036-ad54-396f65789763", "positions": {"lines": 1}, "run_id": "614311c4-8606-41b1-a8'
+    'c8-381a0f079cea", "skips": 0, "window_id": 1}}, "token": "2e90be1fa28af1c7edf26f2b1687123b'
+    '"}'
+)
 
 
 class Store:
@@ -281,6 +292,74 @@ def test_the_safeguards_of_a_start_apply(store, refusal, tmp_path):
     with pytest.raises(refusal):
         build({"new" if refusal is SinkRenamed else "out": sink}, tmp_path).run(None)
     assert store.words == ["a", "b"]
+
+
+class LazySink(MemorySink):
+    """Its target exists only while it has rows."""
+
+    def target_exists(self):
+        return bool(self.store.rows)
+
+
+@pytest.mark.parametrize("kind", ["pipeline", "batch job"])
+@pytest.mark.parametrize("row_counts", list(product([0, 1], repeat=3)), ids=str)
+@pytest.mark.parametrize("first_write", [succeed, lose_reply])
+def test_a_target_is_lost_only_if_it_has_had_rows(store, kind, row_counts, first_write, tmp_path):
+    source = RowsInput([], schema="word string, n bigint")
+
+    def load(*words):
+        sink = LazySink(store)
+        sink.faults = [first_write]
+        source.windows.append([(word, 1) for word in words])
+        if kind == "pipeline":
+            Pipeline("job", inputs={"in": source}, sinks={"out": sink}, log=tmp_path).run(None)
+        else:
+            batch = frame(*source.windows[-1])
+            write_once(batch, "job", run=len(source.windows), sinks={"out": sink})
+
+    for count in row_counts:
+        load(*["a"] * count)
+    assert len(store.rows) == sum(row_counts)
+    store.rows = []
+    if any(row_counts):
+        with pytest.raises(TargetLost if kind == "pipeline" else JobSinkChanged):
+            load("b")
+    else:
+        load("b")
+    assert store.words == ([] if any(row_counts) else ["b"])
+
+
+def test_each_sink_of_a_mark_knows_whether_it_has_had_rows_also_after_a_failed_write(store):
+    story = Story(LazySink(store))
+    empty = story.open(story.sink)
+    empty.adopt(None, story.beginning)
+    window = story.window()
+    hold(empty, window)
+    other = story.open(LazySink(store), name="other")
+    other.adopt(None, story.beginning)
+    other.faults = [fail]
+    with pytest.raises(NotHeld):
+        hold(other, window, ("a", 1))
+    hold(other, window, ("a", 1))
+    store.rows = []
+    assert (empty.target().exists, other.target().exists) == (True, False)
+
+
+def test_a_mark_of_version_0_6_0_counts_as_having_had_rows(store):
+    store.marks[PIPELINE] = MARK_OF_0_6_0
+    story = Story(LazySink(store))
+    sink = story.open(story.sink)
+    assert not sink.target().exists
+    sink.adopt(sink.held(), replace(sink.held(), run_id="another run"))
+    assert not sink.target().exists
+
+
+def test_a_new_mark_only_adds_a_key_that_version_0_6_0_ignores(store, story):
+    old = json.loads(MARK_OF_0_6_0)
+    new = json.loads(store.marks[PIPELINE])
+    assert new.keys() == {*old, "without_rows"}
+    assert new["format"] == old["format"]
+    assert new["sinks"]["out"].keys() == old["sinks"]["out"].keys()
 
 
 def test_a_crash_at_any_step_repeats_and_loses_no_row():
