@@ -104,5 +104,12 @@ def test_alerts_fire_for_trouble_and_not_for_an_idle_job(promtool, monkeypatch, 
     assert_firing(promtool, scrape_job(trouble, monkeypatch), alerts)
 
 
+def test_a_lag_that_stays_unknown_has_an_alert(promtool, monkeypatch):
+    series = scrape_job(None, monkeypatch)
+    [name] = [name for name in series if name.startswith("windowed_lag_unknown")]
+    series[name] = ["1"] * len(series[name])
+    assert_firing(promtool, series, ["PipelineMayFallBehind"])
+
+
 def test_a_job_without_metrics_is_down(promtool):
     assert_firing(promtool, {}, ["PipelineDown"])

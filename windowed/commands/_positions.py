@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from windowed.commands._common import Opened, open_input
 from windowed.commands._health import ASK_THE_JOB, NOT_LOCAL
 from windowed.copies.surveys import IMPATIENT
-from windowed.model.health import Health, JobState
+from windowed.model.health import Health, JobState, mark_if_unknown
 from windowed_base.clients.urls import redacted
 from windowed_base.messages.caller import calling
 from windowed_base.messages.errors import RecordNotFound, RecordTorn
@@ -60,7 +60,7 @@ def measure_lag(opened: Opened) -> tuple[dict[str, Lag], list[str]]:
             problems.append(problem_text(f"input {name}", error))
         else:
             if lag is not None:
-                lags[name] = lag
+                lags[name] = mark_if_unknown(lag)
     return lags, problems
 
 

@@ -34,8 +34,8 @@ from windowed.commands._positions import (
 from windowed.copies.saved_copies import find_copies, folder_name, name_copies
 from windowed.engine import lifecycle
 from windowed.model.components import error_name
-from windowed.model.health import Health, JobState
-from windowed.monitoring.verdicts import Status, lag_text, list_figures
+from windowed.model.health import Health, JobState, UnknownLag
+from windowed.monitoring.verdicts import Status, lag_text, list_figures, unknown_text
 from windowed.pipeline import Pipeline
 from windowed_base.messages.redaction import in_message
 
@@ -128,6 +128,7 @@ def _ask_log_and_sources(health: Health, locator: str, pipeline: Pipeline) -> He
             problems = ["Its log has no window yet."]
         else:
             lags, problems = measure_lag(opened)
+            lags = {name: lags.get(name, UnknownLag()) for name in parts.inputs}
             health = replace(health, lag=add_unfinished_window(lags, opened))
             health = health.with_unfollowed_named()
     return replace(health, advice=" ".join([health.advice, *problems]))
@@ -162,12 +163,15 @@ def _list_cells(name: str, health: Health) -> tuple[str, ...]:
     figures = list_figures(Status(health))
     was_measured = health.reason == NOT_LOCAL and bool(health.lag)
     is_lag_current = was_measured or health.state is JobState.UP_TO_DATE
+    lag = lag_text(health.waiting_lag)
+    if health.inputs_with_unknown_lag:
+        lag = unknown_text(lag)
     return (
         name,
         health.state.value,
         figures.get("Last commit", "-"),
         "-" if health.state is JobState.UNKNOWN else f"{health.rows:,}",
-        lag_text(health.lag) or ("0 s" if is_lag_current else "-"),
+        lag or ("0 s" if is_lag_current else "-"),
         figures.get("Last error", health.last_error or "-"),
     )
 

@@ -41,6 +41,28 @@ _NO_LONGER_FOLLOWS = "It no longer follows"
 _TABLES_SHOWN = 10
 
 
+class UnknownLag(Lag):
+    """The lag of an input that may have more data, and cannot tell how much.
+
+    Its `seconds` cover only the data that the job has seen, so the real lag may be far higher.
+    They stay a number, because programs compare them with a limit.
+    """
+
+    __slots__ = ()
+
+
+def mark_if_unknown(lag: Lag) -> Lag:
+    """Return an input's answer as an `UnknownLag` if it has neither a figure nor an obstacle."""
+    if lag.held_back or (lag.records, lag.bytes, lag.seconds) != (None, None, None):
+        return lag
+    return UnknownLag(unfollowed=lag.unfollowed)
+
+
+def list_unknown(lags: Mapping[str, Lag]) -> list[str]:
+    """Name the inputs whose lag is unknown."""
+    return [name for name, lag in lags.items() if isinstance(lag, UnknownLag)]
+
+
 @known_arguments
 @dataclass(frozen=True)
 class Health:
@@ -84,6 +106,21 @@ class Health:
     def unfollowed(self) -> dict[str, str]:
         """The mirrored tables that the job no longer follows, each with its reason and remedy."""
         return {name: text for lag in self.lag.values() for name, text in lag.unfollowed.items()}
+
+    @property
+    def inputs_with_unknown_lag(self) -> list[str]:
+        """The inputs that may have more data, and cannot tell how much."""
+        return list_unknown(self.lag)
+
+    @property
+    def waiting_lag(self) -> dict[str, Lag]:
+        """The part of `lag` that describes data which is known to be waiting.
+
+        In a pause or after a normal end, an unknown lag has only the seconds of a committed window.
+        """
+        is_at_rest = self.state in (JobState.PAUSED, JobState.ENDED)
+        left_out = self.inputs_with_unknown_lag if is_at_rest else []
+        return {name: lag for name, lag in self.lag.items() if name not in left_out}
 
     @property
     def is_only_incomplete(self) -> bool:
@@ -157,6 +194,7 @@ def lags_to_json(lags: Mapping[str, Lag]) -> dict[str, Any]:
             "records": as_count(lag.records),
             "bytes": as_count(lag.bytes),
             "seconds": None if lag.seconds is None else round(float(lag.seconds), 6),
+            **({"unknown": True} if isinstance(lag, UnknownLag) else {}),
             **({"held_back": lag.held_back} if lag.held_back else {}),
             **({"unfollowed": dict(lag.unfollowed)} if lag.unfollowed else {}),
         }
@@ -167,7 +205,7 @@ def lags_to_json(lags: Mapping[str, Lag]) -> dict[str, Any]:
 def lags_from_json(values: Any) -> dict[str, Lag]:
     """Read the inputs' lags. Before version 0.5.0, they had only records and bytes."""
     return {
-        name: Lag(
+        name: (UnknownLag if lag.get("unknown") else Lag)(
             records=as_count(lag["records"]),
             bytes=as_count(lag["bytes"]),
             seconds=None if lag.get("seconds") is None else float(lag["seconds"]),

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
 from typing import NamedTuple
 
+from windowed.model.health import UnknownLag, mark_if_unknown
 from windowed_base.model.values import Lag, Plan
 
 # Beyond this many arrivals, neighbours are joined under the older one's time.
@@ -24,8 +26,12 @@ class Backlog:
     So a busy job that keeps up has a small lag, although it may never find its source empty. All
     times are those of `time.monotonic`.
 
+    If an input cannot tell its lag, any window with rows may have been full. Its lag is then
+    unknown until it finds nothing to plan.
+
     Attributes:
-        reported: What the input last said of its lag.
+        reported: What the input last said of its lag, or an `UnknownLag` with the seconds for which
+            the last window's data had waited.
         held_since_s: Since when the input has been saying that its data is held back, if it does.
         held_for_s: For how long data had been held back at the last report. A pause after that
             report does not count, because the cause may have ended meanwhile.
@@ -42,8 +48,14 @@ class Backlog:
 
     @property
     def is_empty(self) -> bool:
-        """Whether no data is known to be waiting."""
-        return self._since_s is None
+        """Whether it is known that no data is waiting."""
+        return self._since_s is None and not isinstance(self.reported, UnknownLag)
+
+    def lag(self, now_s: float) -> Lag:
+        """Return the last report with the seconds for which its data has been waiting."""
+        is_unknown = isinstance(self.reported, UnknownLag)
+        least_s = (self.reported.seconds or 0.0) if is_unknown else 0.0
+        return replace(self.reported, seconds=max(self.age_s(now_s), least_s))
 
     def age_s(self, now_s: float) -> float:
         """Return for how long the oldest data has been waiting, or 0 if there is none."""
@@ -58,8 +70,11 @@ class Backlog:
     def note_report(self, lag: Lag, *, has_data: bool, seen_s: float, now_s: float) -> None:
         """Note what is left, after a commit or a poll, of the data that was there at `seen_s`."""
         self._total_read += self._amount_read(lag)
+        had_rows = self._plan is not None and self._plan.records != 0
         self._plan = None
         self.reported = lag
+        if had_rows and isinstance(marked := mark_if_unknown(lag), UnknownLag):
+            self.reported = replace(marked, seconds=self.age_s(now_s))
         while self._arrivals and (not has_data or self._arrivals[0].end <= self._total_read):
             self._arrivals.popleft()
         if has_data:

@@ -204,10 +204,11 @@ def _age_lag(health: Health, measured: datetime) -> Health:
     """Add the time since the measurement to the lag of the data that was waiting then."""
     elapsed_s = max(0.0, (datetime.now(UTC) - measured).total_seconds())
     lags = {
-        name: replace(lag, seconds=lag.seconds + elapsed_s) if lag.seconds else lag
-        for name, lag in health.lag.items()
+        name: replace(lag, seconds=lag.seconds + elapsed_s)
+        for name, lag in health.waiting_lag.items()
+        if lag.seconds
     }
-    return replace(health, lag=lags)
+    return replace(health, lag={**health.lag, **lags})
 
 
 def _read_history(log_folder: Path, pipeline: str, if_changed_after: float = 0.0) -> list[Event]:

@@ -13,7 +13,7 @@ from datetime import datetime, timedelta
 from importlib import resources
 from typing import TYPE_CHECKING, Any
 
-from windowed.model.health import Health
+from windowed.model.health import Health, UnknownLag
 from windowed.monitoring.json_lines import Event
 from windowed.monitoring.verdicts import (
     RECENT,
@@ -22,7 +22,7 @@ from windowed.monitoring.verdicts import (
     list_figures,
     list_verdicts,
     span_text,
-    unread_text,
+    unread_or_unknown_text,
 )
 from windowed.progress import WindowMetrics, count_text, size_text
 from windowed_base.model.values import Json
@@ -86,7 +86,7 @@ def _load_template() -> jinja2.Template:
         number=_number_text,
         size=size_text,
         span=span_text,
-        lag=unread_text,
+        lag=unread_or_unknown_text,
         time=_time_text,
         position=_position_text,
     )
@@ -182,6 +182,8 @@ def _charts(status: Status) -> list[_Chart]:
 
 def _figures(window: WindowMetrics) -> Iterable[tuple[str, Callable[[Any], str], float | None]]:
     for name, lag in window.lag.items():
+        if isinstance(lag, UnknownLag):
+            continue
         yield f"Lag of input {name}, in time", span_text, lag.seconds
         yield f"Lag of input {name}, in records", _number_text, lag.records
         yield f"Lag of input {name}", size_text, lag.bytes

@@ -6,6 +6,7 @@ import importlib.util
 import logging
 import threading
 from collections.abc import Mapping
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING
 from weakref import WeakKeyDictionary
@@ -148,6 +149,7 @@ class _Families:
         self.lag_records = gauge("lag_records", "Records that an input has not read.", "input")
         self.lag_bytes = gauge("lag_bytes", "Bytes that an input has not read.", "input")
         self.lag_seconds = gauge("lag_seconds", "How long an input's data has waited.", "input")
+        self.lag_unknown = gauge("lag_unknown", "1 if an input's lag is unknown.", "input")
         self.healthy = gauge("healthy", "0 if the job is stalled, failing or has failed, else 1.")
         self.state = gauge("state", "1 for the job's current state, and 0 for others.", "state")
         self.window = gauge("last_window_id", "The last window committed.")
@@ -187,6 +189,9 @@ class _Series(WatchesHealth):
         def lag_s(name: str) -> float:
             return tracker.health().lag[name].seconds or 0.0
 
+        def is_unknown(name: str) -> bool:
+            return name in tracker.health().inputs_with_unknown_lag
+
         self._tracker = tracker
         families = self._families
         families.healthy.labels(self._pipeline).set_function(lambda: tracker.health().is_well)
@@ -195,6 +200,8 @@ class _Series(WatchesHealth):
                 families.state.labels(self._pipeline, state).set_function(partial(is_in, state))
         for name in tracker.health().lag:
             families.lag_seconds.labels(self._pipeline, name).set_function(partial(lag_s, name))
+            unknown = families.lag_unknown.labels(self._pipeline, name)
+            unknown.set_function(partial(is_unknown, name))
         self._note_last_commit()
 
     def committed(self, window: Window) -> None:
@@ -256,6 +263,11 @@ class _Series(WatchesHealth):
     def _note_progress(self, lag: Mapping[str, Lag]) -> None:
         if not self._is_held_back:
             self._families.success.labels(self._pipeline).set_to_current_time()
+        # An earlier figure, such as a 0 from before the backlog, is no longer true.
+        for name in self._tracker.health().inputs_with_unknown_lag if self._tracker else ():
+            for family in (self._families.lag_records, self._families.lag_bytes):
+                with suppress(KeyError):
+                    family.remove(self._pipeline, name)
         for name, unread in lag.items():
             if unread.records is not None:
                 self._families.lag_records.labels(self._pipeline, name).set(unread.records)

@@ -22,7 +22,7 @@ from windowed_base.model.window import Window
 _GOES_ON = "The job goes on by itself when the cause ends."
 # A shorter pause is over before a person has read of it.
 _SHOWN_PAUSE_S = 5.0
-_UNKNOWN_LAG = Lag()
+_NO_ANSWER = Lag()
 
 
 class WatchesHealth(Listener):
@@ -101,7 +101,7 @@ class HealthTracker(Listener):
                 last_commit=self._last_commit,
                 rows=self._rows,
                 lag={
-                    name: _with_age(backlog.reported, max(backlog.age_s(now_s), blind_s))
+                    name: _with_least_age(backlog.lag(now_s), blind_s)
                     for name, backlog in self._backlogs.items()
                 },
                 last_error=self._last_error,
@@ -184,17 +184,14 @@ class HealthTracker(Listener):
         now_s = time.monotonic()
         with self._lock:
             for name, backlog in self._backlogs.items():
-                lag = lags.get(name, _UNKNOWN_LAG)
+                lag = lags.get(name, _NO_ANSWER)
                 has_data = _has_data(lag, is_idle=is_idle, is_unready=name in unready)
                 backlog.note_report(lag, has_data=has_data, seen_s=self._seen_s, now_s=now_s)
             if any(lag.unfollowed for lag in lags.values()):
                 self._unfollowed_since = self._unfollowed_since or datetime.now(UTC)
             else:
                 self._unfollowed_since = None
-            return {
-                name: replace(lag, seconds=self._backlogs[name].age_s(now_s))
-                for name, lag in lags.items()
-            }
+            return {name: self._backlogs[name].lag(now_s) for name in lags}
 
     @contextmanager
     def pausing(self, seconds: float) -> Iterator[None]:
@@ -290,8 +287,9 @@ def _has_data(lag: Lag, *, is_idle: bool, is_unready: bool) -> bool:
     return bool(lag.bytes)
 
 
-def _with_age(reported: Lag, seconds: float) -> Lag:
-    """Return the lag with these seconds. While data is waiting, an earlier 0 is out of date."""
+def _with_least_age(reported: Lag, least_s: float) -> Lag:
+    """Raise the lag's seconds to `least_s`. While data is waiting, an earlier 0 is out of date."""
+    seconds = max(reported.seconds or 0.0, least_s)
     if not seconds:
         return replace(reported, seconds=0.0)
     return replace(

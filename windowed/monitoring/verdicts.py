@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import Any
 
-from windowed.model.health import Health, JobState
+from windowed.model.health import Health, JobState, UnknownLag, list_unknown
 from windowed.monitoring.json_lines import Event
 from windowed.progress import WindowMetrics, count_text, size_text
 from windowed_base.model.values import Lag
@@ -121,6 +121,18 @@ def unread_text(lags: Iterable[Lag]) -> str:
     return " and ".join([*texts, size_text(size)] if size else texts)
 
 
+def unread_or_unknown_text(lags: Iterable[Lag]) -> str:
+    """Sum up the unread data as `unread_text` does, and say if an input cannot tell its own."""
+    lags = list(lags)
+    text = unread_text(lags)
+    return unknown_text(text) if any(isinstance(lag, UnknownLag) for lag in lags) else text
+
+
+def unknown_text(known: str, word: str = "unknown") -> str:
+    """Describe an unknown lag, with the part of it that is known, if there is one."""
+    return f"{word}, at least {known}" if known else word
+
+
 def lag_text(lags: Mapping[str, Lag]) -> str:
     """Give the longest wait and the unread data: `3 min, 35 records`. "" if nothing waits."""
     seconds = round(max((lag.seconds or 0 for lag in lags.values()), default=0))
@@ -183,9 +195,9 @@ def _judge_lag(status: Status) -> Verdict:
     if not is_current:
         detail += " More may have arrived since."
     inputs = [source["name"] for source in status.report.get("inputs", ())]
-    if unknown := [name for name in inputs if name not in lags]:
-        detail += f" Unknown for {', '.join(unknown)}."
-    text = lag_text(lags)
+    if unknown := [*list_unknown(lags), *(name for name in inputs if name not in lags)]:
+        detail += f" It is unknown how much is left to read for {', '.join(unknown)}."
+    text = lag_text(measured or health.waiting_lag)
     if holds := " ".join(lag.held_back for lag in measured.values() if lag.held_back):
         return Verdict("warn", f"{text} behind" if text else "Held back", holds)
     if health.unfollowed:
@@ -193,14 +205,17 @@ def _judge_lag(status: Status) -> Verdict:
             f"Changes of {count_text(len(health.unfollowed), 'table')} are not followed at all."
         )
         return Verdict("warn", f"{text} behind" if text else "Partly unknown", detail)
-    if text:
-        if any(_is_growing(name, status.windows[-RECENT:]) for name in lags):
-            detail = f"It grew over the last {RECENT} windows. {detail}"
-            return Verdict("warn", f"{text} behind", detail)
-        return Verdict("plain" if health.is_well else "warn", f"{text} behind", detail)
+    tone = "plain" if health.is_well else "warn"
+    if text and any(_is_growing(name, status.windows[-RECENT:]) for name in lags):
+        tone = "warn"
+        detail = f"It grew over the last {RECENT} windows. {detail}"
+    if unknown or text:
+        known = f"{text} behind" if text else ""
+        headline = unknown_text(known, word="Unknown") if unknown else known
+        return Verdict(tone, headline, detail)
     if status.awaits_replay:
         return Verdict("plain", "Nothing new, but a window is unfinished", detail)
-    if unknown or not is_current:
+    if not is_current:
         return Verdict("plain", "No known backlog", detail)
     return Verdict("good", "Caught up", detail)
 

@@ -59,7 +59,7 @@ def test_trouble_shows_everywhere_until_it_ends(trouble, state, cause, monkeypat
         assert metric(registry, "last_success_timestamp_seconds") == last_success
         source.trouble = None
         until(lambda: run.health.rows == 2)
-        assert run.health.state == "up to date"
+        until(lambda: run.health.state == "up to date")
         assert metric(registry, "healthy") == 1
         assert metric(registry, "lag_seconds", input="rows") == 0
     assert run.health.state == "ended"
@@ -80,7 +80,7 @@ def test_a_stalled_job_says_why_again_and_again_and_says_when_it_goes_on(capsys)
     }
     assert last.startswith("orders: going on after ")
     assert PRIVATE not in Path("events").read_text()
-    assert jobs.lines_of("events")[0]["lag"]["rows"]["seconds"] == 0
+    assert jobs.lines_of("events")[0]["lag"]["rows"]["unknown"]
 
 
 @pytest.mark.parametrize(("trigger", "state"), [(None, "up to date"), (every(3600), "paused")])
@@ -88,7 +88,9 @@ def test_an_idle_or_pausing_job_is_well(trigger, state, monkeypatch):
     with following(build(Troubled()), trigger=trigger) as run:
         skip_time(monkeypatch, 3000)
         until(lambda: run.health.state == state)
-        assert (run.health.is_well, run.health.lag["rows"].seconds) == (True, 0)
+        assert run.health.is_well
+        assert run.health.lag["rows"].seconds < 3000
+        assert run.health.inputs_with_unknown_lag == (["rows"] if state == "paused" else [])
         assert ("looks for new data again at" in run.health.reason) == (state == "paused")
 
 

@@ -66,10 +66,10 @@ def build(source, silence_timeout_s=0.04):
 
 @contextmanager
 def following(pipeline, *listeners, **options):
-    """Yield a run that has committed its first window."""
+    """Yield a run that has committed its first window, and then has polled or begun a pause."""
     run = pipeline.start(until=forever(), listeners=listeners, **options)
     try:
-        until(lambda: run.health.rows)
+        until(lambda: run.health.rows and run.health.state != "working")
         yield run
     finally:
         pipeline.inputs["rows"].trouble = None
