@@ -33,6 +33,7 @@ from windowed_base.contracts import (
     UsesExecutors,
     WatchesSource,
 )
+from windowed_base.contracts.given_records import DecodesGivenRecords
 from windowed_base.contracts.idling import IdlesWithoutSpark
 from windowed_base.contracts.past_data import PastData, ShowsPastData
 from windowed_base.messages.caller import words
@@ -54,7 +55,6 @@ from ..decoding.messages import (
     checked_json_options,
 )
 from ..decoding.shaping import check_fields_are_columns
-from ..decoding.survey import fields_in
 from .cluster.client import Client, Connection
 from .cluster.epochs import (
     TruncationFinder,
@@ -98,9 +98,10 @@ from .errors import (
     TableUnknown,
     TopicMissing,
 )
+from .given_records import GivenRecordsInput, check_needs_no_server
 from .handover import warn_of_new_table
 from .input_warnings import InputWarnings
-from .reading.columns import TopicColumns, state_at
+from .reading.columns import TopicColumns, guesses_type, state_at
 from .reading.decoded import Decoded
 from .reading.executor_needs import needs_of_tasks
 from .reading.failures import explain_read_error
@@ -228,6 +229,7 @@ class KafkaInput(
     ShowsPastData,
     UsesExecutors,
     IdlesWithoutSpark,
+    DecodesGivenRecords,
 ):
     """Read Kafka topics, each record exactly once.
 
@@ -490,6 +492,15 @@ class KafkaInput(
         """Identify the input by its topics. Addresses may change; the position holds the ids."""
         return InputIdentity("kafka", self._settings.place)
 
+    def with_records(self, windows: Callable[[], Sequence[Sequence[Any]]]) -> Input:
+        """Return an input that decodes a test's records as this one would, for `KafkaRecords`."""
+        check_needs_no_server(self._settings, self._keyed.primary_key if self._keyed else None)
+        for method in ("plan", "read", "read_aside", "read_batches"):
+            if getattr(type(self), method) is not getattr(KafkaInput, method):
+                allowed = f"KafkaRecords would not call its own method {method}. Use a RowsInput"
+                raise BadArgument(argument="source", value=type(self).__name__, allowed=allowed)
+        return GivenRecordsInput(self._settings, windows)
+
     def clashes(self, other: object) -> str | None:
         """Refuse another input that would commit the same topic's offsets to the same group."""
         return self._settings.clash(other._settings) if isinstance(other, KafkaInput) else None
@@ -706,8 +717,7 @@ class KafkaInput(
         columns = self._windows or self._columns
         if not (decoding.value == JSON or columns.reads_json) or columns.has_schemas:
             return False
-        declared = map(decoding.shape.renamed, fields_in(decoding.schema))
-        return decoding.schema is None or (decoding.adds_columns and column not in declared)
+        return guesses_type(decoding, column)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag:
         """Return the unread offsets of all partitions, and what holds them back."""

@@ -36,6 +36,7 @@ def _load_tests(document):
 _page = _load_tests("tasks/testing.md")
 
 test_words_of_all_windows_add_up = pytest.mark.spark(_page.test_words_of_all_windows_add_up)
+test_bad_orders = pytest.mark.slow(pytest.mark.spark(_page.test_bad_orders_are_set_aside))
 test_each_order = pytest.mark.slow(pytest.mark.spark(_page.test_each_order_is_stored_once))
 test_a_retry = pytest.mark.slow(
     pytest.mark.spark(_page.test_a_retry_adds_nothing_and_the_next_day_does)

@@ -24,6 +24,7 @@ from windowed.testing.faults import (
     every_fault,
 )
 from windowed.testing.input_contract import InputContract
+from windowed.testing.kafka_records import KafkaRecords
 from windowed.testing.sink_contract import SinkContract
 from windowed.testing.state_contract import StateContract
 from windowed.testing.storage_contract import StorageContract
@@ -77,6 +78,7 @@ __all__ = [
     "ForgetfulStorage",
     "InfersSchemaContract",
     "InputContract",
+    "KafkaRecords",
     "KnowsColumnsContract",
     "ListSink",
     "ListStore",

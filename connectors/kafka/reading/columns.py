@@ -97,6 +97,12 @@ def state_at(position: Json) -> State:
     return {key: found[key] for key in keys if key in found}
 
 
+def guesses_type(decoding: Decoding, column: str) -> bool:
+    """Tell whether the arguments leave the type of a column of JSON values to the records."""
+    declared = map(decoding.shape.renamed, fields_in(decoding.schema))
+    return decoding.schema is None or (decoding.adds_columns and column not in declared)
+
+
 def _date_paths(decoding: Decoding, role: str, state: State) -> frozenset[Path]:
     """Return the paths of the fields that go into the target's columns of dates."""
     names = logged_date_columns(state)

@@ -1,0 +1,133 @@
+"""The stand-in for a KafkaInput. The input itself supplies the decoder."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from windowed.testing.fakes import CRASH, RowsInput
+from windowed_base.arguments import known_arguments
+from windowed_base.contracts import InfersColumns, Input, SetsAside, has_ability
+from windowed_base.contracts.given_records import DecodesGivenRecords
+from windowed_base.messages.errors import BadArgument
+from windowed_base.model.values import Bounds, Json, Plan, RecordCounts, Seek, Skip
+from windowed_base.model.wiring import InputIdentity
+
+if TYPE_CHECKING:
+    from windowed_base.contracts import Frame, InputContext
+
+# The entry of a position that has the index of the next window. The others are the decoder's.
+_NEXT = "next_window"
+
+
+@known_arguments
+class KafkaRecords(RowsInput, InfersColumns):
+    """Records in memory that pass through a KafkaInput's arguments and decoder, without a broker.
+
+    The transform gets the frames and rejects that the real input gives for these records, and a bad
+    record raises the same error. The offsets of each partition count from 0. Arguments that only
+    reach the brokers, such as `client`, `group_id` and `reader`, are not used.
+
+    Args:
+        source: The job's own KafkaInput. It is never opened.
+        windows: For each window a list of records, or CRASH. A record is a value, a tuple
+            (key, value), or a dict with "value" and optionally "key", "topic", "partition",
+            "timestamp" and "headers". Keys and values are bytes, str for UTF-8, or None. You can
+            append windows between runs.
+
+    Raises:
+        BadArgument: A record is invalid, a window exceeds the input's limits, or the input has an
+            argument that needs a server: Avro, Debezium, `primary_key`, `by_topic`, `stop_at`, or a
+            time or offsets in `start`.
+
+    Example:
+        >>> from windowed import KafkaInput, Pipeline, WindowLog
+        >>> from windowed.testing import ListSink
+        >>> topic = KafkaInput("broker:9092", "orders", value="json", flatten=True)
+        >>> orders = KafkaRecords(topic, [['{"id": 1}'], [("a key", '{"id": 2}')]])
+        >>> sink = ListSink()
+        >>> log = WindowLog.in_memory()
+        >>> _ = Pipeline("orders", inputs={"orders": orders}, sinks={"rows": sink}, log=log).run()
+        >>> sink.rows
+        [{'id': 1}, {'id': 2}]
+    """
+
+    def __init__(self, source: Input, windows: list[Any]) -> None:
+        if not has_ability(source, DecodesGivenRecords):
+            allowed = "Pass the job's KafkaInput. For any other input, use RowsInput"
+            raise BadArgument(argument="source", value=type(source).__name__, allowed=allowed)
+        super().__init__(windows, schema="key binary, value binary")
+        self._decoder = source.with_records(self._without_crashes)
+        self.sets_aside = self._decoder.sets_aside
+        self.column_choice = self._decoder.column_choice
+
+    def _without_crashes(self) -> list[Any]:
+        return [[] if window is CRASH else window for window in self.windows]
+
+    def with_rejects(self) -> KafkaRecords:
+        """Return this input, because only `on_bad_record` decides whether there are rejects."""
+        return self
+
+    def identity(self) -> InputIdentity:
+        """Identify the input by its topics."""
+        return self._decoder.identity()
+
+    def open(self, context: InputContext) -> None:
+        """Begin a run."""
+        super().open(context)
+        self._decoder.open(context)
+
+    def plan(self, after: Json, bounds: Bounds) -> Plan:
+        """Plan the next window that has records. At a CRASH, remove it and raise Crash."""
+        turn = super().plan(_next_index(after), bounds)
+        while turn.parts and not turn.records:
+            turn = super().plan(turn.end, bounds)
+        index = turn.parts[0].detail["at"] if turn.parts else None
+        plan = self._decoder.plan(after, Bounds(index))
+        if not isinstance(plan.end, dict):
+            return plan
+        reached = _next_index(after) if plan.empty else turn.end
+        return replace(plan, end={**plan.end, _NEXT: reached})
+
+    def knows_columns(self, plan: Plan) -> bool:
+        """Return False while the columns are to come from records, and none has a value."""
+        assert isinstance(self._decoder, InfersColumns), "as with_records promises"
+        return self._decoder.knows_columns(plan)
+
+    def guesses_type(self, plan: Plan, column: str) -> bool:
+        """Tell whether the column's type is inferred from the records."""
+        assert isinstance(self._decoder, InfersColumns), "as with_records promises"
+        return self._decoder.guesses_type(plan, column)
+
+    def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
+        """Return the decoded records."""
+        return self._decoder.read(plan, skips)
+
+    def read_aside(self, plan: Plan, skips: Sequence[Skip]) -> tuple[Frame, Frame]:
+        """Return the decoded records, and the undecodable ones with a reason."""
+        assert isinstance(self._decoder, SetsAside), "as with_records promises"
+        return self._decoder.read_aside(plan, skips)
+
+    def verify(self, plan: Plan, skips: Sequence[Skip]) -> None:
+        """Count the rejects."""
+        self._decoder.verify(plan, skips)
+
+    def record_counts(self) -> RecordCounts:
+        """Count the rejects of the last verified window."""
+        return self._decoder.record_counts()
+
+    def committed(self, windows: Sequence[tuple[int, Plan]]) -> None:
+        """Record the newest committed window."""
+        super().committed(windows)
+        self._decoder.committed(windows)
+
+    def seek(self, to: str, after: Json) -> Seek:
+        """Resolve "beginning", "end", or the number of windows to skip from the beginning."""
+        seek = super().seek(to, _next_index(after))
+        columns = after if isinstance(after, dict) else {}
+        return replace(seek, end={**columns, _NEXT: seek.end})
+
+
+def _next_index(position: Json) -> Json:
+    return position[_NEXT] if isinstance(position, dict) else 0
