@@ -2,12 +2,15 @@
 
 Copy this file anywhere and run `python job.py`. You can kill it at any point and run it again:
 no line is lost or counted twice. A later run counts only new files and appended lines.
+test_job.py is its unit test.
 """
+
+from typing import Any
 
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
-from windowed import FileInput, JdbcSink, Pipeline, accumulate
+from windowed import FileInput, Input, JdbcSink, Pipeline, accumulate
 
 TABLE = "word_counts"
 
@@ -19,17 +22,19 @@ def count_words(lines: DataFrame) -> DataFrame:
     return words.where("word <> ''").groupBy(f.lower("word").alias("word")).count()
 
 
-pipeline = Pipeline(
-    "wordcount",
-    inputs={"lines": FileInput("in", format="lines")},
-    transform=count_words,
-    sinks={
-        "counts": JdbcSink(
-            "duckdb:///counts.duckdb", table=TABLE, mode=accumulate(key=["word"], add=["count"])
-        )
-    },
-    log="state",
-)
+def build(lines: Input, database: Any, log: Any) -> Pipeline:
+    """Return the job. A test passes its own lines, database and log."""
+    counts = JdbcSink(database, table=TABLE, mode=accumulate(key=["word"], add=["count"]))
+    return Pipeline(
+        "wordcount",
+        inputs={"lines": lines},
+        transform=count_words,
+        sinks={"counts": counts},
+        log=log,
+    )
+
+
+pipeline = build(FileInput("in", format="lines"), "duckdb:///counts.duckdb", log="state")
 
 if __name__ == "__main__":
     print(pipeline.run())

@@ -5,7 +5,7 @@ Create both topics, copy this file anywhere and run `windowed run topic_to_topic
 the word, and the value is like {"count":3}.
 
 Read them with `isolation.level=read_committed`. With `cleanup.policy=compact`, the topic keeps
-each word's newest total.
+each word's newest total. test_topic_to_topic.py is this job's unit test.
 """
 
 import os
@@ -14,7 +14,7 @@ from typing import Any
 from pyspark.sql import DataFrame
 from pyspark.sql import functions as f
 
-from windowed import FileState, KafkaInput, KafkaSink, Pipeline, State
+from windowed import FileState, Input, KafkaInput, KafkaSink, Pipeline, Sink, State
 
 BROKERS = os.environ.get("KAFKA_BOOTSTRAP", "localhost:9092")
 
@@ -28,14 +28,21 @@ def add_up(lines: DataFrame, state: State) -> tuple[DataFrame, Any]:
     return totals, state.change(put=totals)
 
 
-pipeline = Pipeline(
-    "topic_to_topic",
-    inputs={"lines": KafkaInput(BROKERS, "lines", value="utf8")},
-    transform=add_up,
-    sinks={"counts": KafkaSink(BROKERS, topic="word_counts", value="json", metadata=["key"])},
-    log="state/log",
-    state=FileState("state/totals", schema="key string, count bigint", key=["key"]),
-)
+def build(lines: Input, counts: Sink, folder: str) -> Pipeline:
+    """Return the job, with its log and totals in `folder`. A test passes its own arguments."""
+    return Pipeline(
+        "topic_to_topic",
+        inputs={"lines": lines},
+        transform=add_up,
+        sinks={"counts": counts},
+        log=f"{folder}/log",
+        state=FileState(f"{folder}/totals", schema="key string, count bigint", key=["key"]),
+    )
+
+
+lines = KafkaInput(BROKERS, "lines", value="utf8")
+counts = KafkaSink(BROKERS, topic="word_counts", value="json", metadata=["key"])
+pipeline = build(lines, counts, "state")
 
 if __name__ == "__main__":
     print(pipeline.run())

@@ -15,6 +15,7 @@ JOBS = sorted(
         str(path.relative_to(SAMPLES))
         for pattern in ("*/job.py", "wordcount/[a-z]*.py")
         for path in SAMPLES.glob(pattern)
+        if not path.name.startswith(("test_", "conftest"))
     }
 )
 
