@@ -14,7 +14,7 @@ from windowed_base.messages.errors import KitError
 
 class FetchUnavailable(KitError):
     """Input {input}: {source} is unavailable (waited {waited_s} s): {reason}. Nothing was lost: the
-    next run continues from the same position."""
+    next run continues after the last committed row."""
 
     code = "CI1"
     passing = True

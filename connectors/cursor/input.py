@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -14,18 +15,23 @@ from windowed_base.contracts.base import required
 from windowed_base.messages.errors import BadArgument
 from windowed_base.model.values import Bounds, Json, Lag, Part, Plan, Seek, Skip
 from windowed_base.model.wiring import InputIdentity
+from windowed_base.retries.waiting import current_waits
 from windowed_base.spark.versions import spark_schema
 
 from ..tasks import as_dataframe
+from .backlog import Backlog
 from .errors import BadSubclass
-from .pages import Backlog, Pages
-from .settings import Settings
+from .pages import Pages
+from .positions import Position
+from .settings import Settings, cursor_of
 
 # The id of a plan's only part.
 PART = "rows"
 # `bounds` looks for the source's end within this many rows, which the next window then uses.
 # Searching a whole backlog would delay the first commit, and every `windowed status`.
 ROWS_AHEAD = 1000
+# A run leaves a source that had nothing new alone for this long, since APIs count requests.
+IDLE_PAUSE_S = 3.0
 
 
 @dataclass
@@ -38,6 +44,9 @@ class _Run:
     position: Json = None
     newest_id: int = 0
     committed_id: int | None = None
+    backlog: Backlog | None = None
+    # Until when the empty `backlog` stands for the source, by `time.monotonic`.
+    idle_until_s: float = 0.0
 
 
 class CursorInput(Input):
@@ -46,22 +55,26 @@ class CursorInput(Input):
     A subclass sets three attributes, in its body or its constructor, and defines `fetch`. The kit
     records each window's rows in the log, so a replay does not ask the source again.
 
-    Every row is read exactly once if the cursor is unique, a new row always has a greater cursor
-    than all rows that were visible before, each page has the oldest rows after the position, and
-    fetching removes nothing.
+    Every row is read exactly once if each page has the oldest rows from the position on, no new row
+    has a smaller cursor than a row that was visible before, and fetching removes nothing. The
+    cursor must be unique, unless the class sets both `key_columns` and `page_size`.
 
     Attributes:
         source: Names the source, such as its URL without login and parameters. The log stores it.
         cursor: The column by which rows are ordered: an integer, string, date or timestamp.
         schema: All fields of a row, as DDL, a StructType or a pyarrow.Schema.
         max_records_per_window: The most rows in one window. Default: 10,000.
+        key_columns: Optional. The columns that tell rows with the same cursor apart, as a list.
+        page_size: The number of rows in a full page of the source. It goes with `key_columns`.
 
     Raises:
         BadSubclass: An attribute is missing or has another name.
         BadArgument: An attribute's value is unsuitable.
-        BadPage: Fetched rows are out of order, lack the cursor, or do not fit the schema.
+        BadPage: Fetched rows are out of order, lack the cursor, or do not fit the schema. Or a
+            full page has no new row.
         FetchRefused: `fetch` raised an error with an HTTP status such as 401 or 404.
-        FetchUnavailable: `fetch` kept raising transient errors for a minute.
+        FetchUnavailable: `fetch` kept raising transient errors for a minute, or the source asks
+            for a pause of over five minutes. The rows fetched before that are committed first.
 
     Example:
         >>> from windowed import CursorInput, Pipeline
@@ -84,6 +97,7 @@ class CursorInput(Input):
     cursor: str
     schema: Any
     max_records_per_window: int = 10_000
+    # `key_columns` and `page_size` have no defaults, which would hide those of a second base class.
 
     is_recorded = True
 
@@ -97,6 +111,9 @@ class CursorInput(Input):
         `after` is None at the beginning, and otherwise a value of the cursor's type. Each row is a
         dict. Return no rows only if the source has no more. The kit may ask for a page again, and
         does so after an OSError, a TransportError of httpx, or the HTTP status 408, 429 or 5xx.
+
+        With `key_columns`, the page must also have the rows whose cursor equals `after`. It may
+        then be a generator that follows page tokens, which the kit reads only as far as it needs.
         """
 
     def identity(self) -> InputIdentity:
@@ -106,7 +123,7 @@ class CursorInput(Input):
     def open(self, context: InputContext) -> None:
         """Find the position in the log. A subclass that overrides this must call it."""
         settings = Settings(self)
-        run = _Run(context, settings, Pages(self.fetch, settings, context.name))
+        run = _Run(context, settings, Pages(self.fetch, settings, context))
         for window_id, plan in context.plans_after(0):
             run.newest_id = window_id
             run.position = plan.end
@@ -115,21 +132,28 @@ class CursorInput(Input):
     def bounds(self) -> Bounds:
         """Fetch the first pages. If the source has more, `plan` finds its end later."""
         run = self.__opened()
-        after = run.settings.value_at(run.position)
-        backlog = Backlog(run.pages, after)
-        backlog.peek(after, ROWS_AHEAD)
+        after = run.settings.decode(run.position)
+        backlog = run.backlog
+        if backlog is None or not (backlog.failure or time.monotonic() < run.idle_until_s):
+            backlog = Backlog(run.pages, after)
+            is_idle = not backlog.peek(after, ROWS_AHEAD)
+            run.backlog = backlog
+            # Only a run has a stop flag. A user's own loop sets its own pace.
+            if is_idle and current_waits().stop is not None:
+                run.idle_until_s = time.monotonic() + IDLE_PAUSE_S
         return Bounds(backlog)
 
     def plan(self, after: Json, bounds: Bounds) -> Plan:
         """Record the next rows."""
         run = self.__opened()
         settings = run.settings
-        rows = _backlog(bounds).peek(settings.value_at(after), settings.max_records)
+        start = settings.decode(after)
+        rows = _backlog(bounds).peek(start, settings.max_records)
         if not rows:
             return Plan((), after, bytes=0, records=0)
         table = pyarrow.Table.from_pylist(rows, settings.columns)
         part = Part(PART, {"rows": run.context.recorder.record(table)})
-        end = settings.position_of(rows[-1][settings.cursor])
+        end = settings.encode(settings.order.advance(start, rows))
         return Plan((part,), end, bytes=table.nbytes, records=len(table))
 
     def read(self, plan: Plan, skips: Sequence[Skip]) -> Frame:
@@ -166,7 +190,7 @@ class CursorInput(Input):
         run = self.__opened()
         settings = run.settings
         if to == "beginning":
-            return Seek(settings.position_of(None), again=None, passed_over=0)
+            return Seek(settings.encode(Position()), again=None, passed_over=0)
         if to == "end":
             return _seek_end(run, after)
         # Without the column's name, a misspelt "end" would be a value of a string cursor.
@@ -175,18 +199,20 @@ class CursorInput(Input):
         if value is None:
             allowed = f"Pass 'beginning', 'end', or {prefix}VALUE to continue after that value"
             raise BadArgument(argument="to", value=to, allowed=allowed)
-        return Seek(settings.position_of(value), again=None, passed_over=None)
+        note = f"All rows with {to} count as read, also those that arrive later."
+        notes = (note,) if settings.order.key_columns else ()
+        return Seek(settings.encode(Position(value)), again=None, passed_over=None, notes=notes)
 
     def lag_behind(self, after: Json, bounds: Bounds) -> Lag | None:
         """Count the unread rows, if the source's end has been seen."""
-        count = _backlog(bounds).count_after(self.__opened().settings.value_at(after))
+        count = _backlog(bounds).count_after(self.__opened().settings.decode(after))
         return None if count is None else Lag(records=count)
 
     def standing(self, position: Json) -> str | None:
         """Name the cursor's last value."""
-        if not isinstance(position, dict) or len(position) != 1:
+        if not isinstance(position, dict) or (cursor := cursor_of(position)) is None:
             return None
-        [(cursor, value)] = position.items()
+        value = position[cursor]
         return "at the beginning" if value is None else f"after {cursor} {value}"
 
     def __opened(self) -> _Run:
@@ -203,22 +229,22 @@ def _backlog(bounds: Bounds) -> Backlog:
 
 def _seek_end(run: _Run, position: Json) -> Seek:
     """The position may be that of another source, so it counts only if rows follow it."""
-    after = None
+    after = Position()
     with suppress(BadArgument):
-        after = run.settings.value_at(position)
-    last_value, count = _find_end(run, after)
-    if after is not None and not count:
-        last_value, _ = _find_end(run, None)
-        if last_value != after:
-            return Seek(run.settings.position_of(last_value), again=0, passed_over=None)
-    return Seek(run.settings.position_of(last_value), again=0, passed_over=count)
+        after = run.settings.decode(position)
+    end, count = _find_end(run, after)
+    if after.value is not None and not count:
+        end, _ = _find_end(run, Position())
+        if end.value != after.value:
+            return Seek(run.settings.encode(end), again=0, passed_over=None)
+    return Seek(run.settings.encode(end), again=0, passed_over=count)
 
 
-def _find_end(run: _Run, after: Any) -> tuple[Any, int]:
-    """Return the source's last value, and the number of rows between `after` and there."""
+def _find_end(run: _Run, after: Position) -> tuple[Position, int]:
+    """Return the position at the source's end, and the number of rows between `after` and there."""
     backlog = Backlog(run.pages, after)
     count = 0
     while rows := backlog.peek(after, ROWS_AHEAD):
-        after = rows[-1][run.settings.cursor]
+        after = run.settings.order.advance(after, rows)
         count += len(rows)
     return after, count

@@ -1,21 +1,27 @@
-"""Calls the user's `fetch`, checks each page, and finds out where the source ends."""
+"""Calls the user's `fetch`, repeats it after a failure, and checks each page."""
 
 from __future__ import annotations
 
 import logging
-from bisect import bisect_right
-from collections.abc import Callable, Iterable, Mapping
+import math
+import time
+from collections.abc import Callable, Generator, Iterable, Mapping
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
-from http.client import HTTPException
-from operator import itemgetter
 from typing import Any
-from urllib.error import HTTPError, URLError
+from urllib.error import HTTPError
 
-from windowed_base.messages.errors import Outage
+from windowed_base.contracts import InputContext
+from windowed_base.messages.errors import KitWarning, Outage, tell, warn
 from windowed_base.retries.retry import Backoff
+from windowed_base.retries.waiting import current_waits, pause, waiting_for
 
 from ..decoding.json_values import Unfit
 from .errors import BadPage, FetchRefused, FetchUnavailable
+from .failures import http_status, is_connection_error, name_failure, retry_after_s
+from .positions import Key, Position
 from .rows import Row
 from .settings import Settings
 
@@ -24,65 +30,205 @@ logger = logging.getLogger("connectors.cursor.pages")
 # Many APIs limit the requests of each minute.
 _REQUEST_TIMEOUT_S = 60.0
 _MAX_PAUSE_S = 10.0
+# How long one request follows Retry-After. A scheduled run should not occupy its slot for longer.
+_MAX_ASKED_S = 300.0
 _TRANSIENT_STATUSES = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS, *range(500, 600))
 _LOGIN_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 _RETURN_DICTS = "Return a list with a dict for each row, or an empty list if there are no more."
 
 
-class Pages:
-    """Fetches the pages of the input `name`. `after` is always a cursor's value, or None."""
+@dataclass(frozen=True)
+class Page:
+    """The result of one call of `fetch`.
 
-    def __init__(self, fetch: Callable[[Any], object], settings: Settings, name: str) -> None:
+    Attributes:
+        after: The position that was asked for.
+        rows: The rows beyond that position, in the schema's types and the cursor's order.
+        size: The number of rows with the repeated ones.
+        is_full: Whether the declared `page_size` shows that the source may have more.
+        failure: Set if the retries have failed. `rows` has what a generator had yielded by then.
+    """
+
+    after: Position
+    rows: list[Row]
+    size: int
+    is_full: bool
+    failure: FetchUnavailable | None
+
+
+class Pages:
+    """Fetches the pages of one open input."""
+
+    def __init__(
+        self, fetch: Callable[[Any], object], settings: Settings, context: InputContext
+    ) -> None:
+        self.order = settings.order
         self.cursor = settings.cursor
         self._fetch = fetch
         self._settings = settings
-        self._name = name
+        self._name = context.name
+        self._in_run = context.in_run
+        self._has_warned = False
+        # When the pause ends that the source has asked for, by `time.monotonic`.
+        self._resume_s: float | None = None
 
-    def fetch(self, after: Any) -> list[Row]:
-        """Return the next page's rows in the schema's types, in strictly rising order."""
-        rows = []
-        previous = after
-        for number, fetched in enumerate(self._fetch_with_retries(after), 1):
-            row = self._convert(fetched, number, after)
-            value = row[self.cursor]
-            if value is None:
-                reason = f"row {number} has no value for the cursor {self.cursor}"
-                raise self._bad_page(after, reason, "Use a cursor that every row has.")
-            if previous is not None and value <= previous:
-                raise self._out_of_order(after, number, value, previous)
-            rows.append(row)
-            previous = value
-        return rows
+    @property
+    def will_wait(self) -> bool:
+        """Whether the last failure was only a long pause, which a service waits out."""
+        return self._resume_s is not None and current_waits().is_service
 
-    def _fetch_with_retries(self, after: Any) -> list[object]:
-        source = self._settings.source
-        backoff = Backoff(_REQUEST_TIMEOUT_S, source, logger, max_pause_s=_MAX_PAUSE_S)
+    def fetch(self, position: Position) -> Page:
+        """Return the next page, without the rows that the position includes."""
+        after = position.value
+        rows: list[Row] = []
+        is_full = False
+        failure = None
+        try:
+            is_full = self._fetch_with_retries(after, rows)
+        except FetchUnavailable as error:
+            failure = error
+        distinct = self._drop_repeats(rows, after) if self.order.key_columns else rows
+        new_rows = [row for row in distinct if self.order.is_new(row, position)]
+        if position.keys is None and len(new_rows) < len(distinct):
+            self._warn_of_missing_keys(after)
+        return Page(position, new_rows, len(rows), is_full, failure)
+
+    def too_many_ties(self, page: Page) -> BadPage:
+        """Return the error for a full page without a new row."""
+        after = page.after.value
+        reason = (
+            f"the page is full, and all its {page.size} rows have {self.cursor} {_shown(after)} and"
+            " count as read, so the rows behind them cannot be reached"
+        )
+        remedy = (
+            "Ask the source for larger pages and raise page_size, or let fetch() yield its rows and"
+            " follow the source's page token. If it does that already, raise page_size by one."
+        )
+        return self._bad_page(after, reason, remedy)
+
+    # Requests
+
+    def _fetch_with_retries(self, after: Any, rows: list[Row]) -> bool:
+        started_s = time.monotonic()
+        backoff = self._new_backoff()
+        # A command such as `status` keeps its usual limit, and a limit of 0 forbids every retry.
+        asked_left_s = _MAX_ASKED_S if self._in_run and backoff.timeout_s else backoff.timeout_s
         while True:
+            self._wait_as_asked()
+            rows.clear()
             try:
-                return self._as_list(self._fetch(after), after)
+                return self._read_page(after, rows)
             except Exception as error:
-                status = _http_status(error)
-                if status is None and not _is_connection_error(error):
-                    raise
-                if isinstance(error, HTTPError):
-                    error.close()
-                if status is not None and status not in _TRANSIENT_STATUSES:
-                    refused = FetchRefused(
-                        input=self._name, source=source, call=_call(after), status=status
-                    )
-                    outage = Outage.LOGIN if status in _LOGIN_STATUSES else None
-                    raise refused.may_be(outage) from error
-                reason = _name_failure(error) if status is None else f"HTTP status {status}"
-                if not backoff.wait(reason):
-                    waited_s = round(backoff.elapsed_s)
-                    raise FetchUnavailable(
-                        input=self._name, source=source, waited_s=waited_s, reason=reason
-                    ) from error
+                reason = self._name_transient_failure(error, after)
+                if asked_s := retry_after_s(error):
+                    self._resume_s = time.monotonic() + asked_s
+                    asked_left_s -= asked_s
+                    if asked_left_s >= 0:
+                        self._wait_as_asked()
+                        backoff = self._new_backoff()
+                        continue
+                    reason += f", and it asks to come back {_describe_end(asked_s)}"
+                elif backoff.wait(reason):
+                    continue
+                raise FetchUnavailable(
+                    input=self._name,
+                    source=self._settings.source,
+                    waited_s=round(time.monotonic() - started_s),
+                    reason=reason,
+                ) from error
 
-    def _as_list(self, page: object, after: Any) -> list[object]:
+    def _new_backoff(self) -> Backoff:
+        return Backoff(_REQUEST_TIMEOUT_S, self._settings.source, logger, max_pause_s=_MAX_PAUSE_S)
+
+    def _name_transient_failure(self, error: Exception, after: Any) -> str:
+        """Return the reason for a retry, or raise if a retry cannot help."""
+        status = http_status(error)
+        if status is None:
+            if not is_connection_error(error):
+                raise error
+            return name_failure(error)
+        if isinstance(error, HTTPError):
+            error.close()
+        # Some APIs report their rate limit as 403.
+        is_limited = status == HTTPStatus.FORBIDDEN and retry_after_s(error)
+        if status in _TRANSIENT_STATUSES or is_limited:
+            return f"HTTP status {status}"
+        refused = FetchRefused(
+            input=self._name, source=self._settings.source, call=_call(after), status=status
+        )
+        raise refused.may_be(Outage.LOGIN if status in _LOGIN_STATUSES else None) from error
+
+    def _wait_as_asked(self) -> None:
+        left_s = 0.0 if self._resume_s is None else self._resume_s - time.monotonic()
+        self._resume_s = None
+        if left_s > 0:
+            source = self._settings.source
+            reason = f"it asks to come back {_describe_end(left_s)}"
+            tell(f"Waiting for {source} ({reason}).", logger, logging.WARNING)
+            with waiting_for(source, reason):
+                pause(left_s)
+
+    # Rows
+
+    def _read_page(self, after: Any, rows: list[Row]) -> bool:
+        """Call `fetch` once. Add its rows to `rows`, and return whether they fill a page."""
+        page = self._fetch(after)
         if not isinstance(page, Iterable) or isinstance(page, Mapping | str | bytes):
             raise self._bad_page(after, f"its type is {type(page).__name__}", _RETURN_DICTS)
-        return list(page)
+        page_size = self._settings.page_size
+        if page_size is None or not isinstance(page, Generator):
+            for fetched in list(page):
+                self._append(rows, fetched, after)
+            return page_size is not None and len(rows) >= page_size
+        # A generator may follow page tokens to the source's end. It is needed only to get past the
+        # ties at the position.
+        with closing(page):
+            for fetched in page:
+                self._append(rows, fetched, after)
+                if len(rows) % page_size == 0 and rows[-1][self.cursor] != after:
+                    return True
+        return len(rows) == page_size
+
+    def _append(self, rows: list[Row], fetched: object, after: Any) -> None:
+        """Convert the next row of a page, and check its place in the order."""
+        number = len(rows) + 1
+        row = self._convert(fetched, number, after)
+        value = row[self.cursor]
+        if value is None:
+            reason = f"row {number} has no value for the cursor {self.cursor}"
+            raise self._bad_page(after, reason, "Use a cursor that every row has.")
+        previous = rows[-1][self.cursor] if rows else after
+        if value == previous and not self.order.key_columns:
+            raise self._tie_without_keys(after, number, value)
+        if previous is not None and value < previous:
+            raise self._out_of_order(after, number, value, previous)
+        rows.append(row)
+
+    def _drop_repeats(self, rows: list[Row], after: Any) -> list[Row]:
+        """Keep a row once that the page has twice. Refuse different rows that share a key."""
+        distinct: dict[tuple[Any, Key], Row] = {}
+        for number, row in enumerate(rows, 1):
+            first = distinct.setdefault((row[self.cursor], self.order.key_of(row)), row)
+            if first is not row and repr(first) != repr(row):  # With ==, NaN would differ.
+                reason = (
+                    f"row {number} differs from an earlier row with the same {self.cursor} and the"
+                    f" same {', '.join(self.order.key_columns)}"
+                )
+                remedy = "Add a column to key_columns that tells such rows apart."
+                raise self._bad_page(after, reason, remedy)
+        return list(distinct.values())
+
+    def _warn_of_missing_keys(self, after: Any) -> None:
+        if self._has_warned:
+            return
+        text = (
+            f"Input {self._name} drops all rows with {self.cursor} {_shown(after)}, because its"
+            " position does not say which of them were read. It comes from a reset, or from a run"
+            " without these key_columns. If the target lacks such a row, use `windowed reset` with"
+            " an earlier value, which also reads the other rows after that value again."
+        )
+        warn(KitWarning(text))
+        self._has_warned = True
 
     def _convert(self, fetched: object, number: int, after: Any) -> Row:
         if not isinstance(fetched, Mapping):
@@ -96,14 +242,22 @@ class Pages:
             remedy = "Correct the schema, or convert or remove that field in fetch()."
             raise self._bad_page(after, reason, remedy) from None
 
+    def _tie_without_keys(self, after: Any, number: int, value: Any) -> BadPage:
+        like = "the position" if number == 1 else "the row before it"
+        reason = f"row {number} has {self.cursor} {_shown(value)}, like {like}"
+        remedy = (
+            'Name the columns that identify a row, as in key_columns = ["id"], and the number of'
+            " rows in a full page, as in page_size = 100. The kit then drops the repeats, and"
+            f" fetch() must return the rows whose {self.cursor} equals `after` too. Leaving those"
+            f" out loses rows unless {self.cursor} is unique. {self._settings.why_no_keys}"
+        )
+        return self._bad_page(after, reason, remedy)
+
     def _out_of_order(self, after: Any, number: int, value: Any, previous: Any) -> BadPage:
         reason = f"row {number} has {self.cursor} {_shown(value)}"
         if number == 1:
-            reason += ", which is not after that position"
-            remedy = f"Return only rows whose {self.cursor} is greater than `after`."
-        elif value == previous:
-            reason += ", like the row before it"
-            remedy = "Use a cursor that is unique, or a page that ends between them would lose one."
+            reason += ", which is before that position"
+            remedy = f"Ask the source only for the rows from that {self.cursor} on."
         else:
             reason += f", but the row before it has {_shown(previous)}"
             remedy = (
@@ -125,97 +279,6 @@ def _shown(value: Any) -> str:
     return repr(value) if isinstance(value, str) else str(value)
 
 
-def _http_status(error: Exception) -> int | None:
-    """Return the status in an error of urllib, requests or httpx, if it has one."""
-    if isinstance(error, HTTPError):
-        return error.code
-    status = getattr(getattr(error, "response", None), "status_code", None)
-    return status if isinstance(status, int) else None
-
-
-def _is_connection_error(error: Exception) -> bool:
-    """Know the errors of urllib and requests, and those of httpx, which are no OSErrors."""
-    return isinstance(error, OSError | HTTPException) or any(
-        base.__name__ == "TransportError" and base.__module__.startswith("httpx")
-        for base in type(error).__mro__
-    )
-
-
-def _name_failure(error: Exception) -> str:
-    """Name only the error's class, because its text may quote a URL with a key in it."""
-    if isinstance(error, URLError) and isinstance(error.reason, Exception):
-        return type(error.reason).__name__
-    return type(error).__name__
-
-
-class Backlog:
-    """The rows after a position, up to the place where the source is first seen to end.
-
-    Nothing is fetched beyond that place, so a run ends although its source keeps growing.
-    """
-
-    def __init__(self, pages: Pages, after: Any) -> None:
-        self._pages = pages
-        self._restart(after)
-
-    def _restart(self, after: Any) -> None:
-        self._start = after
-        self._rows: list[Row] = []  # What was fetched after `_start`.
-        self._has_ended = False
-        self._last_value = after
-        # The argument and the size of the newest page.
-        self._last_page: tuple[Any, int] | None = None
-        self._full_sizes: set[int] = set()
-
-    def peek(self, after: Any, count: int) -> list[Row]:
-        """Return the first `count` rows after a value, or all that are left."""
-        passed = self._count_up_to(after)
-        if passed is None:
-            self._restart(after)
-        else:
-            del self._rows[:passed]
-            self._start = after
-        while len(self._rows) < count and not self._has_ended:
-            self._fetch_page()
-        return self._rows[:count]
-
-    def count_after(self, after: Any) -> int | None:
-        """Count the rows after a value without fetching, or return None if that is unknown."""
-        passed = self._count_up_to(after)
-        return len(self._rows) - passed if self._has_ended and passed is not None else None
-
-    def _count_up_to(self, value: Any) -> int | None:
-        """Count the fetched rows up to a value, or return None if it lies outside of them."""
-        if value == self._start:
-            return 0
-        if value is None:
-            return None
-        cursor = self._pages.cursor
-        count = bisect_right(self._rows, value, key=itemgetter(cursor))
-        return count if count and self._rows[count - 1][cursor] == value else None
-
-    def _fetch_page(self) -> None:
-        page = self._pages.fetch(self._last_value)
-        if not page or self._has_last_page_grown():
-            self._has_ended = True
-            return
-        self._rows += page
-        self._last_page = self._last_value, len(page)
-        self._last_value = page[-1][self._pages.cursor]
-
-    def _has_last_page_grown(self) -> bool:
-        """Tell whether the newest page was the source's end when it was fetched.
-
-        A busy source never gives an empty page, and a short page need not be the last one. But if
-        the same request now reaches further, then it had lacked rows and not room.
-        """
-        if self._last_page is None:
-            return False
-        after, size = self._last_page
-        if size in self._full_sizes:
-            return False
-        again = self._pages.fetch(after)
-        if again and again[-1][self._pages.cursor] > self._last_value:
-            return True
-        self._full_sizes.add(size)
-        return False
+def _describe_end(pause_s: float) -> str:
+    end = datetime.now(UTC) + timedelta(seconds=pause_s + 1)  # The format cuts the fraction off.
+    return f"in {math.ceil(pause_s)} s, at {end:%Y-%m-%d %H:%M:%S} UTC"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Mapping
 from contextlib import suppress
 from datetime import date
 from difflib import get_close_matches
@@ -21,6 +22,7 @@ from windowed_base.rows.schema import arrow_schema, schema_of
 
 from ..decoding.json_values import Unfit
 from .errors import BadSubclass
+from .positions import Position, RowOrder
 from .rows import RowConverter
 
 _EXAMPLE_BY_ATTRIBUTE = {
@@ -47,8 +49,12 @@ _ORDER_BY_TYPE = {
 class Settings:
     """What a subclass of CursorInput has declared. The constructor checks it.
 
-    A cursor's value is an int, a str, a date or a datetime, and None stands for the beginning. The
-    log stores it as a position such as {"id": 42}.
+    The log stores a position as {"id": 42}. If it has keys, they stand beside the value, as in
+    {"day": "2026-12-24", "keys at day": {"columns": ["id"], "seen": [["7"], ["9"]]}}.
+
+    Attributes:
+        page_size: The rows in a full page, or None if the cursor may have no ties.
+        why_no_keys: A sentence on what is wrong with `key_columns` or `page_size`, or "".
     """
 
     def __init__(self, declared: Any) -> None:
@@ -63,25 +69,37 @@ class Settings:
         cursor_field = _find_cursor_field(schema, self.cursor)
         self._positions = RowConverter({"type": "struct", "fields": [cursor_field]})
         self._order = _ORDER_BY_TYPE[cursor_field["type"]]
+        key_columns, self.page_size, self.why_no_keys = _read_tie_attributes(declared, schema)
+        self.order = RowOrder(self.cursor, key_columns)
 
     def identity(self) -> InputIdentity:
         """Include the cursor, because a stored position means nothing for another one."""
         return InputIdentity(f"cursor/{self._order}", f"{self.source} by {self.cursor}")
 
-    def position_of(self, value: Any) -> Json:
-        """Return the stored form of a cursor's value."""
-        return {self.cursor: value.isoformat() if isinstance(value, date) else value}
+    def encode(self, position: Position) -> Json:
+        """Return the stored form of a position."""
+        stored: dict[str, Any] = {self.cursor: _stored_value(position.value)}
+        if position.keys is not None:
+            seen = [list(key) for key in sorted(position.keys, key=repr)]
+            columns = list(self.order.key_columns)
+            stored[_keys_entry(self.cursor)] = {"columns": columns, "seen": seen}
+        return stored
 
-    def value_at(self, position: Json) -> Any:
-        """Undo `position_of`, or raise BadArgument for the position of another cursor."""
+    def decode(self, position: Json) -> Position:
+        """Undo `encode`, or raise BadArgument for the position of another cursor."""
         if position is None or position == {self.cursor: None}:
-            return None
-        if isinstance(position, dict) and position.keys() == {self.cursor}:
+            return Position()
+        if isinstance(position, dict) and cursor_of(position) == self.cursor:
             stored = position[self.cursor]
             value = self.parse(stored)
             # Numbers and texts convert to each other, but their orders differ.
-            if value is not None and self.position_of(value) == position:
-                return value
+            if value is not None and _stored_value(value) == stored:
+                keys: Any = position.get(_keys_entry(self.cursor))
+                if keys is None or tuple(keys["columns"]) != self.order.key_columns:
+                    return Position(value)
+                return Position(value, frozenset(map(tuple, keys["seen"])))
+        if isinstance(position, dict) and (cursor := cursor_of(position)):
+            position = {cursor: position[cursor]}  # The keys are many, and quote rows.
         allowed = (
             f"The input's position {position} belongs to another column or type. Restore the"
             " cursor, or give the input a new position with `windowed reset`"
@@ -93,6 +111,47 @@ class Settings:
         with suppress(Unfit):
             return self._positions.convert({self.cursor: given})[self.cursor]
         return None
+
+
+def cursor_of(position: Mapping[str, Json]) -> str | None:
+    """Return the column that a stored position belongs to, or None if it has another form."""
+    return next((name for name in position if position.keys() <= {name, _keys_entry(name)}), None)
+
+
+def _keys_entry(cursor: str) -> str:
+    return f"keys at {cursor}"
+
+
+def _stored_value(value: Any) -> Any:
+    return value.isoformat() if isinstance(value, date) else value
+
+
+def _read_tie_attributes(
+    declared: object, schema: dict[str, Any]
+) -> tuple[tuple[str, ...], int | None, str]:
+    """Return the key columns and the page size if both are usable, and otherwise the reason.
+
+    A class may have attributes of these names for its own purposes, so none is refused here. If
+    they were meant for the kit, the first repeated row stops the run and gives the reason.
+    """
+    given = _optional_attribute(declared, "key_columns")
+    if given is None:
+        return (), None, ""
+    names = [given] if isinstance(given, str) else given
+    suitable = [field["name"] for field in schema["fields"] if isinstance(field["type"], str)]
+    is_list = isinstance(names, list | tuple | set | frozenset)
+    if not is_list or not names or any(name not in suitable for name in names):
+        return (), None, f"The class's key_columns must be among these: {', '.join(suitable)}."
+    page_size = _optional_attribute(declared, "page_size")
+    if isinstance(page_size, bool) or not isinstance(page_size, int) or page_size < 1:
+        return (), None, "The class has key_columns, but no page_size of 1 or more."
+    return tuple(sorted(names)), page_size, ""
+
+
+def _optional_attribute(declared: object, name: str) -> Any:
+    with suppress(Exception):  # A property of the class's own may need a connection.
+        return getattr(declared, name)
+    return None
 
 
 def _check_attribute_names(declared: object) -> None:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from windowed import CursorInput
 from windowed.checks.validation import check_identity
 from windowed_base.contracts import (
     Input,
@@ -293,6 +294,24 @@ class InputContract(InputPlace):
         assert run.windows.newest > 1, (
             f"All {MANY} rows of this test were in one window. Have make() return an input with"
             " smaller windows, for example with max_records_per_window = 15."
+        )
+
+    def test_a_cursor_with_keys_fetches_the_rows_at_its_position(
+        self, place: Path, run: InputRun
+    ) -> None:
+        """A `CursorInput` with `key_columns` would otherwise lose the rest of a tie."""
+        source: Any = run.input
+        if not isinstance(run.input, CursorInput):
+            return
+        self.add(place, MANY)
+        rows = run.drain()
+        if not isinstance(run.after, dict) or len(run.after) == 1:  # The position has no keys.
+            return
+        last = rows[-1][source.cursor]
+        assert list(source.fetch(last)), (
+            f"fetch(after={last!r}) returned no rows, although the source has a row with that"
+            f" {source.cursor}. With key_columns, fetch must return the rows at the position again:"
+            " compare with >=, not with >. Otherwise a row that has the same value is lost."
         )
 
     def test_nothing_beyond_the_bounds_is_planned(self, place: Path, run: InputRun) -> None:
