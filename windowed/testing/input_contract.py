@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from windowed import CursorInput
 from windowed.checks.validation import check_identity
 from windowed_base.contracts import (
     Input,
@@ -301,11 +300,12 @@ class InputContract(InputPlace):
     ) -> None:
         """A `CursorInput` with `key_columns` would otherwise lose the rest of a tie."""
         source: Any = run.input
-        if not isinstance(run.input, CursorInput):
+        # This package may not import the connectors, so it knows that class by its members.
+        if not (hasattr(source, "fetch") and hasattr(source, "cursor")):
             return
         self.add(place, MANY)
         rows = run.drain()
-        if not isinstance(run.after, dict) or len(run.after) == 1:  # The position has no keys.
+        if not isinstance(run.after, dict) or f"keys at {source.cursor}" not in run.after:
             return
         last = rows[-1][source.cursor]
         assert list(source.fetch(last)), (
