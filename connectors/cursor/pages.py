@@ -32,6 +32,8 @@ _REQUEST_TIMEOUT_S = 60.0
 _MAX_PAUSE_S = 10.0
 # How long one request follows Retry-After. A scheduled run should not occupy its slot for longer.
 _MAX_ASKED_S = 300.0
+# Sources limit their pages to round numbers from this one on.
+_SMALLEST_LIMIT = 20
 _TRANSIENT_STATUSES = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS, *range(500, 600))
 _LOGIN_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 _RETURN_DICTS = "Return a list with a dict for each row, or an empty list if there are no more."
@@ -69,6 +71,7 @@ class Pages:
         self._name = context.name
         self._in_run = context.in_run
         self._has_warned = False
+        self._has_told_of_cut = False
         # When the pause ends that the source has asked for, by `time.monotonic`.
         self._resume_s: float | None = None
 
@@ -91,6 +94,8 @@ class Pages:
         new_rows = [row for row in distinct if self.order.is_new(row, position)]
         if position.keys is None and len(new_rows) < len(distinct):
             self._warn_of_missing_keys(after)
+        if not (new_rows or is_full or failure) and position.keys is not None:
+            self._warn_if_cut(len(rows), after)
         return Page(position, new_rows, len(rows), is_full, failure)
 
     def too_many_ties(self, page: Page) -> BadPage:
@@ -229,6 +234,18 @@ class Pages:
         )
         warn(KitWarning(text))
         self._has_warned = True
+
+    def _warn_if_cut(self, size: int, after: Any) -> None:
+        """A source may cut its pages below `page_size`, and a tie would then look like its end."""
+        is_usual_limit = size >= _SMALLEST_LIMIT and (size % 10 == 0 or size % 25 == 0)
+        if is_usual_limit and size < (self._settings.page_size or 0) and not self._has_told_of_cut:
+            self._has_told_of_cut = True
+            text = (
+                f"Input {self._name} has fetched exactly {size} rows, all with {self.cursor}"
+                f" {_shown(after)} and read before. If the source cuts its pages there, the input"
+                f" cannot reach any later row. In that case, set page_size = {size}."
+            )
+            warn(KitWarning(text))
 
     def _convert(self, fetched: object, number: int, after: Any) -> Row:
         if not isinstance(fetched, Mapping):

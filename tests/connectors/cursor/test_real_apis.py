@@ -168,6 +168,15 @@ def test_a_full_page_of_repeats_stops_the_run_until_a_remedy_is_followed():
         assert counted(sink.rows) == counted(api.rows)
 
 
+def test_a_tie_that_fills_a_smaller_page_than_declared_is_not_taken_for_the_end():
+    api = Api(20, [2] * 30)
+    api.random = SimpleNamespace(random=lambda: 0)
+    with pytest.warns(KitWarning, match="exactly 20 rows.*set page_size = 20"):
+        copy(OnePage(api, page_size=1000))
+    with pytest.raises(BadPage, match="the page is full"):
+        copy(OnePage(api, page_size=20))
+
+
 def test_tokens_that_end_with_exactly_one_page_of_ties_need_a_larger_page_size():
     api = Api(4, [2] * 4)
     with pytest.raises(BadPage, match="raise page_size by one"):
