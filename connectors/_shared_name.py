@@ -13,6 +13,7 @@ import os
 import pkgutil
 import re
 import sys
+import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from importlib.machinery import ModuleSpec, PathFinder
@@ -25,16 +26,21 @@ from windowed_base.packages import is_own_file
 _PACKAGE = "connectors"
 # The project's hidden modules, by their files.
 _hidden_modules: dict[str | None, ModuleType] = {}
+_running = threading.RLock()
 
 
 class SharedPath(Sequence[str]):
     """The kit's folder, and then the project's. It follows `sys.path`, as a namespace's does."""
 
     def __init__(self, own_folder: str) -> None:
-        self._own_folder = own_folder
+        self._folders = [own_folder]
+
+    def append(self, folder: str) -> None:
+        """Add a folder, as a namespace allows."""
+        self._folders.append(folder)
 
     def __iter__(self) -> Iterator[str]:
-        yield self._own_folder
+        yield from self._folders
         for spec in _list_other_packages():
             yield from spec.submodule_search_locations or ()
 
@@ -49,7 +55,8 @@ def _list_other_packages() -> Iterator[ModuleSpec]:
     for entry in sys.path:
         finder = pkgutil.get_importer(entry or os.getcwd())
         spec = finder.find_spec(_PACKAGE) if finder else None
-        if spec is not None and not is_own_file(spec.origin):
+        # Another installation of the kit, as beside a wheel in --py-files, has `windowlog` too.
+        if finder and spec and not is_own_file(spec.origin) and not finder.find_spec("windowlog"):
             yield spec
 
 
@@ -79,12 +86,13 @@ def _fall_back(module: ModuleType, list_theirs: Callable[[], Iterable[ModuleSpec
         is_submodule = PathFinder.find_spec(name, vars(module).get("__path__", [])) is not None
         for spec in () if name.startswith("__") or is_submodule else list_theirs():
             if re.search(rf"\b{name}\b|\bimport \*", _read_source(spec)):
-                return getattr(_run_once(spec), name)
+                with _running:
+                    return getattr(_run_once(spec), name)
         raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}", obj=module)
 
     vars(module)["__getattr__"] = find
     for spec in list_theirs():
-        _warn_of_equal_names(module, spec)
+        _warn_of_hidden_file(module, spec)
 
 
 def _run_once(spec: ModuleSpec) -> ModuleType:
@@ -105,13 +113,15 @@ def _read_source(spec: ModuleSpec) -> str:
     return (read(spec.name) if read and spec.origin else None) or ""
 
 
-def _warn_of_equal_names(module: ModuleType, theirs: ModuleSpec) -> None:
-    """The kit's name wins, because a released program may mean it."""
-    defined = re.findall(r"(?m)^(?:class|def) (\w+)", _read_source(theirs))
-    if names := sorted(set(defined).intersection(getattr(module, "__all__", ()))):
-        text = (
-            f"Both {theirs.origin} and {module.__file__} define {', '.join(names)}, and"
-            f" {module.__name__} has the latter. To get yours, give your folder {_PACKAGE} a file"
-            " __init__.py, and put it first in sys.path. Then import the kit's from windowed."
-        )
-        warn(KitWarning(text))
+def _warn_of_hidden_file(module: ModuleType, theirs: ModuleSpec) -> None:
+    """An error would stop released programs, which mean the kit's module."""
+    if module.__name__ == _PACKAGE and not _read_source(theirs).strip():
+        return  # The project's modules are found, and its package has no code to hide.
+    place = theirs.origin or next(iter(theirs.submodule_search_locations or ()))
+    text = (
+        f"The kit's {module.__file__} hides your {place}, so {module.__name__} gives you only those"
+        f" of your names that the kit lacks. Make sure that your folder {_PACKAGE} has a file"
+        " __init__.py, and that its parent is the script's folder or in PYTHONPATH. Then import"
+        " the kit's connectors from windowed."
+    )
+    warn(KitWarning(text))
