@@ -70,8 +70,9 @@ class Pages:
         self._settings = settings
         self._name = context.name
         self._in_run = context.in_run
-        self._has_warned = False
-        self._has_told_of_cut = False
+        self._warned_of: set[str] = set()
+        # The cursor of the last new row, if the latest call of `fetch` has had one.
+        self._newest_value: Any = None
         # When the pause ends that the source has asked for, by `time.monotonic`.
         self._resume_s: float | None = None
 
@@ -94,8 +95,11 @@ class Pages:
         new_rows = [row for row in distinct if self.order.is_new(row, position)]
         if position.keys is None and len(new_rows) < len(distinct):
             self._warn_of_missing_keys(after)
-        if not (new_rows or is_full or failure) and position.keys is not None:
-            self._warn_if_cut(len(rows), after)
+        if self.order.key_columns and failure is None:
+            self._warn_if_strict(rows, after)
+            if not (new_rows or is_full) and position.keys is not None:
+                self._warn_if_cut(len(rows), after)
+        self._newest_value = new_rows[-1][self.cursor] if new_rows else None
         return Page(position, new_rows, len(rows), is_full, failure)
 
     def too_many_ties(self, page: Page) -> BadPage:
@@ -120,10 +124,12 @@ class Pages:
         asked_left_s = _MAX_ASKED_S if self._in_run and backoff.timeout_s else backoff.timeout_s
         while True:
             self._wait_as_asked()
-            rows.clear()
+            attempt: list[Row] = []
             try:
-                return self._read_page(after, rows)
+                is_full = self._read_page(after, attempt)
             except Exception as error:
+                if len(attempt) > len(rows):  # If all attempts fail, the longest counts.
+                    rows[:] = attempt
                 reason = self._name_transient_failure(error, after)
                 if asked_s := retry_after_s(error):
                     self._resume_s = time.monotonic() + asked_s
@@ -139,8 +145,20 @@ class Pages:
                     input=self._name,
                     source=self._settings.source,
                     waited_s=round(time.monotonic() - started_s),
-                    reason=reason,
+                    reason=reason + self._describe_wasted_quota(rows, after),
                 ) from error
+            rows[:] = attempt
+            return is_full
+
+    def _describe_wasted_quota(self, rows: list[Row], after: Any) -> str:
+        page_size = self._settings.page_size
+        if page_size is None or len(rows) < page_size or rows[-1][self.cursor] != after:
+            return ""
+        return (
+            f". No attempt has got past the {len(rows):,} rows with {self.cursor} {_shown(after)},"
+            " where each one begins again. If that is due to a rate limit, let fetch() wait for it"
+            " and go on with its page token"
+        )
 
     def _new_backoff(self) -> Backoff:
         return Backoff(_REQUEST_TIMEOUT_S, self._settings.source, logger, max_pause_s=_MAX_PAUSE_S)
@@ -224,28 +242,42 @@ class Pages:
         return list(distinct.values())
 
     def _warn_of_missing_keys(self, after: Any) -> None:
-        if self._has_warned:
-            return
         text = (
             f"Input {self._name} drops all rows with {self.cursor} {_shown(after)}, because its"
             " position does not say which of them were read. It comes from a reset, or from a run"
             " without these key_columns. If the target lacks such a row, use `windowed reset` with"
             " an earlier value, which also reads the other rows after that value again."
         )
-        warn(KitWarning(text))
-        self._has_warned = True
+        self._warn_once("keys", text)
 
     def _warn_if_cut(self, size: int, after: Any) -> None:
-        """A source may cut its pages below `page_size`, and a tie would then look like its end."""
-        is_usual_limit = size >= _SMALLEST_LIMIT and (size % 10 == 0 or size % 25 == 0)
-        if is_usual_limit and size < (self._settings.page_size or 0) and not self._has_told_of_cut:
-            self._has_told_of_cut = True
+        """A source may cut its pages at another size, and a tie would then look like its end."""
+        is_round = size % 10 == 0 or size % 25 == 0 or size.bit_count() == 1
+        if is_round and size >= _SMALLEST_LIMIT:
             text = (
                 f"Input {self._name} has fetched exactly {size} rows, all with {self.cursor}"
                 f" {_shown(after)} and read before. If the source cuts its pages there, the input"
                 f" cannot reach any later row. In that case, set page_size = {size}."
             )
+            self._warn_once("cut", text)
+
+    def _warn_if_strict(self, rows: list[Row], after: Any) -> None:
+        """The last call has returned a row at this value, so this one should have it too."""
+        has_position = bool(rows) and rows[0][self.cursor] == after
+        can_tie = self.order.key_columns != (self.cursor,)
+        if can_tie and after is not None and after == self._newest_value and not has_position:
+            text = (
+                f"Input {self._name}: {_call(after)} has left out the rows with that {self.cursor},"
+                " which the call before it had returned. Unless they were changed meanwhile,"
+                f" further rows with the same {self.cursor} are lost. With key_columns, compare"
+                " with >=."
+            )
+            self._warn_once("strict", text)
+
+    def _warn_once(self, kind: str, text: str) -> None:
+        if kind not in self._warned_of:
             warn(KitWarning(text))
+            self._warned_of.add(kind)
 
     def _convert(self, fetched: object, number: int, after: Any) -> Row:
         if not isinstance(fetched, Mapping):

@@ -177,6 +177,40 @@ def test_a_tie_that_fills_a_smaller_page_than_declared_is_not_taken_for_the_end(
         copy(OnePage(api, page_size=20))
 
 
+def test_a_fetch_that_leaves_out_the_position_is_warned_of_in_a_run():
+    class Strict(OnePage):
+        def fetch(self, after):
+            return next(self.api.pages(None if after is None else after + 1))
+
+    with pytest.warns(KitWarning, match="has left out the rows with that at.*compare with >="):
+        copy(Strict(Api(4, [1, 2, 2, 2, 2, 3])))
+
+
+def test_a_tie_beyond_the_quota_keeps_the_longest_attempt_and_names_the_remedy(clock):
+    class Patient(WithTokens):
+        def fetch(self, after):
+            self.api.quota = None  # It has waited wherever the quota ran out.
+            return super().fetch(after)
+
+    def limit_briefly(since):
+        try:
+            yield from pages_of_api(since)
+        except HTTPError:
+            raise limited("200") from None
+
+    api = Api(4, [2] * 15 + [3])
+    api.random = SimpleNamespace(random=lambda: 0)
+    pages_of_api, api.pages = api.pages, limit_briefly
+    sink, log = ListSink(), WindowLog.in_memory()
+    for held in (8, 12, 12):  # The first run spends one of its three requests on the first page.
+        api.quota = 3
+        with pytest.raises(FetchUnavailable, match=f"No attempt has got past the {held} rows"):
+            pipeline_of(WithTokens(api), sink, log).run(None, progress=False)
+        assert sink.rows == api.rows[:held]
+    pipeline_of(Patient(api), sink, log).run(None, progress=False)
+    assert sink.rows == api.rows
+
+
 def test_tokens_that_end_with_exactly_one_page_of_ties_need_a_larger_page_size():
     api = Api(4, [2] * 4)
     with pytest.raises(BadPage, match="raise page_size by one"):
@@ -203,8 +237,8 @@ def test_different_rows_with_one_key_are_refused_and_equal_ones_are_read_once():
     declared = {"schema": "id int, key int, v int", "key_columns": ["key"]}
     with pytest.raises(BadPage, match="Add a column to key_columns"):
         copy(answering(rows, **declared))
-    assert copy(answering(rows[:1] * 2, **declared)) == rows[:1]
-    assert copy(answering(rows, **declared | {"key_columns": ["key", "v"]})) == rows
+    assert copy(answering(rows[:1] * 2, rows[:1], **declared)) == rows[:1]
+    assert copy(answering(rows, rows, **declared | {"key_columns": ["key", "v"]})) == rows
 
 
 @pytest.mark.parametrize(
@@ -248,6 +282,7 @@ class TestContract(InputContract):
         place.random = SimpleNamespace(random=lambda: 0)
 
 
+@pytest.mark.filterwarnings("ignore:.*has left out the rows")
 def test_the_contract_fails_a_fetch_that_leaves_out_the_rows_at_the_position():
     class Greater(OnePage):
         def fetch(self, after):
