@@ -66,7 +66,7 @@ class Backlog:
         return count if self._order.advance(self._start, self._rows[:count]) == position else None
 
     def _fetch_page(self) -> None:
-        page = self._pages.fetch(self._end)
+        page = self._pages.fetch(self._end, rows_wait=bool(self._rows))
         self.failure = page.failure
         if page.failure is None:
             if page.is_full and not page.rows:
@@ -74,6 +74,8 @@ class Backlog:
             elif not page.rows or self._has_last_page_grown():
                 self._has_ended = True
                 return
+        elif not page.rows:
+            return
         self._rows += page.rows
         self._end = self._order.advance(self._end, page.rows)
         self._last_page = page if self.failure is None else None

@@ -75,26 +75,34 @@ class Pages:
         self._newest_value: Any = None
         # When the pause ends that the source has asked for, by `time.monotonic`.
         self._resume_s: float | None = None
+        # Whether that pause is short enough for a scheduled run.
+        self._may_pause = False
+        self._most_rows = 0  # Of one call of `fetch`.
 
     @property
     def will_wait(self) -> bool:
-        """Whether the last failure was only a long pause, which a service waits out."""
-        return self._resume_s is not None and current_waits().is_service
+        """Whether the last failure was only a pause, which the next `fetch` waits out."""
+        return self._resume_s is not None and (self._may_pause or current_waits().is_service)
 
-    def fetch(self, position: Position) -> Page:
-        """Return the next page, without the rows that the position includes."""
+    def fetch(self, position: Position, *, rows_wait: bool = False) -> Page:
+        """Return the next page, without the rows that the position includes.
+
+        If the source asks for a pause, a page with new rows is returned at once, as a failure with
+        `will_wait`. So is an empty one before a long pause, if `rows_wait` to be committed.
+        """
         after = position.value
         rows: list[Row] = []
         is_full = False
         failure = None
         try:
-            is_full = self._fetch_with_retries(after, rows)
+            is_full = self._fetch_with_retries(position, rows, rows_wait)
         except FetchUnavailable as error:
             failure = error
         distinct = self._drop_repeats(rows, after) if self.order.key_columns else rows
         new_rows = [row for row in distinct if self.order.is_new(row, position)]
         if position.keys is None and len(new_rows) < len(distinct):
             self._warn_of_missing_keys(after)
+        self._most_rows = max(self._most_rows, len(rows))
         if self.order.key_columns and failure is None:
             self._warn_if_strict(rows, after)
             if not (new_rows or is_full) and position.keys is not None:
@@ -117,26 +125,33 @@ class Pages:
 
     # Requests
 
-    def _fetch_with_retries(self, after: Any, rows: list[Row]) -> bool:
+    def _fetch_with_retries(self, position: Position, rows: list[Row], rows_wait: bool) -> bool:
+        after = position.value
         started_s = time.monotonic()
         backoff = self._new_backoff()
         # A command such as `status` keeps its usual limit, and a limit of 0 forbids every retry.
         asked_left_s = _MAX_ASKED_S if self._in_run and backoff.timeout_s else backoff.timeout_s
         while True:
-            self._wait_as_asked()
+            if has_paused := self._resume_s is not None:
+                self._wait_as_asked()
+                backoff = self._new_backoff()
             attempt: list[Row] = []
             try:
                 is_full = self._read_page(after, attempt)
             except Exception as error:
-                if len(attempt) > len(rows):  # If all attempts fail, the longest counts.
-                    rows[:] = attempt
                 reason = self._name_transient_failure(error, after)
+                # Without keys, a part of a page could end within a tie that was not yet seen.
+                if self.order.key_columns and len(attempt) > len(rows):
+                    rows[:] = attempt
                 if asked_s := retry_after_s(error):
                     self._resume_s = time.monotonic() + asked_s
                     asked_left_s -= asked_s
-                    if asked_left_s >= 0:
-                        self._wait_as_asked()
-                        backoff = self._new_backoff()
+                    self._may_pause = asked_left_s >= 0
+                    has_new_rows = any(self.order.is_new(row, position) for row in rows)
+                    if has_paused and not has_new_rows:
+                        self._warn_if_quota_is_wasted(rows, after)
+                    commits_first = has_new_rows or (rows_wait and asked_s > _MAX_PAUSE_S)
+                    if self._may_pause and not commits_first:
                         continue
                     reason += f", and it asks to come back {_describe_end(asked_s)}"
                 elif backoff.wait(reason):
@@ -145,20 +160,21 @@ class Pages:
                     input=self._name,
                     source=self._settings.source,
                     waited_s=round(time.monotonic() - started_s),
-                    reason=reason + self._describe_wasted_quota(rows, after),
+                    reason=reason,
                 ) from error
             rows[:] = attempt
             return is_full
 
-    def _describe_wasted_quota(self, rows: list[Row], after: Any) -> str:
+    def _warn_if_quota_is_wasted(self, rows: list[Row], after: Any) -> None:
         page_size = self._settings.page_size
-        if page_size is None or len(rows) < page_size or rows[-1][self.cursor] != after:
-            return ""
-        return (
-            f". No attempt has got past the {len(rows):,} rows with {self.cursor} {_shown(after)},"
-            " where each one begins again. If that is due to a rate limit, let fetch() wait for it"
-            " and go on with its page token"
-        )
+        if page_size is not None and len(rows) >= page_size:
+            text = (
+                f"Input {self._name} cannot get past the {len(rows):,} rows with {self.cursor}"
+                f" {_shown(after)}: each attempt begins at the first of them, and the rate limit"
+                " ends it there. Let fetch() wait for the rate limit itself, and then go on with"
+                " its page token."
+            )
+            self._warn_once("quota", text)
 
     def _new_backoff(self) -> Backoff:
         return Backoff(_REQUEST_TIMEOUT_S, self._settings.source, logger, max_pause_s=_MAX_PAUSE_S)
@@ -200,7 +216,7 @@ class Pages:
             raise self._bad_page(after, f"its type is {type(page).__name__}", _RETURN_DICTS)
         page_size = self._settings.page_size
         if page_size is None or not isinstance(page, Generator):
-            for fetched in list(page):
+            for fetched in page:
                 self._append(rows, fetched, after)
             return page_size is not None and len(rows) >= page_size
         # A generator may follow page tokens to the source's end. It is needed only to get past the
@@ -253,7 +269,8 @@ class Pages:
     def _warn_if_cut(self, size: int, after: Any) -> None:
         """A source may cut its pages at another size, and a tie would then look like its end."""
         is_round = size % 10 == 0 or size % 25 == 0 or size.bit_count() == 1
-        if is_round and size >= _SMALLEST_LIMIT:
+        is_limit = _SMALLEST_LIMIT <= size == self._most_rows < (self._settings.page_size or 0)
+        if is_round and is_limit:
             text = (
                 f"Input {self._name} has fetched exactly {size} rows, all with {self.cursor}"
                 f" {_shown(after)} and read before. If the source cuts its pages there, the input"

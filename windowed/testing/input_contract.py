@@ -480,8 +480,9 @@ def _check_each_row_once(rows: list[dict[str, Any]]) -> None:
     counts = _counted(rows)
     assert len(counts) >= MANY, (
         f"Rows are missing: add() was asked for {MANY} different rows, and the input has read"
-        f" {len(counts)}. One cause is a source that returns its newest rows first. Sorting or"
-        " reversing such a page is not enough: it must have the oldest rows after the position."
+        f" {len(counts)}. One cause is a comparison with > on a cursor that has ties. Another is a"
+        " source that returns its newest rows first. Sorting or reversing such a page is not"
+        " enough: it must have the oldest rows after the position."
     )
     assert Counter(counts.values()) == {1: MANY}, "The input has read more rows than add() made."
 

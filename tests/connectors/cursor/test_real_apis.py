@@ -177,6 +177,12 @@ def test_a_tie_that_fills_a_smaller_page_than_declared_is_not_taken_for_the_end(
         copy(OnePage(api, page_size=20))
 
 
+@pytest.mark.parametrize(("kind", "seconds"), [(OnePage, [1] + [2] * 20), (WithTokens, [2] * 40)])
+def test_a_round_tie_is_no_sign_of_a_cut_if_the_source_has_given_more_at_once(kind, seconds):
+    api = Api(30, seconds)
+    assert counted(copy(kind(api))) == counted(api.rows)  # A warning would fail the test.
+
+
 def test_a_fetch_that_leaves_out_the_position_is_warned_of_in_a_run():
     class Strict(OnePage):
         def fetch(self, after):
@@ -184,31 +190,6 @@ def test_a_fetch_that_leaves_out_the_position_is_warned_of_in_a_run():
 
     with pytest.warns(KitWarning, match="has left out the rows with that at.*compare with >="):
         copy(Strict(Api(4, [1, 2, 2, 2, 2, 3])))
-
-
-def test_a_tie_beyond_the_quota_keeps_the_longest_attempt_and_names_the_remedy(clock):
-    class Patient(WithTokens):
-        def fetch(self, after):
-            self.api.quota = None  # It has waited wherever the quota ran out.
-            return super().fetch(after)
-
-    def limit_briefly(since):
-        try:
-            yield from pages_of_api(since)
-        except HTTPError:
-            raise limited("200") from None
-
-    api = Api(4, [2] * 15 + [3])
-    api.random = SimpleNamespace(random=lambda: 0)
-    pages_of_api, api.pages = api.pages, limit_briefly
-    sink, log = ListSink(), WindowLog.in_memory()
-    for held in (8, 12, 12):  # The first run spends one of its three requests on the first page.
-        api.quota = 3
-        with pytest.raises(FetchUnavailable, match=f"No attempt has got past the {held} rows"):
-            pipeline_of(WithTokens(api), sink, log).run(None, progress=False)
-        assert sink.rows == api.rows[:held]
-    pipeline_of(Patient(api), sink, log).run(None, progress=False)
-    assert sink.rows == api.rows
 
 
 def test_tokens_that_end_with_exactly_one_page_of_ties_need_a_larger_page_size():
@@ -327,6 +308,75 @@ def test_the_rows_that_a_generator_has_yielded_before_it_fails_are_committed():
     with pytest.raises(FetchUnavailable):
         pipeline_of(WithTokens(api, page_size=10), sink).run(None, progress=False)
     assert sink.rows == api.rows[:8]
+
+
+@pytest.fixture
+def refilled(monkeypatch, clock):
+    """Let an API allow `quota` requests after each pause. Return what the sink had at each."""
+
+    def limit(api, quota, pause_s, sink):
+        held = []
+        pages_of_api = api.pages
+        real_pause = pages.pause
+
+        def limited_pages(since):
+            try:
+                yield from pages_of_api(since)
+            except HTTPError:
+                raise limited(str(pause_s)) from None
+
+        def refill(seconds):
+            real_pause(seconds)
+            held.append(len(sink.rows))
+            api.quota = quota
+
+        api.quota = quota
+        api.pages = limited_pages
+        api.random = SimpleNamespace(random=lambda: 0)
+        monkeypatch.setattr(pages, "pause", refill)
+        return held
+
+    return limit
+
+
+@pytest.mark.parametrize("kind", [OnePage, WithTokens])
+@pytest.mark.parametrize("page_size", [4, 1000])
+@pytest.mark.parametrize("quota", [1, 2, 3])
+@pytest.mark.parametrize("pause_s", [1, 40])
+def test_a_load_advances_under_any_quota(kind, page_size, quota, pause_s, refilled):
+    api = Api(4, range(30))
+    sink = ListSink()
+    held = refilled(api, quota, pause_s, sink)
+    pipeline_of(kind(api, page_size=page_size), sink).run(None, progress=False)
+    assert sink.rows == api.rows
+    # A short page is fetched twice to find the source's end, and no commit comes between those.
+    if pause_s == 40 and page_size == api.page_size:
+        assert held[0] >= 4, "A stop during the wait would throw the first pages away."
+
+
+@pytest.mark.parametrize("pause_s", [1, 200])
+def test_a_tie_beyond_the_quota_keeps_its_first_pages_and_names_the_remedy(pause_s, refilled):
+    class Patient(WithTokens):
+        def fetch(self, after):
+            self.api.quota = None  # It has waited wherever the quota ran out.
+            return super().fetch(after)
+
+    api = Api(4, [2] * 15 + [3])
+    sink, log = ListSink(), WindowLog.in_memory()
+    refilled(api, 3, pause_s, sink)
+    warned = pytest.warns(KitWarning, match="cannot get past the 12 rows with at 2")
+    with warned, pytest.raises(FetchUnavailable):
+        pipeline_of(WithTokens(api), sink, log).run(None, progress=False)
+    assert sink.rows == api.rows[:12]
+    pipeline_of(Patient(api), sink, log).run(None, progress=False)
+    assert sink.rows == api.rows
+
+
+def test_a_tie_without_keys_is_found_before_the_quota_is_spent(refilled):
+    api = Api(4, [2] * 30)
+    refilled(api, 2, 1, ListSink())
+    with pytest.raises(BadPage, match="Name the columns that identify a row"):
+        copy(WithTokens(api, key_columns=None))
 
 
 def fresh_bounds(cache):
