@@ -146,6 +146,14 @@ def oldest_java():
     return str(folder)
 
 
+def fetch_jdbc_driver():
+    """Download it with today's Java. Java 8 from conda-forge lacks this machine's certificates."""
+    from tests.jdbc_sink.oracle.matrix import DRIVERS
+    from windowed.testing.services.daemon import fetch_jars
+
+    fetch_jars("The JDBC driver", *DRIVERS["postgresql"][1:])
+
+
 def python_of(version):
     return ROOT / ".run" / f"pyspark-{version}" / "bin" / "python"
 
@@ -179,6 +187,7 @@ def _passes(version, arguments):
     sys.stderr.write(f"Testing PySpark {found}, installed in {time.monotonic() - began_s:.0f} s\n")
     # Kafka and HDFS, which other tests may start, need a newer Java.
     if version == "3.5" and arguments is CORE:
+        fetch_jdbc_driver()
         return run_tests(python, ["--sample", *arguments], {"JAVA_HOME": oldest_java()})
     return run_tests(python, arguments)
 
