@@ -41,7 +41,7 @@ def trap(owner, name):
 trap(orders.Orders, "fetch")
 trap(os, "link")
 trap(DefaultDialect, "do_commit")
-orders.orders.max_records_per_window = 7
+orders.Orders.max_records_per_window = 7
 for line in sys.stdin:
     calls_left = int(line)
     if not (child := os.fork()):

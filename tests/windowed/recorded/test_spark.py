@@ -82,6 +82,7 @@ def test_outputs_of_one_frame_share_its_values(spark, tmp_path):
         scored = rows.withColumn("score", service("n")).withColumn("at", f.current_timestamp())
         return {"a": scored.select("score", "at"), "b": scored.where("n > 0").drop("n")}
 
+    spark.catalog.clearCache()  # Other tests share the session.
     sinks = {"a": ListSink(), "b": ListSink()}
     pipeline(tmp_path, split, sinks).run(spark)
     assert sinks["a"].rows == sinks["b"].rows

@@ -9,6 +9,7 @@ from deltalake import DeltaTable
 
 from lake_sink.errors import TableUnsuitable
 from tests.windowed.worlds import command
+from windowed.errors import LooksLikeCopy
 
 JOB = """
 from connectors import ChangeInput
@@ -44,6 +45,11 @@ def rows_of(folder, column):
     return sorted((row["id"], row[column]) for row in found)
 
 
+def paste(advised, job):
+    verb, _, *words = shlex.split(advised)[3:]
+    assert command(verb, f"{job}:pipeline", *words) == 0
+
+
 def test_the_table_follows_a_new_type(mirror, tmp_path, run):
     mirror.change("ALTER TABLE orders ALTER region TYPE text", "INSERT INTO orders VALUES (3, 'x')")
     run("old", "region")
@@ -56,9 +62,14 @@ def test_after_a_rename_the_advised_commands_fill_a_new_table(mirror, tmp_path, 
     mirror.change("ALTER TABLE orders RENAME region TO zone", "INSERT INTO orders VALUES (3, 30)")
     with pytest.raises(TableUnsuitable, match="partitions the table") as refusal:
         run("old", "region")
-    for _, advised in refusal.value.choices:
-        verb, _, *words = shlex.split(advised)[3:]
-        job.write_text(job.read_text().replace("/old", "/new").replace("'region'", "'zone'"))
-        assert command(verb, f"{job}:pipeline", *words) == 0
+    (_, adopt), (_, reset) = refusal.value.choices
+    job.write_text(job.read_text().replace("/old", "/new").replace("'region'", "'zone'"))
+    paste(adopt, job)
+    # The old table is still there, and would miss what the slot gives to the new one.
+    with pytest.raises(LooksLikeCopy) as question:
         run("new", "zone")
+    paste(f"{question.value.choices[-1][1]} --apply", job)
+    run("new", "zone")
+    paste(reset, job)
+    run("new", "zone")
     assert rows_of(tmp_path / "new", "zone") == mirror.change("TABLE orders ORDER BY id")
