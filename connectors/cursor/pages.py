@@ -33,7 +33,7 @@ _MAX_PAUSE_S = 10.0
 # How long one request follows Retry-After. A scheduled run should not occupy its slot for longer.
 _MAX_ASKED_S = 300.0
 # Sources limit their pages to round numbers from this one on.
-_SMALLEST_LIMIT = 20
+_SMALLEST_LIMIT = 10
 _TRANSIENT_STATUSES = (HTTPStatus.REQUEST_TIMEOUT, HTTPStatus.TOO_MANY_REQUESTS, *range(500, 600))
 _LOGIN_STATUSES = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN)
 _RETURN_DICTS = "Return a list with a dict for each row, or an empty list if there are no more."
@@ -268,7 +268,7 @@ class Pages:
 
     def _warn_if_cut(self, size: int, after: Any) -> None:
         """A source may cut its pages at another size, and a tie would then look like its end."""
-        is_round = size % 10 == 0 or size % 25 == 0 or size.bit_count() == 1
+        is_round = size % 5 == 0 or size.bit_count() == 1
         is_limit = _SMALLEST_LIMIT <= size == self._most_rows < (self._settings.page_size or 0)
         if is_round and is_limit:
             text = (

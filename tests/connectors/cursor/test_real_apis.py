@@ -168,13 +168,14 @@ def test_a_full_page_of_repeats_stops_the_run_until_a_remedy_is_followed():
         assert counted(sink.rows) == counted(api.rows)
 
 
-def test_a_tie_that_fills_a_smaller_page_than_declared_is_not_taken_for_the_end():
-    api = Api(20, [2] * 30)
+@pytest.mark.parametrize("limit", [10, 15, 20, 25, 32, 100])
+def test_a_tie_that_fills_a_smaller_page_than_declared_is_not_taken_for_the_end(limit):
+    api = Api(limit, [2] * (limit + 10))
     api.random = SimpleNamespace(random=lambda: 0)
-    with pytest.warns(KitWarning, match="exactly 20 rows.*set page_size = 20"):
+    with pytest.warns(KitWarning, match=f"exactly {limit} rows.*set page_size = {limit}"):
         copy(OnePage(api, page_size=1000))
     with pytest.raises(BadPage, match="the page is full"):
-        copy(OnePage(api, page_size=20))
+        copy(OnePage(api, page_size=limit))
 
 
 @pytest.mark.parametrize(("kind", "seconds"), [(OnePage, [1] + [2] * 20), (WithTokens, [2] * 40)])
