@@ -48,7 +48,8 @@ class Page:
         rows: The rows beyond that position, in the schema's types and the cursor's order.
         size: The number of rows with the repeated ones.
         is_full: Whether the declared `page_size` shows that the source may have more.
-        failure: Set if the retries have failed. `rows` has what a generator had yielded by then.
+        failure: Set if the retries have failed, or if rows are to be committed before a pause.
+            `rows` has what a generator had yielded by then.
     """
 
     after: Position
@@ -132,8 +133,9 @@ class Pages:
         # A command such as `status` keeps its usual limit, and a limit of 0 forbids every retry.
         asked_left_s = _MAX_ASKED_S if self._in_run and backoff.timeout_s else backoff.timeout_s
         while True:
-            if has_paused := self._resume_s is not None:
-                self._wait_as_asked()
+            has_paused = self._resume_s is not None
+            if self._resume_s is not None:
+                self._wait_until(self._resume_s)
                 backoff = self._new_backoff()
             attempt: list[Row] = []
             try:
@@ -197,8 +199,8 @@ class Pages:
         )
         raise refused.may_be(Outage.LOGIN if status in _LOGIN_STATUSES else None) from error
 
-    def _wait_as_asked(self) -> None:
-        left_s = 0.0 if self._resume_s is None else self._resume_s - time.monotonic()
+    def _wait_until(self, resume_s: float) -> None:
+        left_s = resume_s - time.monotonic()
         self._resume_s = None
         if left_s > 0:
             source = self._settings.source
