@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 import pyarrow
 
-from windowed.engine import lifecycle
+from windowed.engine import lifecycle, start_warnings
 from windowed.engine.staging import previews_of
 from windowed.model.bare_paths import add_remote_spelling
 from windowed.model.components import Parts, close_quietly
@@ -302,10 +302,10 @@ class PipelineCheck:
             )
         decision = decide(facts)
         if not decision.refused:
-            lifecycle.warn_of_local_paths(parts, facts, self._dry_run.spark)
-            lifecycle.warn_of_existing_rows(parts, facts)
+            start_warnings.warn_of_local_paths(parts, facts, self._dry_run.spark)
+            start_warnings.warn_of_existing_rows(parts, facts)
             with self._using_sinks():
-                lifecycle.warn_of_redos(parts)
+                start_warnings.warn_of_redos(parts, *parts.log.redos.newest())
             self._dry_run.open_state(facts)
             for problem in self._dry_run.keeper.problems if self._dry_run.keeper else ():
                 self._findings.add("warning", f"In the state, {problem}")

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 from windowed.commands._common import Opened, windows_text
 from windowed.copies.anew import Way, way_after_refusal
 from windowed.copies.surveys import IMPATIENT, Survey
-from windowed.engine import lifecycle
+from windowed.engine import start_warnings
 from windowed.recovery.naming import sink_location
 from windowed.recovery.originals import LooksLikeCopy, refuse_copy
 from windowed.recovery.table import Decision, decide, refusal_error
@@ -72,7 +72,7 @@ def _redo(opened: Opened) -> dict[str, Any]:
     _, redo = opened.parts.log.redos.newest()
     if redo is None:
         return {}
-    text = f"Warning: {lifecycle.unfinished_text(opened.parts, redo)}"
+    text = f"Warning: {start_warnings.unfinished_text(opened.parts, redo)}"
     return {"unfinished_redo": {"windows": redo.span, "text": text}}
 
 

@@ -13,7 +13,7 @@ import typer
 from windowed.commands._common import Locator, opened_pipeline
 from windowed.commands.skip import amount_named
 from windowed.copies.anew import way_after_refusal
-from windowed.engine.lifecycle import unfinished_text
+from windowed.engine.start_warnings import unfinished_text
 from windowed.model.dimensions import dimension_pieces
 from windowed.progress import count_text
 from windowed_base.messages.errors import KitError, RecordNotFound

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from typing import TYPE_CHECKING
 
-from windowed.engine import lifecycle
+from windowed.engine import lifecycle, start_warnings
 from windowed.model.components import missing_add_on
 from windowed.progress import Listener
 from windowed.recovery.evidence import Evidence
@@ -37,7 +37,7 @@ class Starter:
         """Open the log and the sinks, and decide how to recover, or raise Refused or Fenced."""
         lifecycle.check_container(parts, spark)
         facts, decision = self._decide_start(parts, run_id, spark)
-        lifecycle.warn_of_local_paths(parts, facts, spark)
+        start_warnings.warn_of_local_paths(parts, facts, spark)
         return facts, decision
 
     def _decide_start(

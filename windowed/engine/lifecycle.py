@@ -7,20 +7,15 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from windowed.engine.width import Width
-from windowed.model.bare_paths import warn_of_bare_paths
 from windowed.model.components import Parts
 from windowed.model.container_paths import check_pipeline_paths
 from windowed.model.dimensions import check_still_dimension
-from windowed.model.run_errors import RedoUnfinished, TargetNotEmpty
-from windowed.progress import count_text
 from windowed.recovery.evidence import Evidence
 from windowed.recovery.facts import read_facts
 from windowed.recovery.memories import JudgedMemory, ReadOnlyMemory
-from windowed.recovery.naming import command_line, sink_location
 from windowed.recovery.table import Decision, decide, refusal_error
 from windowed.wiring.copying import (
     needs_idle_frames,
-    overwrites_all,
     takes_only_rejects,
     target_columns,
 )
@@ -28,18 +23,14 @@ from windowed.wiring.modes import keeps_history, last_window_wins, only_appends,
 from windowed_base.clients.folders import check_folders
 from windowed_base.contracts import (
     InputContext,
-    ReplacesWindows,
     SinkContext,
     StateContext,
-    has_ability,
 )
-from windowed_base.contracts.sink import modes_of
-from windowed_base.messages.caller import words
-from windowed_base.messages.errors import Fenced, warn
+from windowed_base.messages.errors import Fenced
 from windowed_base.model.policy import WITHOUT_TRANSFORM
 from windowed_base.model.special_kinds import NOT_IN_PYTHON, Special
 from windowed_base.model.width import keep_usual
-from windowed_base.model.wiring import ROWS_COUNTED_MAX, Held, TargetColumns
+from windowed_base.model.wiring import Held, TargetColumns
 from windowed_base.spark.sessions import session_zone
 
 if TYPE_CHECKING:
@@ -47,7 +38,6 @@ if TYPE_CHECKING:
 
     from windowed.recovery.facts import Facts
     from windowed_base.contracts import Recorder
-    from windowlog.redos import Redo
 
 
 def check_container(parts: Parts, spark: SparkSession | None) -> None:
@@ -130,113 +120,6 @@ def open_sinks(
                 starts_over=starts_over,
             )
         )
-
-
-def unfinished_text(parts: Parts, redo: Redo) -> str:
-    """Tell the user of an unfinished redo, and what to do."""
-    command = command_line(parts.located(), "redo", redo.span, "--apply")
-    return (
-        f"the redo of windows {redo.span} is unfinished, so some of them may have their old rows."
-        f" Unless it is still running, finish it with `{command}`, or add --abandon to give it up."
-        " Until then, runs keep the plans and the input data from these windows on."
-    )
-
-
-def warn_of_redos(parts: Parts) -> Redo | None:
-    """Warn of redos that are unfinished or that a sink has lost. Return the unfinished one."""
-    # The log is read first: what it calls finished has reached the sinks by then.
-    number, unfinished = parts.log.redos.newest()
-    if unfinished is not None:
-        warn_of_redo(parts, unfinished_text(parts, unfinished))
-        number -= 1
-    for name, sink in parts.sinks.items():
-        if not number or not has_ability(sink, ReplacesWindows) or sink.cannot_replace():
-            continue
-        lost = parts.log.redos.finished(range(sink.redo_number() + 1, number + 1))
-        ids = [
-            window.id
-            for one in lost
-            for window in one.windows
-            if window.id >= parts.log.header.first and one.reaches(window, name, sink.identity())
-        ]
-        if ids:
-            # One command covers them all, since any later redo ends this warning.
-            span = f"{min(ids)}..{max(ids)}"
-            include = ("--include", name) if any(name in one.included for one in lost) else ()
-            command = command_line(parts.located(), "redo", span, *include, "--apply")
-            text = (
-                f"sink {name} has no record of the redo of windows {span}. If it was restored from"
-                f" an earlier backup, they may have their old rows again. Repeat `{command}`."
-            )
-            warn_of_redo(parts, text)
-    return unfinished
-
-
-def warn_of_redo(parts: Parts, text: str) -> None:
-    """Warn of a redo that is unfinished or lost."""
-    warn(RedoUnfinished(f"Pipeline {parts.pipeline!r}: {text}"))
-
-
-def warn_of_local_paths(parts: Parts, facts: Facts, spark: SparkSession | None) -> None:
-    """Warn on a first run of the paths that are local for the pipeline, but not for Spark."""
-    if not facts.has_windows:
-        warn_of_bare_paths(parts.pipeline, parts.name_driver_paths(), spark)
-
-
-def warn_of_existing_rows(parts: Parts, facts: Facts) -> None:
-    """Warn on a first run if another job may already have written the inputs' data to a target."""
-    filled = [
-        sink
-        for sink in facts.sinks
-        if sink.target.rows and not any(mode.by for mode in modes_of(parts.sinks[sink.name]))
-    ]
-    shared = [name for name, source in parts.inputs.items() if not source.is_consumed]
-    if not filled or not shared or facts.log.newest > 0 or facts.header.positions:
-        return
-    parts = parts.located()
-    found = " and ".join(
-        f"{sink_location(parts, sink.name).target} already has {_rows_text(sink.target.rows or 0)}"
-        for sink in filled
-    )
-    if all(overwrites_all(parts.sinks[sink.name]) for sink in filled):
-        if parts.protection is None:  # Otherwise the guard has been asked.
-            warn(
-                TargetNotEmpty(f"{found} that {parts.pipeline} has not written. They are replaced.")
-            )
-        return
-    modes = [mode for sink in filled for mode in modes_of(parts.sinks[sink.name])]
-    # A history needs no key only for changes.
-    if all(
-        mode.name == "apply_changes" or (mode.name == "history" and not mode.key) for mode in modes
-    ):
-        warn(TargetNotEmpty(f"{found}. Those with the key of a change are replaced or deleted."))
-        return
-    if words().has_flags and all(mode.name == "upsert" for mode in modes):
-        warn(
-            TargetNotEmpty(
-                f"{found}. This first run overwrites those that have a key of the source."
-            )
-        )
-        return
-    if words().has_flags:
-        advice = "If they came from the same source, they are repeated; see --start-over."
-        warn(TargetNotEmpty(f"{found}, to which this first run adds the whole source. {advice}"))
-        return
-    commands = "".join(
-        f"    {command_line(parts, 'adopt', name, '--from', 'end', '--apply')}\n" for name in shared
-    )
-    text = (
-        f"This is the first run of pipeline {parts.pipeline!r}, but {found}. Each input is read"
-        " from its beginning, unless its options set another start. If another job wrote those"
-        " rows from the same data, this run writes them again: stop it and check for duplicates."
-        f" To read only future data, run this before a first run:\n{commands}"
-        "Once a window is logged, use `reset` with `--to end` instead."
-    )
-    warn(TargetNotEmpty(f"{text}\n{parts.locator_note}".rstrip()))
-
-
-def _rows_text(count: int) -> str:
-    return f"{'at least ' if count >= ROWS_COUNTED_MAX else ''}{count_text(count, 'row')}"
 
 
 def create_ledgers(parts: Parts, facts: Facts, run_id: str) -> None:

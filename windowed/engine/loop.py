@@ -39,7 +39,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
-from windowed.engine import lifecycle, moves, reading
+from windowed.engine import lifecycle, moves, reading, start_warnings
 from windowed.engine.add_ons import Starter
 from windowed.engine.decisions import TwoPhases, explaining_decision, look_up_decision
 from windowed.engine.fencing import fencing
@@ -220,10 +220,11 @@ class Loop:
 
     def _start(self, facts: Facts, decision: Decision) -> Decision:
         """Open the inputs and the state, and continue where the ledgers and the log have ended."""
-        lifecycle.warn_of_existing_rows(self.parts, facts)
+        start_warnings.warn_of_existing_rows(self.parts, facts)
         warn_of_whole_sources(self.parts)
         self.parts.begin()
-        self._unfinished_redo = lifecycle.warn_of_redos(self.parts)
+        redo_number, self._unfinished_redo = self.parts.log.redos.newest()
+        start_warnings.warn_of_redos(self.parts, redo_number, self._unfinished_redo)
         self._recorder = self.parts.log.recorder(self.run_id)
         self._open_inputs()
         while moves.withdraw_changed(self.parts, facts, self.run_id):
@@ -459,7 +460,8 @@ class Loop:
         """A command may have begun a redo beside this run, and needs the plans of its windows."""
         _, redo = self.parts.log.redos.newest()
         if redo is not None and redo != self._unfinished_redo:
-            lifecycle.warn_of_redo(self.parts, lifecycle.unfinished_text(self.parts, redo))
+            text = start_warnings.unfinished_text(self.parts, redo)
+            start_warnings.warn_of_redo(self.parts, text)
         self._unfinished_redo = redo
 
     # ------------------------------------------------------------------------
