@@ -130,7 +130,8 @@ class Manifest:
         digest: The digest of the manifest's own bytes.
         columns: A `FolderColumns` as JSON. It is empty before the first rows, and None in
             manifests from before columns were recorded.
-        replaces: The staged folder takes the place of the window's published one.
+        replaces: The staged folder takes the place of the window's published one, in a redo or in
+            the rewrite of a batch run.
         past_window: The window whose rows a redo replaces.
         redo: The highest number of a redo so far.
         run: The batch run whose overwrite this is. Such runs commit in their job's manifests.

@@ -424,7 +424,7 @@ class FileSink(
 
     def redo(self, window: Window) -> None:
         """Commit files that `committed` exchanges with the window's published folder."""
-        self._opened().hold(window, redo=True)
+        self._opened().hold(window, is_rewrite=True)
 
     def cannot_replace(self) -> str | None:
         """Require a folder for each window that can be exchanged."""

@@ -672,7 +672,7 @@ class JdbcSink(
 
     def hold(self, window: Window) -> None:
         """Advance the ledger and write the staged rows in one transaction."""
-        self._commit(window, redo=False)
+        self._commit(window, replaces_rows=False)
 
     def cannot_redo(self) -> str | None:
         """Refuse the modes in which writing a run again would add to its first rows."""
@@ -684,7 +684,7 @@ class JdbcSink(
 
     def redo(self, window: Window) -> None:
         """Replace the window's rows and rejects in one transaction."""
-        self._commit(window, redo=True)
+        self._commit(window, replaces_rows=True)
 
     def cannot_replace(self) -> str | None:
         """Require `replace_window` for every table."""
@@ -713,14 +713,14 @@ class JdbcSink(
     def replace_rows(self, window: Window) -> None:
         """Replace a past window's rows and rejects in one transaction."""
         context, before = self._opened().context, self.redo_number()
-        self._commit(window, redo=True)
+        self._commit(window, replaces_rows=True)
         if before < context.redo and (held := self.held()) is not None:
             # Earlier redos are fenced from now on, so what they have staged can go.
             for number in range(max(before, 1), context.redo + 1):
                 self._open_loads(replace(context, redo=number), self._ledger.name)
                 self._loads.sweep(held.log_id, held.window_id)
 
-    def _commit(self, window: Window, *, redo: bool) -> None:
+    def _commit(self, window: Window, *, replaces_rows: bool) -> None:
         run = self._usable()
         assert self._staged is not None, "stage() comes first"
         assert self._staged.window_id == window.id, "one window in flight"
@@ -731,7 +731,13 @@ class JdbcSink(
                 is_written = begun is not None
                 # No variable keeps the attempt, so that `_unstage` frees its rows.
                 run.committer.commit(
-                    WindowAttempt(run, window, self._staged, is_redo=redo, is_written=is_written),
+                    WindowAttempt(
+                        run,
+                        window,
+                        self._staged,
+                        replaces_rows=replaces_rows,
+                        is_written=is_written,
+                    ),
                     begun,
                 )
         except NotHeld as error:

@@ -52,14 +52,15 @@ class Attempt(Protocol):
     Attributes:
         window: The window, as the log has recorded it.
         row_count: The number of its rows.
-        is_redo: The rows replace those of a window or batch run that the sink has committed before.
+        replaces_rows: The sink has committed this window before. Either a redo replaces a past
+            window, or a rewrite replaces a batch run.
         moves_ledger_last: Step 2 only marks the ledger's row, which moves after the rows are
             written. This shows whether the user's own SQL has ended the transaction in between.
     """
 
     window: Window
     row_count: int
-    is_redo: bool
+    replaces_rows: bool
     moves_ledger_last: bool
 
     def write_rows(self, connection: Connection) -> None:
@@ -213,14 +214,19 @@ class Committer:
                 connection, window, self._identity, run_id, redo_number
             )
         return self._ledger.advance(
-            connection, window, self._identity, run_id, redo=attempt.is_redo
+            connection, window, self._identity, run_id, is_rewrite=attempt.replaces_rows
         )
 
     def _move_marked_ledger(self, attempt: Attempt, connection: Connection) -> None:
         written = attempt.describe_rows(connection)
         run_id = self._context.run_id
         has_moved = self._ledger.finish(
-            connection, attempt.window, self._identity, run_id, written, redo=attempt.is_redo
+            connection,
+            attempt.window,
+            self._identity,
+            run_id,
+            written,
+            is_rewrite=attempt.replaces_rows,
         )
         if not has_moved:
             outcome = "rolled back the sink's transaction. Remove that. Nothing was written."
@@ -252,7 +258,9 @@ class Committer:
         if held is not None and held.run_id == UNFINISHED:
             raise self._explain_partial_commit(window)
         run_id = self._context.run_id
-        verdict = judge_commit(window, run_id, self._identity, held, redo=attempt.is_redo)
+        verdict = judge_commit(
+            window, run_id, self._identity, held, is_rewrite=attempt.replaces_rows
+        )
         if verdict is Verdict.NOT_HELD:
             raise attempt.explain_failure(error) from error
         if verdict is Verdict.FENCED:

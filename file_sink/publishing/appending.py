@@ -1,4 +1,7 @@
-"""Adds the staged files of one held window to the folder, by renames that never overwrite."""
+"""Adds the staged files of one held window to the folder, by renames that never overwrite.
+
+A redo, or the rewrite of a batch run, instead exchanges the window's folder with the staged one.
+"""
 
 from __future__ import annotations
 
@@ -196,7 +199,7 @@ class Publishing:
         A second exchange would undo the first. So a driver first renames the folder, which makes
         the exchange of any paused driver fail, and only then looks at what is in it.
         """
-        assert isinstance(self._tree, ExchangingTree), "the redo was staged here"
+        assert isinstance(self._tree, ExchangingTree), "the replacement was staged here"
         number, _, token = manifest.staged.folder.split(".")
         names = [e.name for e in self._tree.list(places.staged()) if e.name.endswith(token)]
         if not names:
@@ -219,7 +222,7 @@ class Publishing:
 
     def keep_permissions(self, target: str, mine: str) -> None:
         """Copy permissions if possible. Another user's folder must not hold up committed rows."""
-        assert isinstance(self._tree, ExchangingTree), "the redo was staged here"
+        assert isinstance(self._tree, ExchangingTree), "the replacement was staged here"
         try:
             self._tree.like(target, mine)
         except RecordNotFound:

@@ -35,7 +35,7 @@ _OTHER_COLUMNS = "another run has changed the folder's columns"
 class BatchRun(SinkRun):
     """One run of a batch job. Its manifests and staged files are its own, so runs do not race.
 
-    The job's manifests hand out window ids, and record the columns that all runs share. A redo
+    The job's manifests hand out window ids, and record the columns that all runs share. A rewrite
     repeats the window's id, so staged folders are numbered by the manifest that would hold them.
     """
 
@@ -72,7 +72,7 @@ class BatchRun(SinkRun):
         staged, columns = super()._write(window, frame)
         return self._staging.as_replacement(staged, window.id), columns
 
-    def hold(self, window: Window, *, redo: bool = False) -> None:
+    def hold(self, window: Window, *, is_rewrite: bool = False) -> None:
         """Record new columns for the other runs, then commit."""
         assert self._attempt is not None, "stage() comes first"
         staged = self._attempt.staged
@@ -83,7 +83,7 @@ class BatchRun(SinkRun):
                     raise self.folder.not_held(window.id, _OTHER_COLUMNS)
                 with suppress(Fenced):
                     self._job.move(newest, replace(newest, columns=ours))
-        super().hold(window, redo=redo)
+        super().hold(window, is_rewrite=is_rewrite)
 
     def close(self) -> None:
         """Close the job's manifests too."""

@@ -162,7 +162,7 @@ class Overwrites:
         """Put the files of a committed overwrite in the place of the old ones."""
         self._may_have_leftovers = True
         if manifest.run is not None and manifest.writer.run_id != self._context.run_id:
-            # A redo may start from the rows before its run or after it, but not from both.
+            # A rewrite may start from the rows before its run or after it, but not from both.
             self.note_unfinished(manifest, if_begun=manifest.run.key == self._context.batch_run)
         self._overwriting.replace(manifest)
 
@@ -178,7 +178,7 @@ class Overwrites:
 
 
 def require_exchange(folder: OpenFolder, staging: Staging) -> None:
-    """Raise FolderUnsuitable unless a window's folder can be exchanged, as a redo does."""
+    """Raise FolderUnsuitable unless a window's folder can be exchanged for a redo or rewrite."""
     reason = _try_exchange(folder, staging, folder.places.window(0), 0)
     if reason is not None:
         what = "a redo" if folder.context.redo else "redo=True"

@@ -125,12 +125,12 @@ class SingleFileRun(SinkRun):
                 "Write a folder instead.",
             )
 
-    def hold(self, window: Window, *, redo: bool = False) -> None:
+    def hold(self, window: Window, *, is_rewrite: bool = False) -> None:
         """Commit, and say which columns are new."""
         assert self._attempt is not None, "stage() comes first"
         staged = self._attempt.staged
         before = self.columns.known.schema if self.columns.known else None
-        super().hold(window, redo=redo)
+        super().hold(window, is_rewrite=is_rewrite)
         self._waiting_bytes += _bytes(staged)
         after = self.columns.known.schema if self.columns.known else None
         if before and after and (new := [n for n in after.names if n not in before.names]):

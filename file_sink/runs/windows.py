@@ -58,7 +58,7 @@ from windowed_base.contracts import Frame
 from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
 from windowed_base.model.values import Json
-from windowed_base.model.window import Window
+from windowed_base.model.window import ExpectedEntry, Window, entry_before
 from windowed_base.model.wiring import Held
 
 logger = logging.getLogger(__name__)
@@ -255,10 +255,11 @@ class SinkRun:
     # ------------------------------------------------------------------------
     # Step 2: the commit
 
-    def hold(self, window: Window, *, redo: bool = False) -> None:
+    def hold(self, window: Window, *, is_rewrite: bool = False) -> None:
         """Commit the staged window, if the ledger is exactly at the window before it (I3).
 
-        With `redo`, the ledger is at this window, and the files will replace its earlier ones.
+        With `is_rewrite`, a batch run is written again. The ledger is then at this window, and the
+        files will replace its earlier ones.
 
         Raises:
             Fenced: Another driver has moved the ledger.
@@ -269,25 +270,19 @@ class SinkRun:
         attempt = self._attempt
         assert attempt is not None, "stage() comes first"
         assert attempt.window_id == window.id, "one window in flight"
-        previous_id = window.id if redo else window.previous_id
+        expected = entry_before(window, self.folder.identity, is_rewrite=is_rewrite)
         newest = self.newest()
-        self._check_ledger(newest, window, previous_id)
+        self._check_ledger(newest, expected)
         self._check_attempt(attempt, newest)
-        after = Held(
-            log_id=window.log_id,
-            window_id=window.id,
-            digest=window.digest,
-            run_id=self._context.run_id,
-            identity=self.folder.identity,
-            positions=window.positions,
-            skips=len(window.skips),
-        )
+        after = window.held_by(self.folder.identity, self._context.run_id)
         try:
-            self._move(newest, after, attempt.staged, attempt.columns.to_json(), replaces=redo)
+            self._move(
+                newest, after, attempt.staged, attempt.columns.to_json(), replaces=is_rewrite
+            )
         except (Fenced, FolderNotReplaced, NotHeld, RowsLost):
             raise
         except Exception as error:  # noqa: BLE001 (the ledger shows the outcome)
-            self._resolve_failed_commit(window, previous_id, error)
+            self._resolve_failed_commit(window, expected, error)
         except BaseException:
             self._give_up(f"window {window.id}: the commit was interrupted")
             raise
@@ -297,11 +292,10 @@ class SinkRun:
         self.row_count = attempt.staged.rows
         self._guard.window_held()
 
-    def _check_ledger(self, newest: Manifest | None, window: Window, previous_id: int) -> None:
+    def _check_ledger(self, newest: Manifest | None, expected: ExpectedEntry) -> None:
         held = entry_of(newest, self._context.sink)
-        expected = (window.log_id, previous_id, window.previous, self.folder.identity)
-        if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
-            raise self.folder.ledger_moved(held, previous_id)
+        if not expected.matches(held):
+            raise self.folder.ledger_moved(held, expected.window_id)
 
     def _check_attempt(self, attempt: Attempt, newest: Manifest | None) -> None:
         """Raise NotHeld if the staged files are gone, or no longer fit the folder.
@@ -350,7 +344,9 @@ class SinkRun:
             claims=self._guard.keep_claim(newest),
         )
 
-    def _resolve_failed_commit(self, window: Window, previous_id: int, error: Exception) -> None:
+    def _resolve_failed_commit(
+        self, window: Window, expected: ExpectedEntry, error: Exception
+    ) -> None:
         """Find out whether a failed commit took effect, and return only if it did.
 
         After a failed fsync the storage refuses to answer, as it could report lost data (I7).
@@ -366,12 +362,13 @@ class SinkRun:
             message = "Sink %s committed %s, although writing its manifest reported an error: %s"
             logger.warning(message, sink, self.folder.name_window(window.id), error)
             return
-        if held is not None and (held.window_id, held.digest) == (previous_id, window.previous):
+        unmoved = (expected.window_id, expected.digest)
+        if held is not None and (held.window_id, held.digest) == unmoved:
             if isinstance(self.folder.tree, BucketTree):
                 # The request may still arrive, so only step 5 may delete the files.
                 self._attempt = None
             raise self.folder.not_held(window.id, error) from error
-        raise self.folder.ledger_moved(held, previous_id) from error
+        raise self.folder.ledger_moved(held, expected.window_id) from error
 
     def _give_up(self, reason: str) -> None:
         """Refuse further work, and keep the staged files, since the manifest may exist (I7)."""

@@ -19,7 +19,6 @@ own row, so that runs can commit in any order. One row counts the redos of past 
 
 from __future__ import annotations
 
-from dataclasses import replace
 from enum import Enum
 from typing import TYPE_CHECKING, Any
 
@@ -28,6 +27,7 @@ import sqlalchemy as sql
 from jdbc_sink.ledgers.notes import NoteChanges, Notes, joined_positions
 from jdbc_sink.ledgers.rows import REDO, bind_values, encode_entry, row_name
 from jdbc_sink.ledgers.table import LedgerTable
+from windowed_base.model.window import entry_before
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from sqlalchemy import Connection
 
     from windowed_base.clients.sql.databases.names import TableName
-    from windowed_base.model.window import Window
+    from windowed_base.model.window import ExpectedEntry, Window
     from windowed_base.model.wiring import Held, SinkIdentity
 
 # The columns that a window changes. In DuckDB, setting a column costs time even if its value stays
@@ -66,7 +66,12 @@ class Verdict(Enum):
 
 
 def judge_commit(
-    window: Window, run_id: str, identity: SinkIdentity, found: Held | None, *, redo: bool = False
+    window: Window,
+    run_id: str,
+    identity: SinkIdentity,
+    found: Held | None,
+    *,
+    is_rewrite: bool = False,
 ) -> Verdict:
     """Decide from the ledger row whether the run `run_id` committed the window.
 
@@ -77,15 +82,9 @@ def judge_commit(
         return Verdict.FENCED
     if (found.window_id, found.digest, found.run_id) == (window.id, window.digest, run_id):
         return Verdict.HELD
-    id_before = _window_id_before(window, redo=redo)
-    if (found.window_id, found.digest) == (id_before, window.previous):
+    if entry_before(window, identity, is_rewrite=is_rewrite).matches(found):
         return Verdict.NOT_HELD
     return Verdict.FENCED
-
-
-def _window_id_before(window: Window, *, redo: bool) -> int:
-    """Return where the ledger must be. With `redo`, a batch run replaces itself under its id."""
-    return window.id if redo else window.id - 1
 
 
 # ----------------------------------------------------------------------------
@@ -130,7 +129,11 @@ class Ledger(LedgerTable):
         self._lock = sql.update(self.table).where(self._has_key).values(skips=columns.skips)
 
     def _compare_and_set(
-        self, connection: Connection, update: sql.Update, expected: Held, values: Mapping[str, Any]
+        self,
+        connection: Connection,
+        update: sql.Update,
+        expected: ExpectedEntry | Held,
+        values: Mapping[str, Any],
     ) -> bool:
         """Set the values if the row is still as expected. Return whether it was."""
         mode, equivalent_mode = expected.identity.spellings
@@ -171,12 +174,13 @@ class Ledger(LedgerTable):
         identity: SinkIdentity,
         run_id: str,
         *,
-        redo: bool = False,
+        is_rewrite: bool = False,
     ) -> bool:
         """Move the row from the window before to this one. Return False if it is elsewhere.
 
         The UPDATE locks the row, so a second driver waits here until the first has committed or
         rolled back. With the run id UNFINISHED, only lock and mark the row. `finish` then moves it.
+        With `is_rewrite`, a batch run is written again, and its row is at this window already.
         """
         if self.is_batch_run:
             # Runs commit one at a time, as windows do. Otherwise upserts could deadlock, and the
@@ -186,7 +190,7 @@ class Ledger(LedgerTable):
             # The tables are now in another schema or time zone than the row says.
             return False
         after = window.held_by(identity, run_id)
-        before = _entry_before(window, after, redo=redo)
+        before = entry_before(window, identity, is_rewrite=is_rewrite)
         if run_id == UNFINISHED:
             return self._compare_and_set(connection, self._mark, before, {})
         values = self._encode_window(after, written={})
@@ -200,14 +204,14 @@ class Ledger(LedgerTable):
         run_id: str,
         written: Mapping[str, Any],
         *,
-        redo: bool,
+        is_rewrite: bool,
     ) -> bool:
         """Move the row that `advance` has marked. Return False if the mark was rolled back.
 
-        `written` describes the rows of a batch run, so that a redo can recognize them.
+        `written` describes the rows of a batch run, so that a rewrite can recognize them.
         """
         after = window.held_by(identity, run_id)
-        before = _entry_before(window, after, redo=redo)
+        before = entry_before(window, identity, is_rewrite=is_rewrite)
         values = self._encode_window(after, written)
         return self._compare_and_set(connection, self._finish, before, values)
 
@@ -289,8 +293,3 @@ class Ledger(LedgerTable):
         is_not_newer = self.table.c.window_id <= number
         update = sql.update(self.table).filter_by(**key).where(is_not_newer).values(values)
         return connection.execute(update).rowcount == 1
-
-
-def _entry_before(window: Window, after: Held, *, redo: bool) -> Held:
-    """Return the entry that the row must have, in the columns that the UPDATE compares."""
-    return replace(after, window_id=_window_id_before(window, redo=redo), digest=window.previous)

@@ -49,11 +49,17 @@ class WindowAttempt:
     """
 
     def __init__(
-        self, run: Run, window: Window, staged: Staged, *, is_redo: bool, is_written: bool = False
+        self,
+        run: Run,
+        window: Window,
+        staged: Staged,
+        *,
+        replaces_rows: bool,
+        is_written: bool = False,
     ) -> None:
         self.window = window
         self.row_count = staged.appended + sum(rows.num_rows for rows in staged.rows.values())
-        self.is_redo = is_redo
+        self.replaces_rows = replaces_rows
         # The user's own code may commit in between, and a run notes what `replace_window` wrote.
         replaces = any(isinstance(mode, ReplaceWindow) for _, mode in run.tables.modes)
         notes_rows = replaces and bool(run.context.batch_run)
@@ -85,7 +91,7 @@ class WindowAttempt:
                 self._write_tables(connection, staged.rows)
             run.tables.mirrors.finish_copies(connection, window)
         if run.letters is not None:
-            if self.is_redo:
+            if self.replaces_rows:
                 run.letters.delete(connection, run.context, window.id)
             run.letters.insert(connection, staged.rejects, run.context, window.id)
             run.database.transactions.check_deferred(connection)
@@ -107,7 +113,9 @@ class WindowAttempt:
         run = self._run
         modes = run.tables.modes if run.context.batch_run else []
         whole = [name for name, mode in modes if isinstance(mode, Overwrite) and not mode.by]
-        keyed = [name for name, mode in modes if self.is_redo and mode.key and not mode.order_by]
+        keyed = [
+            name for name, mode in modes if self.replaces_rows and mode.key and not mode.order_by
+        ]
         later = count_later_runs(run.ledger, connection, self.window.id) if whole or keyed else 0
         sink = run.context.sink
         if later and whole:
@@ -149,7 +157,7 @@ class WindowAttempt:
     def _find_own_rows(self) -> Mapping[str, Any] | None:
         """Return what is known of the rows that this ledger wrote for the window, if it did."""
         ledger = self._run.ledger
-        if self.is_redo:
+        if self.replaces_rows:
             return ledger.written or {}
         return {} if self.window.id <= ledger.notes.reached else None
 
@@ -173,12 +181,12 @@ class WindowAttempt:
                 run.connections.drop()
                 error = failure
             else:
-                return WindowAttempt(run, self.window, sifted, is_redo=self.is_redo)
+                return WindowAttempt(run, self.window, sifted, replaces_rows=self.replaces_rows)
         if isinstance(error, NeedsMemory | NeedsSmallerStatements):
             named = words().numbered(self.window.id, run.context.sink)
             means = "more memory" if isinstance(error, NeedsMemory) else "smaller statements"
             logger.info("Sink %s: writing %s with %s.", run.context.sink, named, means)
-            return WindowAttempt(run, self.window, self._staged, is_redo=self.is_redo)
+            return WindowAttempt(run, self.window, self._staged, replaces_rows=self.replaces_rows)
         is_permanent = isinstance(error, KitError) and not error.passing
         if is_permanent or isinstance(error, KitWarning | NotHeld):
             raise error

@@ -425,8 +425,7 @@ class ListSink(Sink):
         assert self._staged is not None, "call stage() first"
         assert self._staged[0] == window.id, "one window in flight"
         held = self.held()
-        expected = (window.log_id, window.id - 1, window.previous, self.identity())
-        if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
+        if held is None or not window.follows(held, self.identity()):
             raise self._fenced(f"the sink's ledger says {held}, not window {window.id - 1}")
         # Append, so that a test notices a window that was committed twice.
         self.store.windows.setdefault(window.id, []).extend(self._staged[1])

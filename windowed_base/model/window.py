@@ -1,4 +1,4 @@
-"""Window: one step of the stream, and its JSON form."""
+"""Window: one step of the stream, the ledger entry that it follows, and its JSON form."""
 
 from __future__ import annotations
 
@@ -81,8 +81,7 @@ class Window:
 
     def follows(self, held: Held | None, identity: SinkIdentity) -> bool:
         """Tell whether a sink with this ledger entry and identity may commit this window (I3)."""
-        found = held and (held.log_id, held.window_id, held.digest, held.identity)
-        return found == (self.log_id, self.previous_id, self.previous, identity)
+        return entry_before(self, identity).matches(held)
 
     def is_in(self, held: Held | None, identity: SinkIdentity) -> bool:
         """Tell whether a sink with this ledger entry and identity is at this window or past it."""
@@ -94,6 +93,34 @@ class Window:
         """Return the ledger entry of a sink that has committed this window in this run."""
         entry = self.log_id, self.id, self.digest, run_id, identity
         return Held(*entry, self.positions, len(self.skips))
+
+
+@dataclass(frozen=True, slots=True)
+class ExpectedEntry:
+    """What a sink's ledger entry must say for a commit to go ahead (I3)."""
+
+    log_id: str
+    window_id: int
+    digest: str
+    identity: SinkIdentity
+
+    def matches(self, held: Held | None) -> bool:
+        """Tell whether the ledger has this entry, whichever run wrote it."""
+        if held is None:
+            return False
+        return self == ExpectedEntry(held.log_id, held.window_id, held.digest, held.identity)
+
+
+def entry_before(
+    window: Window, identity: SinkIdentity, *, is_rewrite: bool = False
+) -> ExpectedEntry:
+    """Return the entry that a sink with this identity must have to commit the window.
+
+    A *rewrite* is a batch run that is written again, by `write_once(redo=True)`. It keeps its
+    window id, so it moves the ledger from n to n, and only the digest tells the two entries apart.
+    """
+    window_id = window.id if is_rewrite else window.previous_id
+    return ExpectedEntry(window.log_id, window_id, window.previous, identity)
 
 
 def to_json(draft: Draft, *, log_id: str, previous: str, planned_at: datetime) -> dict[str, Json]:

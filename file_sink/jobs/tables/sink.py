@@ -27,6 +27,7 @@ from file_sink.publishing.existing_files import visible_files
 from file_sink.publishing.overwriting import replaced_folders
 from windowed_addons.jobs.abilities import HasCatalogEntry
 from windowed_base.messages.errors import tell, warn
+from windowed_base.model.window import entry_before
 from windowed_base.spark.casts import quoted
 
 if TYPE_CHECKING:
@@ -184,18 +185,18 @@ class _TableWrite(BatchWrite):
         if self.table.exists():
             super()._renew_success()
 
-    def hold(self, window: Window, *, redo: bool = False) -> None:
+    def hold(self, window: Window, *, is_rewrite: bool = False) -> None:
         """Prepare the table's entry, then commit."""
         assert self._attempt is not None, "stage() comes first"
         # A driver that was overtaken must not store an outdated name of the ledger.
-        self._check_ledger(self.newest(), window, window.previous_id)
+        self._check_ledger(self.newest(), entry_before(window, self.folder.identity))
         if not self._must_follow_files(self._attempt.staged):
             self._create_missing_table()
         if self.table.exists():
             self._update_entry()
         elif not self._change.creates_table:
             raise self._refuse_changed_table()
-        super().hold(window, redo=redo)
+        super().hold(window, is_rewrite=is_rewrite)
 
     def _must_follow_files(self, staged: Staged) -> bool:
         """A new table would show the files that are to be replaced, and infer their partitions."""

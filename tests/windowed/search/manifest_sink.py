@@ -1,7 +1,7 @@
 """FileSink's real ledger over any storage, with one record in the place of a window's files.
 
 `file_sink/manifests.py` keeps the manifests and their mark, and `Committing` decides what to
-publish. This file has only what needs a file system in FileSink, and the comparison before a move.
+publish. This file has only what needs a file system in FileSink.
 
     files/000000000003.RUN   the rows of window 3, staged by that run
     files/000000000003       the same rows, published
@@ -102,8 +102,7 @@ class ManifestSink:
     def hold(self, window: Window) -> None:
         """Create the next manifest if log, previous window, digest and identity all match."""
         held = self.held()
-        expected = (window.log_id, window.id - 1, window.previous, self.identity())
-        if held is None or (held.log_id, held.window_id, held.digest, held.identity) != expected:
+        if not window.follows(held, self.identity()):
             raise self._fenced(f"its manifests are at {held}, not {window.id - 1}")
         after = Held(
             window.log_id,
