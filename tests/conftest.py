@@ -10,7 +10,6 @@ import secrets
 import signal
 import sys
 import warnings
-import zlib
 from collections import Counter
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -73,15 +72,15 @@ _GROUPS = (
 _SERVERS_OF_GROUPS = (
     "spark_connect", "spark_cluster", "kafka", "listeners", "yarn", "hdfs", "rabbitmq",
 )  # fmt: skip
-# The fixture of each database server, and the words that stand for it in the ids of tests.
-_SERVERS = {"postgresql": ("postgres",), "mariadb": ("mariadb", "mysql")}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--in-memory", action="store_true", help="keep temporary files in /dev/shm if it has space"
     )
-    parser.addoption("--server", choices=list(_SERVERS), help="run only this server's tests")
+    parser.addoption(
+        "--server", choices=list(tiers.DATABASE_SERVERS), help="run only this server's tests"
+    )
     parser.addoption("--share", default="1/1", help="run only this share of the tests, such as 2/8")
     parser.addoption("--sample", action="store_true", help="mark repeated variants as soak")
     parser.addoption("--shuffle", metavar="SEED", help="run the tests in a random order")
@@ -111,9 +110,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if ON_SPARK_3:
         items[:] = [item for item in items if not item.get_closest_marker("spark_4")]
     if server := config.getoption("--server"):
-        items[:] = [item for item in items if _uses(item, server)]
+        items[:] = [item for item in items if server in tiers.database_servers_of(item)]
     share, shares = map(int, config.getoption("--share").split("/"))
-    items[:] = [item for item in items if zlib.crc32(item.nodeid.encode()) % shares == share - 1]
+    items[:] = [item for item in items if tiers.is_in_share(item.nodeid, share, shares)]
     if not hasattr(config, "workerinput"):
         return
     for item in items:
@@ -129,12 +128,6 @@ def _shuffle(items: list[pytest.Item], rng: random.Random) -> None:
     rng.shuffle(items)
     places = {item.path: rng.random() for item in items}
     items.sort(key=lambda item: places[item.path])
-
-
-def _uses(item: pytest.Item, server: str) -> bool:
-    # A fixture that a parameter chooses at run time shows only in the id.
-    named = any(word in item.nodeid.lower() for word in _SERVERS[server])
-    return named or server in getattr(item, "fixturenames", [])
 
 
 def _group(item: pytest.Item) -> str:

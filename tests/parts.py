@@ -37,7 +37,6 @@ PACKAGES = (
     "windowlog",
 )
 PASSED, FAILED, UNFINISHED = 0, 1, 3
-_NO_TESTS = 5
 # This only catches a hang.
 PART_S_MAX = 3600
 # An interrupted part gets this long to stop its servers and delete its files.
@@ -51,8 +50,6 @@ class Part(NamedTuple):
     arguments: Sequence[str]
     prepare: Callable[[], dict[str, str]] = dict
     python: str | Path = sys.executable
-    # Whether pytest may select no test. Finding that out in advance would take a minute.
-    may_be_empty: bool = False
 
     @property
     def command(self):
@@ -247,8 +244,7 @@ class _Attempt:
                     self._process.wait(STOP_S_MAX)
 
     def result(self):
-        status = self._process and self._process.returncode
-        passed = status == 0 or (status == _NO_TESTS and self._part.may_be_empty)
+        passed = self._process is not None and self._process.returncode == 0
         if self._hung:
             self.stop()
         last_line = self._log.read_text(errors="replace").strip().rpartition("\n")[2]

@@ -12,7 +12,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from tests import parts
+from tests import collected, parts
 from tests.servers import ask
 from windowed.testing.services import MariaDbService, PostgresService
 
@@ -76,11 +76,11 @@ def listed(folder):
             f"{package}/{name}",
             [*_pytest(package), "-m", "soak or not soak", *files],
             functools.partial(_install, package, folder),
-            may_be_empty=True,
         )
         for name, files in (parts.file_groups(FOLDERS, files_max=15) | FILES).items()
         for package in PACKAGES
         if package != ("postgresql=13" if name.startswith(NEED_14) else "postgresql=14")
+        and any(PACKAGES[package] in test.database_servers for test in collected.tests_in(files))
     ]
 
 

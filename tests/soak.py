@@ -1,11 +1,12 @@
 """Run what CI leaves out for lack of time, on a real disk: `make soak`."""
 
 import functools
+import math
 import os
 import sys
 from importlib import metadata
 
-from tests import parts, spark_versions
+from tests import collected, parts, spark_versions, tiers
 from tests.parts import Part
 
 PYTEST = ("-m", "pytest", "-q", "--sample", f"--timeout={parts.PART_S_MAX}")
@@ -36,15 +37,49 @@ DEMOS = {
     "s3": "samples.wordcount.demo --server s3",
     "kafka": "samples.wordcount.demo.kafka_demo --lines 400000 --shares 12",
 }
+# Rough times, which order the parts. Each marker of a test multiplies its time by a factor.
+PLAIN_TEST_S = 0.05
+FACTORS = {"soak": 30, "hypothesis": 100, "spark": 15, "kill": 5, "slow": 4, "server": 3}
+# What a part pays once for a fixture.
+START_S = {
+    "spark": 12, "kafka": 15, "hdfs": 15, "rabbitmq": 10, "yarn": 60, "spark_cluster": 30,
+    "spark_connect": 20, "outside": 20, "postgresql": 2, "mariadb": 3, "s3": 3,
+}  # fmt: skip
+# A demo, or the tests in another environment.
+PROGRAM_S = 300
+
+
+def _estimate_s(tests, *, many_examples=False):
+    """Guess how long pytest takes for these tests. The guess only orders the parts."""
+    fixtures = {name for test in tests for name in test.fixtures}
+    total_s = sum(START_S.get(name, 0) for name in fixtures)
+    for test in tests:
+        markers = set(test.markers) - (set() if many_examples else {"hypothesis"})
+        total_s += PLAIN_TEST_S * math.prod(FACTORS.get(marker, 1) for marker in markers)
+    return total_s
+
+
+def _is_long(test):
+    return not test.in_ci or "hypothesis" in test.markers
+
+
+def _is_long_or_light(test):
+    return _is_long(test) or not {"spark", "server"}.intersection(test.markers)
 
 
 def _long_tests():
     for name, files in parts.file_groups().items():
-        marks = "soak or hypothesis" + (" or not (spark or server)" * name.startswith(ON_DISK))
+        if name.startswith(ON_DISK):
+            marks, is_selected = "soak or hypothesis or not (spark or server)", _is_long_or_light
+        else:
+            marks, is_selected = "soak or hypothesis", _is_long
+        selected = [test for test in collected.tests_in(files) if is_selected(test)]
         count = SHARES.get(name.rpartition("/")[0], 1)
         for share in range(1, count + 1):
-            arguments = [*PYTEST, "-m", marks, f"--share={share}/{count}", *files]
-            yield Part(f"tests/{name}/{share}", arguments, _many_examples, may_be_empty=True)
+            if tests := [one for one in selected if tiers.is_in_share(one.nodeid, share, count)]:
+                arguments = [*PYTEST, "-m", marks, f"--share={share}/{count}", *files]
+                part = Part(f"tests/{name}/{share}", arguments, _many_examples)
+                yield part, _estimate_s(tests, many_examples=True)
 
 
 def _many_examples():
@@ -73,14 +108,26 @@ def _other_versions():
     yield Part(
         "spark-3.5/yarn", ["-m", "samples.wordcount.demo.yarn_demo"], _install_spark_3, python
     )
+
+
+def _runs_on_spark_3(test):
+    return "spark" in test.markers and not {"soak", "spark_4"}.intersection(test.markers)
+
+
+def _tests_on_spark_3():
+    python = spark_versions.python_of("3.5")
     for name, files in parts.file_groups(files_max=20).items():
-        arguments = [*spark_versions.PYTEST, "-m", "spark and not soak", *files]
-        yield Part(f"spark-3.5/{name}", arguments, _install_spark_3, python, may_be_empty=True)
+        if tests := [test for test in collected.tests_in(files) if _runs_on_spark_3(test)]:
+            arguments = [*spark_versions.PYTEST, "-m", "spark and not soak", *files]
+            yield Part(f"spark-3.5/{name}", arguments, _install_spark_3, python), _estimate_s(tests)
 
 
 def listed():
+    """Return the parts, the cheapest first, so that a limited time covers as many as it can."""
     demos = [Part(f"demo/{name}", ["-m", *words.split()]) for name, words in DEMOS.items()]
-    return [*_long_tests(), *demos, *_other_versions()]
+    programs = [(part, PROGRAM_S) for part in (*demos, *_other_versions())]
+    estimated = [*_long_tests(), *_tests_on_spark_3(), *programs]
+    return [part for part, _ in sorted(estimated, key=lambda pair: pair[1])]
 
 
 if __name__ == "__main__":

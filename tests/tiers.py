@@ -18,6 +18,8 @@ _SERVERS = {
     "postgresql", "mariadb", "kafka", "rabbitmq", "hdfs", "s3", "spark_cluster", "spark_connect",
     "yarn", "windowed_rabbitmq", "outside",
 }  # fmt: skip
+# The fixture of each database server, and the words that stand for it in the ids of tests.
+DATABASE_SERVERS = {"postgresql": ("postgres",), "mariadb": ("mariadb", "mysql")}
 # A test runs all its variants on the first of these that has them. The cheapest come first.
 _DATABASES = ("sqlite", "postgresql", "duckdb", "mariadb")
 # On each other database, it runs one variant in so many. Its name decides how that is rounded.
@@ -37,6 +39,22 @@ def fixtures_of(item: pytest.Item) -> set[str]:
     chosen = {value.partition("-")[0] for value in parameters if isinstance(value, str)}
     names = {value.removeprefix("on_").removesuffix("_url") for value in chosen}
     return names.union(getattr(item, "fixturenames", ()))
+
+
+def database_servers_of(item: pytest.Item) -> list[str]:
+    """Return the values of `--server` that select a test."""
+    # A fixture that a parameter chooses at run time shows only in the id.
+    return [
+        server
+        for server, words in DATABASE_SERVERS.items()
+        if server in getattr(item, "fixturenames", ())
+        or any(word in item.nodeid.lower() for word in words)
+    ]
+
+
+def is_in_share(nodeid: str, share: int, shares: int) -> bool:
+    """Return whether `--share` selects a test."""
+    return zlib.crc32(nodeid.encode()) % shares == share - 1
 
 
 def mark(item: pytest.Item) -> None:
