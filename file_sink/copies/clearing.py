@@ -30,13 +30,13 @@ from windowed_base.messages.errors import RecordNotFound, StorageFailed
 if TYPE_CHECKING:
     from file_sink.filesystems.tree import Tree
     from file_sink.manifests import Manifest
-    from file_sink.publishing.committing import Proposed
     from file_sink.runs.folder import OpenFolder
     from file_sink.runs.windows import SinkRun
     from file_sink.settings import Settings
+    from windowed_base.contracts import ProposedChange
 
 
-def propose_clearing(run: SinkRun) -> Proposed:
+def propose_clearing(run: SinkRun) -> ProposedChange:
     """Implement `Sink.clearing`, for a caller that does not keep the rows."""
     folder = run.folder
     newest = None

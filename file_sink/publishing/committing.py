@@ -6,10 +6,8 @@ A *move* is one manifest. Most commit a window. A *roll-up* replaces small files
 from __future__ import annotations
 
 import logging
-import math
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from typing import TYPE_CHECKING, TypeAlias
 
 from file_sink.manifests import Manifest
@@ -19,19 +17,16 @@ from windowed_base.retries.retry import Backoff
 if TYPE_CHECKING:
     from file_sink.manifests import Manifests, Rolled
     from file_sink.rollups.rolling import Rolling
-    from file_sink.rollups.twin import RollUpPlan
     from file_sink.writing.staging import Staging
 
 logger = logging.getLogger(__name__)
 
 Moves: TypeAlias = "Callable[[], tuple[Manifest, list[Manifest]] | None]"
-Proposed: TypeAlias = tuple[list[str], Callable[[], None] | None]
 
-# The `rollup` command needs a moment at which every held window is published. With a busy driver
-# such moments are short, so the command polls often, and may lose the race for the next manifest.
+# The commands `rollup` and `redo` need a moment at which every held window is published. With a
+# busy driver such moments are short, so they poll often.
 PUBLISH_TIMEOUT_S = 5.0
 _POLL_S = 0.05
-_MAX_LOST_RACES = 100
 
 
 class Committing:
@@ -66,7 +61,7 @@ class Committing:
             return
         rolled = self._rolling.take_built()
         if rolled is not None:
-            self._roll(newest, rolled)
+            self.commit_roll_up(newest, rolled)
             self._rolling.warn_if_unswitched()
         # A new roll-up sweeps old ones, so it may start only when all manifests are settled.
         self._rolling.start_if_due(window_id)
@@ -124,7 +119,7 @@ class Committing:
         self._rolling.settle(manifest)
         self._refresh_cache()
 
-    def _roll(self, newest: Manifest, rolled: Rolled) -> bool:
+    def commit_roll_up(self, newest: Manifest, rolled: Rolled) -> bool:
         """Record a roll-up and switch to it. Return False if another driver was faster."""
         try:
             self._manifests.move(newest, replace(newest.follower(self._sink), rolled=rolled))
@@ -133,54 +128,10 @@ class Committing:
         self._publish(newest.held.window_id)
         return True
 
-    def _unpublished(self) -> list[Manifest]:
+    def unpublished(self) -> list[Manifest]:
+        """Return the manifests above the mark, oldest first."""
         moves = self._moves()
         return moves[1] if moves is not None else []
-
-    def propose(self) -> Proposed:
-        """Implement `FileSink.roll_up`."""
-        moves = self._moves()
-        if moves is None or self._sink not in moves[0].ledgers:
-            return ["nothing is published yet"], None
-        assert self._rolling is not None, "the sink has refused"
-        newest, unpublished = moves
-        held = [move.held.window_id - 1 for move in unpublished if not move.keeps_ledgers]
-        up_to = min([newest.held.window_id, *held])
-        plan = self._rolling.plan(up_to)
-        if not plan.joins:
-            return ["there are no small files to join", *plan.skipped_lines()], None
-        lines = plan.lines()
-        if grace_s := self._rolling.grace_s():
-            lines.append(
-                "readers may still be listing the folder that the last roll-up replaced, so"
-                f" this roll-up starts in {math.ceil(grace_s)} s"
-            )
-        return lines, partial(self._roll_up, self._rolling, plan, up_to)
-
-    def _roll_up(self, rolling: Rolling, plan: RollUpPlan, up_to: int) -> None:
-        if any(move.keeps_ledgers for move in self._unpublished()):
-            # Settle a dead driver's roll-up or redo before anything is swept.
-            self._publish(0)
-            plan = rolling.plan(up_to)
-            if not plan.joins:
-                return
-        rolling.wait_for_readers()
-        built = rolling.begin(plan, up_to, self._unpublished())
-        if built.failure is not None:
-            rolling.warn_once(built.failure)
-        for _ in range(_MAX_LOST_RACES):
-            newest = self.wait_until_published()
-            if newest is None:
-                break
-            rolled = rolling.complete(built)
-            if rolled is None or (self._roll(newest, rolled) and not rolling.is_switched(rolled)):
-                raise rolling.unswitched()
-            if rolling.is_switched(rolled):
-                return
-        raise rolling.refused(
-            "the sink has committed windows that are not published yet",
-            "Run the pipeline to publish them, then run `rollup --apply` again.",
-        )
 
     def settle(self) -> None:
         """Carry out the roll-ups and redos that wait for no window."""
@@ -188,7 +139,7 @@ class Committing:
 
     def is_stalled(self) -> bool:
         """Tell whether a held window waits, and no driver publishes it. Changes nothing."""
-        waiting = [move.number for move in self._unpublished() if not move.keeps_ledgers]
+        waiting = [move.number for move in self.unpublished() if not move.keeps_ledgers]
         backoff = Backoff(PUBLISH_TIMEOUT_S, "the running pipeline", logger, max_pause_s=_POLL_S)
         while waiting and self._manifests.mark() < waiting[-1]:
             if not backoff.wait("it has windows to publish"):

@@ -25,7 +25,6 @@ from file_sink.filesystems.local import LocalTree
 from file_sink.layout import join_path, parent_of
 from file_sink.manifests import Manifest, Rolled, Staged, StagedFile, WholeFile
 from file_sink.publishing.columns import FolderColumns
-from file_sink.publishing.committing import Proposed
 from file_sink.runs.folder import OpenFolder
 from file_sink.runs.guard import Guard
 from file_sink.runs.present_file import (
@@ -45,7 +44,7 @@ from windowed_base.spark.batches import collected
 from windowlog.storage.local import explain_os_error
 
 if TYPE_CHECKING:
-    from windowed_base.contracts import Frame
+    from windowed_base.contracts import Frame, ProposedChange
     from windowed_base.model.window import Window
 
 # From this size on, a backlog's windows wait until they add half to the file, or the run pauses.
@@ -162,7 +161,7 @@ class SingleFileRun(SinkRun):
         finally:
             super().close()
 
-    def propose_roll_up(self) -> Proposed:
+    def propose_roll_up(self) -> ProposedChange:
         """Refuse, since there is nothing to join."""
         raise RollUpRefused(
             sink=self._context.sink, path=self._places.path, reason="it is one file", remedy=""

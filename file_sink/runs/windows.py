@@ -46,15 +46,16 @@ from file_sink.filesystems.tree import ExchangingTree
 from file_sink.manifests import Manifest, Staged, entry_of
 from file_sink.publishing.appending import Publishing
 from file_sink.publishing.columns import FolderColumns
-from file_sink.publishing.committing import Committing, Proposed
+from file_sink.publishing.committing import Committing
 from file_sink.rollups.rolling import Rolling
 from file_sink.runs.checks import FolderChecks
 from file_sink.runs.columns import RunColumns
 from file_sink.runs.folder import OpenFolder
 from file_sink.runs.guard import Guard
 from file_sink.runs.overwrites import Overwrites
+from file_sink.runs.roll_up import propose_roll_up
 from file_sink.writing.staging import Staging
-from windowed_base.contracts import Frame
+from windowed_base.contracts import Frame, ProposedChange
 from windowed_base.messages.caller import sink_title, words
 from windowed_base.messages.errors import CommitUnknown, Fenced, NotHeld, PreviousFailure
 from windowed_base.model.values import Json
@@ -409,11 +410,13 @@ class SinkRun:
     def idle(self) -> None:
         """Do nothing, since `committed` has published everything."""
 
-    def propose_roll_up(self) -> Proposed:
+    def propose_roll_up(self) -> ProposedChange:
         """Implement `FileSink.roll_up`."""
         self._check_usable()
         self.checks.check_roll_up()
-        return self._committing.propose()
+        assert self._rolling is not None, "the check has refused"
+        sink = self._context.sink
+        return propose_roll_up(sink, self._read_moves, self._committing, self._rolling)
 
     def close(self) -> None:
         """Delete what is staged but not held, and stop any roll-up."""
