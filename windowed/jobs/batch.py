@@ -82,7 +82,7 @@ _JITTER_S = 0.1
 # What Jinja, an f-string without its f, or a shell's single quotes leave in place of a value.
 _PLACEHOLDER = re.compile(r"\{\{|\{[A-Za-z_][\w.]*\}|\$[({]|^\$[A-Za-z_]\w*$")
 _CONNECT_WORKER = "/connect/streaming/worker/foreach_batch_worker.py"
-_REDO = (
+_REWRITE = (
     "If the frame has all rows of the run, and they should replace the first ones, pass redo=True"
 )
 _REPLACE_DAY = (
@@ -224,8 +224,10 @@ def write_once(
         at_end.callback(listener.ended)
         job.check_container(session_of(frame))
         if redo:
-            _check_redo(job, run)
-        write = _RunWrite(job, listener, frame, run=run, adopt=adopt, redo=redo, on_retry=on_retry)
+            _check_rewrite(job, run)
+        write = _RunWrite(
+            job, listener, frame, run=run, adopt=adopt, rewrites=redo, on_retry=on_retry
+        )
         result = write.complete_run()
         job.close()
     logger.info("%s", result)
@@ -308,7 +310,7 @@ def _check_options(transform: Any, redo: object, adopt: object) -> None:
         raise BadArgument(argument="transform", value=transform, allowed=allowed)
 
 
-def _check_redo(job: Job, run: str) -> None:
+def _check_rewrite(job: Job, run: str) -> None:
     """Raise RedoUnsupported if any sink cannot replace the rows of a run."""
     for name, sink in job.sinks.items():
         reason = find_obstacle_to_redo(sink)
@@ -361,7 +363,7 @@ class _RunWrite:
         *,
         run: str,
         adopt: str | None,
-        redo: bool,
+        rewrites: bool,
         on_retry: Literal["stop", "skip"] | None,
     ) -> None:
         self._job = job
@@ -369,7 +371,7 @@ class _RunWrite:
         self._frame = frame
         self._run = run
         self._adopt = adopt
-        self._redo = redo
+        self._rewrites = rewrites
         self._on_retry = on_retry
         self._timing = Timing(spark=session_of(frame), subject=f"{job.name}, run {run}")
         self._caches = ExitStack()
@@ -494,9 +496,9 @@ class _RunWrite:
         """
         recording.discard_if_asked(phases, self._adopt)
         marks = self._read_ledger_marks(phases)
-        # A redo must write new rows, and not those of an earlier call that was interrupted.
+        # A rewrite must write new rows, and not those of an earlier call that was interrupted.
         is_from_earlier_call = phases.decided is not None and not self._has_checked_recording
-        if self._redo and is_from_earlier_call and not phases.strangers(marks):
+        if self._rewrites and is_from_earlier_call and not phases.strangers(marks):
             phases.discard()
         self._has_checked_recording = True
         if phases.decided is None:
@@ -532,7 +534,7 @@ class _RunWrite:
             self._sink_runs[name].sink.idle()
 
     def _find_sinks_to_write(self) -> list[str]:
-        """Open the sinks, and return those that lack the run or have yet to redo it.
+        """Open the sinks, and return those that lack the run or have yet to rewrite it.
 
         No ledger changes until every sink has passed its checks.
         """
@@ -543,18 +545,18 @@ class _RunWrite:
         held_window_ids = {}
         for name, sink_run in self._visit_sinks(self._sink_runs):
             sink_run.store_job_entry()
-            window_id = sink_run.find_window_id(redo=self._redo)
+            window_id = sink_run.find_window_id(rewrites=self._rewrites)
             if window_id is not None:
                 held_window_ids[name] = window_id
         self._held_window_ids = held_window_ids
         self._job.words.window_ids = dict(held_window_ids)
         self._confirm_unknown_commits()
-        if not self._redo:
+        if not self._rewrites:
             self._compare_with_first_attempt()
         return [
             name
             for name in self._sink_runs
-            if name not in held_window_ids or (self._redo and name not in self._written_counts)
+            if name not in held_window_ids or (self._rewrites and name not in self._written_counts)
         ]
 
     def _compare_with_first_attempt(self) -> None:
@@ -590,7 +592,7 @@ class _RunWrite:
         if any(map(has_unpartitioned_files, self._job.sinks.values())):
             choices.remove(_REPLACE_DAY)
         if not any(map(find_obstacle_to_redo, self._job.sinks.values())):
-            choices.insert(1, _REDO)
+            choices.insert(1, _REWRITE)
         if lacking:
             complete_run = (
                 f"The run is still missing in {', '.join(lacking)}. To complete it with the same"
@@ -642,7 +644,7 @@ class _RunWrite:
                 for name, sink_run in self._visit_sinks(outputs)
             }
         new_window_ids = {name: window.id for name, window in windows.items()}
-        # In a redo, messages keep the id under which the run was first written.
+        # In a rewrite, messages keep the id under which the run was first written.
         self._job.words.window_ids.update(new_window_ids | self._held_window_ids)
         try:
             with self._timing.step("stage"):
@@ -703,7 +705,7 @@ class _RunWrite:
         return [self._frame] if len(distinct_frames) > 1 else []
 
     def _commit_sink(self, name: str, sink: Sink, window: Window) -> None:
-        """Commit a sink's staged rows, as a redo if it holds the run. Count and report them."""
+        """Commit a sink's staged rows, as a rewrite if it holds the run. Count and report them."""
         if name in self._held_window_ids:
             cast("RedoesRuns", sink).redo(window)
             self._replaced_sinks.append(name)

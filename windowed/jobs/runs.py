@@ -5,8 +5,8 @@ id n from it, creates an entry of its own at n-1, and then holds window n like a
 race only for the counter, before anything is computed. A crash can leave an id unused.
 
 Any other sink has one entry, whose positions list all runs. Each run is the next window, and must
-stage its rows again if another run commits first. A redo is the next window too, but the list
-keeps the run's first id.
+stage its rows again if another run commits first. A rewrite is the next window too, but the
+list keeps the run's first id.
 
 An entry's notes are what its positions store under the key "write_once":
 
@@ -231,7 +231,7 @@ class ListedRun:
         if self._job_entry != self._stored_job_entry:
             self.sink.adopt(self._stored_job_entry, self._job_entry)
 
-    def find_window_id(self, *, redo: bool) -> int | None:
+    def find_window_id(self, *, rewrites: bool) -> int | None:
         """Return the run's window id if the run is written, or else None.
 
         Raises JobSinkChanged if the run would be skipped, although its target is gone.
@@ -239,7 +239,7 @@ class ListedRun:
         window_id = self._look_up_run()
         finding = self._missing_target_text
         if finding:
-            if window_id is not None and not redo:
+            if window_id is not None and not rewrites:
                 raise JobSinkChanged(
                     **self._error_values, finding=finding, choices=_CHANGED_SINK_CHOICES
                 )
@@ -374,16 +374,16 @@ class SeparateRun(ListedRun):
     def begin_window(self, schema: Schema) -> Window:
         """Register the run if it is new, prepare the target, and return the window to commit.
 
-        A redo gets the run's window id again. It is refused if the sink's mode has changed, except
-        from one overwrite of all rows to another.
+        A rewrite gets the run's window id again. It is refused if the sink's mode has changed,
+        except from one overwrite of all rows to another.
         """
         entry = self._run_entry
         if entry is None or self._was_empty:
             entry = self._register_run(schema)
         identity = self.sink.identity()
-        is_redo = _notes_of(entry)["written"]
+        is_rewrite = _notes_of(entry)["written"]
         has_other_mode = entry.identity.mode != identity.mode
-        if is_redo and has_other_mode and not _overwrites_same_target(entry.identity, identity):
+        if is_rewrite and has_other_mode and not _overwrites_same_target(entry.identity, identity):
             reason = f"they were written in the mode {entry.identity.mode!r}"
             raise RedoUnsupported(**self._error_values, run=self._run, reason=reason)
         if entry.identity != identity:
@@ -392,7 +392,7 @@ class SeparateRun(ListedRun):
             entry = updated_entry
         self._run_entry = entry
         self.sink.prepare(schema)
-        window_id = entry.window_id if is_redo else entry.window_id + 1
+        window_id = entry.window_id if is_rewrite else entry.window_id + 1
         return self._new_window(window_id, entry, {"run": self._run, "written": True})
 
     def _register_run(self, schema: Schema) -> Held:
