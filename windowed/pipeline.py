@@ -30,7 +30,7 @@ from windowed.engine.planning import Planner
 from windowed.engine.reporting import Gauges
 from windowed.engine.run import NOTHING_NEW, OwnRun, Run, Until, drained
 from windowed.model.accounts import Account
-from windowed.model.components import Guard, Mirrors, Parts, close_quietly, missing_add_on
+from windowed.model.components import Components, Guard, Mirrors, close_quietly, missing_add_on
 from windowed.model.stopping import Clock, SystemClock
 from windowed.progress import Listener, Listeners, Summary, find_stop_announcer, reporter
 from windowed.spark.annotations import annotated_kind, only_passes_frames_on
@@ -144,20 +144,20 @@ def is_idle(pipeline: Pipeline, until: Until) -> bool:
 
 
 @contextmanager
-def _inspecting(parts: Parts) -> Iterator[None]:
+def _inspecting(components: Components) -> Iterator[None]:
     """Reserve the pipeline for one read-only call, and close whatever that call opens."""
-    with parts.exclusively(), parts.retry.applied():
+    with components.exclusively(), components.retry.applied():
         try:
             yield
         finally:
-            close_quietly(parts)
+            close_quietly(components)
 
 
-def _kept_window(parts: Parts, window_id: int) -> Window:
+def _kept_window(components: Components, window_id: int) -> Window:
     """Read a window from the open log, or raise RecordNotFound with the windows that it has."""
-    state = parts.log.scan()
+    state = components.log.scan()
     try:
-        return parts.log.read(window_id)
+        return components.log.read(window_id)
     except RecordNotFound as error:
         if state.newest < state.oldest:
             choose = "The log has no windows yet. Run the pipeline first, or correct log="
@@ -165,7 +165,7 @@ def _kept_window(parts: Parts, window_id: int) -> Window:
             choose = f"Read window {state.newest}, the only one in the log"
         else:
             choose = f"Read one of the windows {state.oldest} to {state.newest}"
-        keep = f"To keep more windows from now on, raise the Pipeline's keep={parts.keep}"
+        keep = f"To keep more windows from now on, raise the Pipeline's keep={components.keep}"
         raise RecordNotFound(choices=[(choose, ""), (keep, "")], **error.values) from None
 
 
@@ -376,20 +376,20 @@ class Pipeline:
         self.wide_windows = checked.wide_windows
         self._in_use = threading.Lock()
         self._locator = locator
-        parts = self.parts
+        components = self.parts
         has_state = state is not None
-        self._call = validation.Call({name: name for name in frame_names(parts.inputs)})
+        self._call = validation.Call({name: name for name in frame_names(components.inputs)})
         if transform is not None:
-            self._call = validation.check_transform(transform, parts.inputs, state=has_state)
-        validation.check_paths(parts.inputs, self.log, parts.sinks, state)
+            self._call = validation.check_transform(transform, components.inputs, state=has_state)
+        validation.check_paths(components.inputs, self.log, components.sinks, state)
 
     def __repr__(self) -> str:
         return f"Pipeline({self.name!r}, log={self.log.describe()!r})"
 
     @property
-    def parts(self) -> Parts:
+    def parts(self) -> Components:
         """The components and settings that the loop and the commands work with."""
-        return Parts(
+        return Components(
             pipeline=self.name,
             inputs=self.inputs,
             sinks=self.sinks,
@@ -503,7 +503,7 @@ class Pipeline:
 
         def make_loop(gauges: Gauges) -> Loop:
             return Loop(
-                parts=self.parts,
+                components=self.parts,
                 spark=spark,
                 run_id=str(uuid4()),
                 clock=arguments.clock or SystemClock(),
@@ -558,7 +558,7 @@ class Pipeline:
         open_session_for_yarn(self.name)
         loop = Loop(
             # In a loop of the user's own, the user's code is the transform.
-            parts=replace(self.parts, policy=WITH_TRANSFORM),
+            components=replace(self.parts, policy=WITH_TRANSFORM),
             spark=spark,
             run_id=str(uuid4()),
             clock=clock or SystemClock(),
@@ -582,15 +582,19 @@ class Pipeline:
         make = self._maker(spark)
         spark = self._choose_session(spark)
         dry_run = self._dry_run(spark)
-        with _inspecting(dry_run.parts):
+        with _inspecting(dry_run.components):
             window = dry_run.open_next_window()
             phases = dry_run.look_up_decision(window)
-            if phases and phases.decided is not None and not phases.unnamed(dry_run.parts.sinks):
-                return dict(phases.frames(spark, dry_run.parts.sinks))
+            if (
+                phases
+                and phases.decided is not None
+                and not phases.unnamed(dry_run.components.sinks)
+            ):
+                return dict(phases.frames(spark, dry_run.components.sinks))
             with (
                 explaining_worker_errors(),
                 naming_window(self.name, window),
-                explaining_input_errors(dry_run.parts.inputs),
+                explaining_input_errors(dry_run.components.inputs),
             ):
                 made = make(dry_run.enter(window), dry_run.read(window), dry_run.state)
                 return dict(made.outputs)
@@ -634,10 +638,10 @@ class Pipeline:
         if apply:
             validation.check_may_run(self.name)
         open_session_for_yarn(self.name)
-        parts = self.parts
-        with _inspecting(parts):
+        components = self.parts
+        with _inspecting(components):
             return _build_starter().start_over(
-                parts, str(uuid4()), spark, apply=apply, allow_empty=allow_empty
+                components, str(uuid4()), spark, apply=apply, allow_empty=allow_empty
             )
 
     @known_arguments
@@ -655,12 +659,12 @@ class Pipeline:
         """
         validation.check_spark(spark)
         # The frames go to the caller's code, and not to a sink.
-        parts = replace(self.parts, policy=WITH_TRANSFORM)
-        with _inspecting(parts):
-            parts.log.open(parts.pipeline, str(uuid4()))
-            window = _kept_window(parts, window_id)
-            lifecycle.open_inputs(parts, spark, read_only=True)
-            planned = {name: one for name, one in parts.inputs.items() if name in window.plans}
+        components = replace(self.parts, policy=WITH_TRANSFORM)
+        with _inspecting(components):
+            components.log.open(components.pipeline, str(uuid4()))
+            window = _kept_window(components, window_id)
+            lifecycle.open_inputs(components, spark, read_only=True)
+            planned = {name: one for name, one in components.inputs.items() if name in window.plans}
             with explaining_worker_errors():
                 return read_all(planned, window)
 
@@ -680,8 +684,8 @@ class Pipeline:
             raise BadArgument(argument="state", value=None, allowed=allowed)
         validation.check_spark(spark)
         dry_run = self._dry_run(spark)
-        with _inspecting(dry_run.parts):
-            facts, _ = lifecycle.decide_start(dry_run.parts, dry_run.run_id, spark)
+        with _inspecting(dry_run.components):
+            facts, _ = lifecycle.choose_start(dry_run.components, dry_run.run_id, spark)
             dry_run.open_state(facts)
             assert dry_run.state is not None, "the pipeline has a state store"
             return dry_run.state.frame

@@ -7,7 +7,7 @@ record commits: each sink's ledger says which window that sink holds.
     headers/000000000001.json      the log's id, pipeline and first window; precedes the first plan
     windows/000000000042.json      plan 42 (…042.1.json is a second attempt, beside a torn one)
     marks/000000000040.json        the low-water mark: nothing below it is trusted or resumed (I8)
-    skips/, adoptions/             a user's decisions about a plan; see notes.py
+    skips/, adoptions/             a user's notes on a plan; see notes.py
     inputs/lines/000000000040.json what input `lines` remembers after window 40; see memories.py
     rows/, decisions/              recorded rows and outputs; see recordings.py
     redos/                         redos of past windows; see redos.py
@@ -46,8 +46,8 @@ from windowlog.recordings import LogRecorder, Recordings, find_lasting
 from windowlog.records import NO_HEADER, Marks, create_exclusively, new_header, stored_header
 from windowlog.redos import Redos
 from windowlog.storage import Place, open_sides
+from windowlog.storage.log_copies import check_alone
 from windowlog.storage.memory import MemoryStorage
-from windowlog.storage.mirror_sides import check_alone
 
 logger = logging.getLogger(__name__)
 

@@ -18,7 +18,7 @@ from windowlog.records import ADOPTIONS, SKIPS, attempts_by_record, record_name
 
 
 class Notes:
-    """Users' decisions about plans. Each is a separate record, because plans never change."""
+    """Users' notes on plans. Each is a separate record, because plans never change."""
 
     def __init__(self, storage: Storage) -> None:
         self._skips = storage.within(SKIPS)
@@ -48,7 +48,7 @@ class Notes:
         )
 
     def adopt(self, adoption: Adoption) -> Adoption:
-        """Record a decision about an input beside plan `adoption.window_id`."""
+        """Record an adoption of an input beside plan `adoption.window_id`."""
         recorded = replace(adoption, number=_next(self.adoptions(adoption.window_id)))
         identity = adoption.identity
         body: dict[str, Json] = {
@@ -63,14 +63,14 @@ class Notes:
         return recorded
 
     def adoptions(self, window_id: int) -> tuple[Adoption, ...]:
-        """The decisions beside plan `window_id`, in order; for one input the last one counts."""
+        """The adoptions beside plan `window_id`, in order; for one input the last one counts."""
         return tuple(
             _adoption(window_id, number, body)
             for number, body in _read(self._adoptions, "adoption", window_id)
         )
 
     def adoptions_from(self, floor: int) -> tuple[Adoption, ...]:
-        """The decisions beside plan `floor` and all later ones, in order."""
+        """The adoptions beside plan `floor` and all later ones, in order."""
         self._adoptions.sync()
         noted = [w for w in attempts_by_record(self._adoptions.list()) if w >= floor]
         return tuple(adoption for window_id in noted for adoption in self.adoptions(window_id))

@@ -13,7 +13,7 @@ SEVERAL_EVENTS = {
     "lake_sink/runs/run.py _tell_of_columns",
     "lake_sink/sink.py held",
     "windowed/jobs/batch.py write_once",
-    "windowlog/storage/mirror_sides.py begin",
+    "windowlog/storage/log_copies.py begin",
 }
 FOREIGN = {"Warning", "UserWarning", "RuntimeWarning", "DeprecationWarning", "FutureWarning"}
 

@@ -14,7 +14,7 @@ from tests.kill.moments import MOMENTS, Trap, after
 from tests.kill.variants import Variant
 from tests.windowlog.storage.hdfs_world import ask
 from windowlog import WindowLog
-from windowlog.storage.mirror_sides import FolderPairs
+from windowlog.storage.log_copies import FolderPairs
 from windowlog.storage.mirrored import Pair
 
 MIRROR = "mirror: "

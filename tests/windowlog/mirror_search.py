@@ -27,7 +27,7 @@ from windowed_base.model.window import Window
 from windowed_base.retries.retry import RetryPolicy
 from windowlog import records as windowlog_records
 from windowlog.log import WindowLog
-from windowlog.storage import MirroredStorage, mirror_sides
+from windowlog.storage import MirroredStorage, log_copies
 
 WEATHER = "weather"
 AWAY = (WEATHER, "away")
@@ -131,7 +131,7 @@ def drive(setting: Setting, number: int, run: int, perform: Perform) -> None:
     ):
         warnings.simplefilter("ignore")
         patch.setattr(windowlog_records, "datetime", Stopped)
-        patch.setattr(mirror_sides.logger, "disabled", True)  # pytest would keep every record
+        patch.setattr(log_copies.logger, "disabled", True)  # pytest would keep every record
         if number in setting.adopts:
             storage.pair.take_over()
         log.open(PIPELINE, run_id)

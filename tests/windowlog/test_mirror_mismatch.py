@@ -12,7 +12,7 @@ from windowed_base.messages.errors import MirrorAway, MirrorMismatch
 from windowed_base.model.values import Skip
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage
-from windowlog.storage.mirror_sides import Pairing, folder_id, give_up_mirror
+from windowlog.storage.log_copies import Pairing, folder_id, give_up_mirror
 
 
 def _another() -> World:

@@ -10,7 +10,7 @@ import pytest
 from tests.windowlog.mirror_search import Search, Setting
 from windowed_base.messages.errors import RecordExists
 from windowlog.storage import MirroredStorage
-from windowlog.storage.mirror_sides import put_record
+from windowlog.storage.log_copies import put_record
 
 ONE, TWO, ONE_TWICE, TWO_TWICE = ("one", 1), ("two", 1), ("one", 2), ("two", 2)
 SETTINGS = [

@@ -23,7 +23,7 @@ from windowed_base.messages.errors import (
 )
 from windowlog.log import WindowLog
 from windowlog.storage import HdfsStorage, LocalStorage, MemoryStorage, MirroredStorage
-from windowlog.storage.mirror_sides import Pairing, give_up_mirror, read_side
+from windowlog.storage.log_copies import Pairing, give_up_mirror, read_side
 
 
 @pytest.fixture

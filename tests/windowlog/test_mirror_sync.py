@@ -15,7 +15,7 @@ from windowed_base.contracts import Storage
 from windowed_base.messages.errors import MirrorAway, MirrorMismatch, StorageFailed
 from windowlog.log import WindowLog
 from windowlog.storage import MemoryStorage, MirroredStorage
-from windowlog.storage.mirror_sides import folder_id, read_side
+from windowlog.storage.log_copies import folder_id, read_side
 
 
 def _copy(side: dict[str, bytes]) -> Storage:

@@ -17,11 +17,11 @@ import pyarrow
 from windowed.engine import lifecycle, start_warnings
 from windowed.engine.staging import previews_of
 from windowed.model.bare_paths import add_remote_spelling
-from windowed.model.components import Parts, close_quietly
+from windowed.model.components import Components, close_quietly
 from windowed.progress import count_text
 from windowed.recovery.facts import Facts, read_facts
 from windowed.recovery.refusals import InputChanged
-from windowed.recovery.table import TABLE, Decision, decide, refusal_error
+from windowed.recovery.table import TABLE, RecoveryAnswer, consult_table, refusal_error
 from windowed.spark.executors import try_executors
 from windowed.spark.frames import (
     arrow_schema,
@@ -176,7 +176,7 @@ class PipelineCheck:
         self._dry_run = dry_run
         self._maker = maker
         self._transform = transform
-        self._all = dry_run.parts = dry_run.parts.located()
+        self._all = dry_run.components = dry_run.components.located()
         self._findings = Findings(self._all.pipeline)
         # None if it is not known where a run would continue.
         self._facts: Facts | None = None
@@ -184,8 +184,8 @@ class PipelineCheck:
         self._found: Facts | None = None
 
     @property
-    def _parts(self) -> Parts:
-        return self._dry_run.parts
+    def _components(self) -> Components:
+        return self._dry_run.components
 
     def run(self) -> Findings:
         """Take all steps, and close the components."""
@@ -196,7 +196,7 @@ class PipelineCheck:
                 outputs: Mapping[str, Output] = {}
                 with self._about("transform"):
                     outputs = self._outputs(window, frames)
-                for name, sink in self._parts.sinks.items():
+                for name, sink in self._components.sinks.items():
                     with self._about(f"sink {name}"):
                         self._try_sink(name, sink, window, outputs.get(name))
                         try_executors(self._findings, self._dry_run.spark, sink)
@@ -219,12 +219,12 @@ class PipelineCheck:
         # As in a run, no refusal follows this error. Its choices would name the container's folder.
         may_start = False
         with self._about("start"):
-            lifecycle.check_container(self._parts, self._dry_run.spark)
+            lifecycle.check_container(self._components, self._dry_run.spark)
             may_start = True
         has_log = False
         with self._about("log"):
-            log = self._parts.log
-            log.open(self._parts.pipeline, self._dry_run.run_id)
+            log = self._components.log
+            log.open(self._components.pipeline, self._dry_run.run_id)
             log.scan()
             has_log = True
             log.storage.preflight(self._findings)
@@ -234,100 +234,100 @@ class PipelineCheck:
         self._open_sinks()
         self._open_state()
         with self._about("start"):
-            self._facts = self._decide() if has_log and may_start else None
+            self._facts = self._check_start() if has_log and may_start else None
         if self._facts is None:
             text = "The next window is not known, so the inputs are tried as in a first run."
             self._findings.add("unchecked", text)
             self._forget_log()
 
     def _forget_log(self) -> None:
-        self._dry_run.parts = replace(self._parts, log=WindowLog.in_memory())
-        self._parts.log.open(self._parts.pipeline, self._dry_run.run_id)
-        self._parts.log.scan()
+        self._dry_run.components = replace(self._components, log=WindowLog.in_memory())
+        self._components.log.open(self._components.pipeline, self._dry_run.run_id)
+        self._components.log.scan()
 
     def _open_sinks(self) -> None:
-        parts, spark, reached = self._parts, self._dry_run.spark, {}
-        for name, sink in parts.sinks.items():
+        components, spark, reached = self._components, self._dry_run.spark, {}
+        for name, sink in components.sinks.items():
             with self._about(f"sink {name}"):
-                alone = replace(parts, sinks={name: sink})
+                alone = replace(components, sinks={name: sink})
                 lifecycle.open_sinks(alone, self._dry_run.run_id, spark, observes=True)
                 sink.held()
                 sink.target()
                 sink.idle()
                 reached[name] = sink
-        self._dry_run.parts = replace(parts, sinks=reached)
+        self._dry_run.components = replace(components, sinks=reached)
 
     def _open_state(self) -> None:
-        parts, dry_run = self._parts, self._dry_run
-        if (store := parts.store) is None:
+        components, dry_run = self._components, self._dry_run
+        if (store := components.store) is None:
             return
-        dry_run.parts = replace(parts, store=None)
+        dry_run.components = replace(components, store=None)
         with self._about("state"):
             for folder in store.folders():
                 self._findings.need_folder(folder)
-            log_id = parts.log.header.log_id
-            store.open(StateContext(dry_run.spark, parts.pipeline, log_id, dry_run.run_id))
+            log_id = components.log.header.log_id
+            store.open(StateContext(dry_run.spark, components.pipeline, log_id, dry_run.run_id))
             store.present()
-            dry_run.parts = parts
+            dry_run.components = components
 
     def _read_facts(self) -> Facts:
-        parts = self._parts
+        components = self._components
         with self._using_sinks():
-            return read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+            return read_facts(components.log, components.inputs, components.sinks, components.store)
 
     @contextmanager
     def _using_sinks(self) -> Iterator[None]:
         try:
             yield
         finally:
-            for sink in self._parts.sinks.values():
+            for sink in self._components.sinks.values():
                 sink.idle()  # A running job needs its database file back.
 
-    def _decide(self) -> Facts | None:
-        parts = self._parts
-        if not parts.sinks and parts.log.header.exists:
+    def _check_start(self) -> Facts | None:
+        components = self._components
+        if not components.sinks and components.log.header.exists:
             return None
         facts = self._found = self._read_facts()
-        if len(parts.sinks) == len(self._all.sinks):
+        if len(components.sinks) == len(self._all.sinks):
             with self._using_sinks():
-                parts, facts = self._dry_run.starter.as_it_would_start(
-                    parts, facts, self._dry_run.spark
+                components, facts = self._dry_run.starter.as_it_would_start(
+                    components, facts, self._dry_run.spark
                 )
-            self._dry_run.parts = parts
+            self._dry_run.components = components
         if facts is not self._found and not self._dry_run.starter.admits_late_sinks(
-            parts, self._found
+            components, self._found
         ):
             self._findings.add(
                 "ok", "A run begins anew, since no committed row depends on the log."
             )
-        decision = decide(facts)
-        if not decision.refused:
-            start_warnings.warn_of_local_paths(parts, facts, self._dry_run.spark)
-            start_warnings.warn_of_existing_rows(parts, facts)
+        answer = consult_table(facts)
+        if not answer.refused:
+            start_warnings.warn_of_local_paths(components, facts, self._dry_run.spark)
+            start_warnings.warn_of_existing_rows(components, facts)
             with self._using_sinks():
-                start_warnings.warn_of_redos(parts, *parts.log.redos.newest())
+                start_warnings.warn_of_redos(components, *components.log.redos.newest())
             self._dry_run.open_state(facts)
             for problem in self._dry_run.keeper.problems if self._dry_run.keeper else ():
                 self._findings.add("warning", f"In the state, {problem}")
             return facts
-        if len(parts.sinks) < len(self._all.sinks):
+        if len(components.sinks) < len(self._all.sinks):
             self._findings.add("unchecked", "Whether a run is refused depends on all sinks.")
-        elif self._read_facts() != facts or parts.log.overtaken():
+        elif self._read_facts() != facts or components.log.overtaken():
             self._findings.add("unchecked", "A running job changed the log while it was read.")
         else:
             # The table's other rows are mostly consequences of the first.
             for row in TABLE:
-                is_due = row is decision.row or row.refusal is InputChanged
+                is_due = row is answer.row or row.refusal is InputChanged
                 if is_due and (names := row.condition(facts)):
                     with self._about("start"):
-                        refusal = Decision(row, names, decision.replay)
-                        evidence = self._dry_run.starter.gather_evidence(parts, facts)
-                        raise refusal_error(parts, facts, refusal, evidence)
+                        refusal = RecoveryAnswer(row, names, answer.replay)
+                        evidence = self._dry_run.starter.gather_evidence(components, facts)
+                        raise refusal_error(components, facts, refusal, evidence)
         return None
 
     def _next_window(self) -> Window:
         """Return the window to replay, or else a new one that has no plans yet."""
-        facts, log = self._facts, self._parts.log
+        facts, log = self._facts, self._components.log
         if facts is not None and facts.start < facts.log.newest:
             with self._about("log"), self._beside_a_run():
                 return log.read(facts.start + 1)
@@ -350,19 +350,19 @@ class PipelineCheck:
             self._findings.add("unchecked", text)
 
     def _read_inputs(self) -> tuple[Window, dict[str, Frame] | None]:
-        window, parts = self._next_window(), self._parts
+        window, components = self._next_window(), self._components
         positions = self._facts.positions() if self._facts else {}
-        frames, unread = dict[str, "Frame"](), set(parts.inputs)
-        for name, source in parts.inputs.items():
+        frames, unread = dict[str, "Frame"](), set(components.inputs)
+        for name, source in components.inputs.items():
             with self._about(f"input {name}"), self._beside_a_run(), explaining_worker_errors():
-                lifecycle.open_inputs(parts, self._dry_run.spark, only=name, read_only=True)
+                lifecycle.open_inputs(components, self._dry_run.spark, only=name, read_only=True)
                 bounds = source.bounds()
                 may_plan = source.preflight(self._findings, positions.get(name), bounds)
                 try_executors(self._findings, self._dry_run.spark, source)
                 if not window.digest:
                     after = positions.get(name)
                     plan = source.plan(after, bounds) if may_plan else Plan((), after)
-                    check_column_names(parts, name, after)
+                    check_column_names(components, name, after)
                     window = replace(window, plans={**window.plans, name: plan})
                     if plan.empty and (waiting := source.waiting(bounds)):
                         self._findings.add("unchecked", f"A run would wait for {waiting[0]}.")
@@ -381,39 +381,48 @@ class PipelineCheck:
         phases = self._dry_run.look_up_decision(window) if window.digest else None
         if phases is None or phases.decided is None or self._facts is None:
             return None
-        behind = {name: self._parts.sinks[name] for name in self._facts.sinks_behind(window.id)}
+        behind = {
+            name: self._components.sinks[name] for name in self._facts.sinks_behind(window.id)
+        }
         return None if phases.unnamed(behind) else phases
 
     def _outputs(self, window: Window, frames: dict[str, Frame] | None) -> dict[str, Output]:
-        dry_run, parts, findings, make = self._dry_run, self._all, self._findings, self._maker()
-        warn_of_whole_sources(parts)
+        dry_run, components, findings, make = (
+            self._dry_run,
+            self._all,
+            self._findings,
+            self._maker(),
+        )
+        warn_of_whole_sources(components)
         if (phases := self._recorded(window)) is not None:
             findings.add("unchecked", f"It was not called, because window {window.id} is recorded.")
-            sinks = {n: s for n, s in self._parts.sinks.items() if not phases.unnamed({n: s})}
+            sinks = {n: s for n, s in self._components.sinks.items() if not phases.unnamed({n: s})}
             return in_driver(findings, phases.frames(dry_run.spark, sinks))
-        if frames is None or (parts.store is not None and dry_run.state is None):
+        if frames is None or (components.store is not None and dry_run.state is None):
             if self._transform is not None:
                 findings.add("unchecked", "It was not called, for lack of an input or the state.")
             return {}
         if self._facts is not None:
-            check_overwrites(parts, window.plans, self._facts.sinks_behind(window.id))
-        with naming_line(self._transform), explaining_input_errors(parts.inputs):
+            check_overwrites(components, window.plans, self._facts.sinks_behind(window.id))
+        with naming_line(self._transform), explaining_input_errors(components.inputs):
             made = make(dry_run.enter(window), frames, dry_run.state)
-            if parts.deterministic and (len(parts.sinks) > 1 or parts.store is not None):
+            if components.deterministic and (
+                len(components.sinks) > 1 or components.store is not None
+            ):
                 plans = plans_of(frames_of(made.frames())), plans_of(frames_of(frames))
-                warn_if_not_deterministic(parts.pipeline, *plans)
-            check_changes = parts.mirrors.watch_changes(parts.sinks)
+                warn_if_not_deterministic(components.pipeline, *plans)
+            check_changes = components.mirrors.watch_changes(components.sinks)
             check_changes(frames, made.outputs, {})
             outputs = in_driver(findings, made.outputs)
         if self._transform is not None:
             findings.add("ok", f"window {window.id}{' (a replay)' if window.digest else ''}")
-        if parts.store is not None:
+        if components.store is not None:
             findings.add("unchecked", "The new state was not written, nor were its keys compared.")
         self._verify(window)
         return outputs
 
     def _verify(self, window: Window) -> None:
-        for name, source in self._parts.inputs.items():
+        for name, source in self._components.inputs.items():
             with self._about(f"input {name}"), self._beside_a_run():
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
@@ -424,7 +433,7 @@ class PipelineCheck:
     def _try_sink(self, name: str, sink: Sink, window: Window, rows: Output | None) -> None:
         is_due = self._facts is not None and name in self._facts.sinks_behind(window.id)
         is_idle = (
-            self._parts.log.begun
+            self._components.log.begun
             and not window.digest
             and all(p.empty for p in window.plans.values())
         )
@@ -433,5 +442,5 @@ class PipelineCheck:
             self._findings.add("unchecked", f"Only the columns were tried, because {why}.")
             window, rows = _without_input(window), _each_frame(rows, lambda one: one.slice(0, 0))
         if rows is not None and has_ability(sink, PreviewsRows):
-            sink.preview_rows(window, previews_of(self._parts, window, rows, {}))
+            sink.preview_rows(window, previews_of(self._components, window, rows, {}))
         try_sink(self._findings, sink, window, rows)

@@ -14,7 +14,7 @@ from windowed.engine.planning import read_bounds
 from windowed.engine.reading import read_frames
 from windowed.engine.timing import Timing
 from windowed.model.stopping import SystemClock
-from windowed.recovery.table import decide
+from windowed.recovery.table import consult_table
 from windowed.stateful.expiry_hold import ExpiryHold, open_hold
 from windowed.stateful.keeper import Keeper
 from windowed.wiring.whole_sources import warn_of_whole_sources
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from windowed.engine.add_ons import Starter
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed.state import State
     from windowed_base.contracts import Frame
@@ -35,11 +35,13 @@ class DryRun:
     """A run that logs no window and commits none.
 
     Attributes:
-        parts: The components. They get another log if a real run would begin anew.
+        components: They get another log if a real run would begin anew.
     """
 
-    def __init__(self, parts: Parts, spark: SparkSession | None, starter: Starter) -> None:
-        self.parts = parts
+    def __init__(
+        self, components: Components, spark: SparkSession | None, starter: Starter
+    ) -> None:
+        self.components = components
         self.spark = spark
         self.starter = starter
         self.run_id = str(uuid4())
@@ -49,44 +51,44 @@ class DryRun:
 
     def open_next_window(self) -> Window:
         """Open the components read-only, and return the window that a run would process next."""
-        facts = lifecycle.open_and_read(self.parts, self.run_id, self.spark)
-        self.parts, facts = self.starter.as_it_would_start(self.parts, facts, self.spark)
-        decision = lifecycle.accepted(self.parts, facts, decide(facts))
-        lifecycle.open_inputs(self.parts, self.spark, read_only=True)
-        warn_of_whole_sources(self.parts)
+        facts = lifecycle.open_and_read(self.components, self.run_id, self.spark)
+        self.components, facts = self.starter.as_it_would_start(self.components, facts, self.spark)
+        answer = lifecycle.accepted(self.components, facts, consult_table(facts))
+        lifecycle.open_inputs(self.components, self.spark, read_only=True)
+        warn_of_whole_sources(self.components)
         self.open_state(facts)
-        if decision.replay:
-            return self.parts.log.read(decision.replay[0])
+        if answer.replay:
+            return self.components.log.read(answer.replay[0])
         positions = facts.positions()
-        bounds = read_bounds(self.parts, self._expiry)
+        bounds = read_bounds(self.components, self._expiry)
         plans = {
             name: source.plan(positions.get(name), bounds[name])
-            for name, source in self.parts.inputs.items()
+            for name, source in self.components.inputs.items()
         }
         return self.new_window(plans)
 
     def new_window(self, plans: Mapping[str, Plan]) -> Window:
         """Return the next window with these plans. It has no digest, since it is not logged."""
         return Window(
-            id=self.parts.log.newest + 1,
+            id=self.components.log.newest + 1,
             planned_at=self._clock.now(),
             plans=plans,
-            inputs={name: source.identity() for name, source in self.parts.inputs.items()},
-            sinks={name: sink.identity() for name, sink in self.parts.sinks.items()},
+            inputs={name: source.identity() for name, source in self.components.inputs.items()},
+            sinks={name: sink.identity() for name, sink in self.components.sinks.items()},
             run_id=self.run_id,
-            log_id=self.parts.log.header.log_id,
+            log_id=self.components.log.header.log_id,
             previous="",
             digest="",
         )
 
     def open_state(self, facts: Facts) -> None:
         """Load the state that a run would resume from, if the pipeline has one."""
-        if self.parts.store is None:
+        if self.components.store is None:
             return
-        with fencing(self.parts, facts.held_windows()):
-            self.keeper = Keeper(self.parts, self.parts.store, facts, None)
+        with fencing(self.components, facts.held_windows()):
+            self.keeper = Keeper(self.components, self.components.store, facts, None)
         self._expiry = open_hold(
-            self.parts, facts, self._clock, had_expiry=self.keeper.had_expiry, in_run=False
+            self.components, facts, self._clock, had_expiry=self.keeper.had_expiry, in_run=False
         )
 
     @property
@@ -104,8 +106,8 @@ class DryRun:
 
     def read(self, window: Window) -> dict[str, Frame]:
         """Return the window's frames."""
-        return read_frames(self.parts, window, {}, Timing())
+        return read_frames(self.components, window, {}, Timing())
 
     def look_up_decision(self, window: Window) -> TwoPhases | None:
         """Return the window's recorded outputs, or None if the pipeline is deterministic."""
-        return look_up_decision(self.parts, window, self.run_id, Timing())
+        return look_up_decision(self.components, window, self.run_id, Timing())

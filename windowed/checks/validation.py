@@ -42,7 +42,7 @@ from windowed_base.retries.retry import RetryPolicy
 from windowlog import records
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowlog.log import WindowLog
 
 
@@ -412,15 +412,15 @@ def check_paths(
         _check_state_folders(state.folders(), inputs, log, sinks)
 
 
-def check_paths_on_hdfs(parts: Parts) -> None:
+def check_paths_on_hdfs(components: Components) -> None:
     """Repeat `check_paths` for a run, since only its session may tell where `hdfs:///in` is."""
-    folders = [folder for _, folder in _log_folders(parts.log)]
-    for source in with_ability(parts.inputs, ReadsFiles).values():
+    folders = [folder for _, folder in _log_folders(components.log)]
+    for source in with_ability(components.inputs, ReadsFiles).values():
         folders += source.folders()
-    for sink in parts.sinks.values():
+    for sink in components.sinks.values():
         folders += written_folders(sink)
     if any(folder.partition("://")[0] in SCHEMES for folder in folders):
-        check_paths(parts.inputs, parts.log, parts.sinks, parts.store)
+        check_paths(components.inputs, components.log, components.sinks, components.store)
 
 
 def _check_state_folders(

@@ -20,15 +20,15 @@ from windowed_base.contracts import STATE, Checkpoint, InputContext, SinkContext
 from windowed_base.messages.errors import Fenced, LogUnusable
 from windowed_base.model.wiring import Adoption, Held, InputIdentity
 from windowlog import records
-from windowlog.storage.mirror_sides import give_up_mirror, judge_sides, read_side
+from windowlog.storage.log_copies import give_up_mirror, judge_sides, read_side
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import StateFacts
     from windowed_base.contracts import Storage
     from windowed_base.model.values import Json, Seek
-    from windowlog.storage.mirror_sides import Side
+    from windowlog.storage.log_copies import Side
     from windowlog.storage.mirrored import MirroredStorage
 
 
@@ -53,7 +53,7 @@ def adopt_empty_state(opened: Opened, words: list[str]) -> Proposal:
     if window_id < facts.log.oldest:
         remedy = "Start a new log with `adopt --log --empty-state`."
         raise refuse(words, f"the plan of window {window_id} was purged", remedy)
-    again = command_line(opened.parts, "reset", "INPUT", "--to", "beginning")
+    again = command_line(opened.components, "reset", "INPUT", "--to", "beginning")
     lines = [
         f"the pipeline continues with an empty state after window {window_id}",
         _old_checkpoints_text(facts.state, window_id),
@@ -70,10 +70,10 @@ def _empty(opened: Opened, state: StateFacts, window_id: int) -> None:
     # Delete later checkpoints first. Once the sinks hold those windows again, the checkpoints
     # would be mistaken for those of the new state.
     newest = max((one.window_id for one in state.checkpoints), default=0)
-    if newest > window_id and opened.parts.store is not None:
-        opened.parts.store.let_go(newest + 1)
+    if newest > window_id and opened.components.store is not None:
+        opened.components.store.let_go(newest + 1)
     note = Adoption(window_id, STATE, InputIdentity(STATE, "empty"), None, REASON)
-    opened.parts.log.notes.adopt(note)
+    opened.components.log.notes.adopt(note)
 
 
 def _old_checkpoints_text(state: StateFacts, window_id: int) -> str:
@@ -85,23 +85,23 @@ def _old_checkpoints_text(state: StateFacts, window_id: int) -> str:
 
 
 def _matching_checkpoint(
-    parts: Parts, held: Mapping[str, Held | None], run_id: str, words: list[str]
+    components: Components, held: Mapping[str, Held | None], run_id: str, words: list[str]
 ) -> Checkpoint | None:
     """Find the checkpoint that matches the sinks, or refuse. Returns None without state."""
-    if parts.store is None:
+    if components.store is None:
         return None
     newest = max((h for h in held.values() if h), key=lambda h: h.window_id, default=None)
     if newest is not None:
-        parts.store.close()
-        parts.store.open(StateContext(None, parts.pipeline, newest.log_id, run_id))
-        for one in reversed(parts.store.checkpoints()):
+        components.store.close()
+        components.store.open(StateContext(None, components.pipeline, newest.log_id, run_id))
+        for one in reversed(components.store.checkpoints()):
             ours = (one.window_id, one.digest) == (newest.window_id, newest.digest)
             if ours and not one.problem:
                 return one
     window = f"window {newest.window_id}" if newest is not None else "any window"
     reason = f"there is no checkpoint of the state after {window}, which the sinks committed"
     remedy = (
-        f"Restore a backup of {parts.store.describe()} that has it, or add --empty-state to"
+        f"Restore a backup of {components.store.describe()} that has it, or add --empty-state to"
         " continue with an empty state. The sinks keep their rows."
     )
     raise refuse(words, reason, remedy)
@@ -122,7 +122,7 @@ class NewLog:
         starts: The positions at which the inputs continue.
     """
 
-    parts: Parts
+    components: Components
     run_id: str
     held: Mapping[str, Held | None]
     window_id: int
@@ -140,15 +140,15 @@ class NewLog:
         Raises:
             Fenced: Another driver moved a sink in the meantime.
         """
-        log, sinks = self.parts.log, self.parts.sinks
+        log, sinks = self.components.log, self.components.sinks
         # The header records that the state is not empty, so that a start requires the checkpoint.
         kept: dict[str, Json] = {STATE: "kept"} if self.checkpoint is not None else {}
         starts = {**self.starts, **kept}
-        header = log.renew(self.parts.pipeline, self.run_id, self.window_id + 1, starts)
+        header = log.renew(self.components.pipeline, self.run_id, self.window_id + 1, starts)
         # Before any ledger moves: a second attempt looks for it under the ledgers' log id.
         if self.checkpoint is not None:
-            assert self.parts.store is not None, "the checkpoint came from it"
-            self.parts.store.hand_on(
+            assert self.components.store is not None, "the checkpoint came from it"
+            self.components.store.hand_on(
                 self.checkpoint, header.log_id, header.first - 1, header.digest
             )
         for name, held in self.held.items():
@@ -167,12 +167,12 @@ class NewLog:
             found = sink.held()
             if found is None or found.digest != header.digest:
                 evidence = f"it has moved sink {name}; repeat `adopt` if the pipeline cannot start"
-                raise Fenced(pipeline=self.parts.pipeline, evidence=evidence)
+                raise Fenced(pipeline=self.components.pipeline, evidence=evidence)
         log.create()
 
 
 def adopt_log(
-    parts: Parts,
+    components: Components,
     starts: Mapping[str, str],
     losing: list[str],
     words: list[str],
@@ -181,30 +181,32 @@ def adopt_log(
 ) -> Proposal:
     """Propose a new log. `starts` has the --from values by input, `losing` the --accept-loss."""
     run_id = str(uuid4())
-    _check_lost(parts, run_id, words)
-    for name, sink in parts.sinks.items():
-        sink.open(SinkContext(parts.pipeline, name, "", run_id))
-    held = {name: sink.held() for name, sink in parts.sinks.items()}
+    _check_lost(components, run_id, words)
+    for name, sink in components.sinks.items():
+        sink.open(SinkContext(components.pipeline, name, "", run_id))
+    held = {name: sink.held() for name, sink in components.sinks.items()}
     positions = _positions(held, losing, words)
-    checkpoint = None if empty_state else _matching_checkpoint(parts, held, run_id, words)
-    window_id = highest_window(parts.log, parts.inputs, held) + 1
-    seeks = _seeks(parts, positions, starts, words)
+    checkpoint = None if empty_state else _matching_checkpoint(components, held, run_id, words)
+    window_id = highest_window(components.log, components.inputs, held) + 1
+    seeks = _seeks(components, positions, starts, words)
     new = NewLog(
-        parts=parts,
+        components=components,
         run_id=run_id,
         held=held,
         window_id=window_id,
         positions=positions,
-        starts=_starts(parts, held, seeks, words),
-        costs=tuple(line for name, seek in seeks.items() for line in _costs(parts, name, seek)),
+        starts=_starts(components, held, seeks, words),
+        costs=tuple(
+            line for name, seek in seeks.items() for line in _costs(components, name, seek)
+        ),
         checkpoint=checkpoint,
     )
     return Proposal(_lines(new, starts, losing), new.begin)
 
 
-def _check_lost(parts: Parts, run_id: str, words: list[str]) -> None:
+def _check_lost(components: Components, run_id: str, words: list[str]) -> None:
     try:
-        opened = Opened(parts, lifecycle.open_and_read(parts, run_id), run_id)
+        opened = Opened(components, lifecycle.open_and_read(components, run_id), run_id)
     except LogUnusable:
         return
     if not {*LOG_REFUSALS, StateLost}.isdisjoint(opened.refusals()):
@@ -243,14 +245,17 @@ def _positions(
 
 
 def _starts(
-    parts: Parts, held: Mapping[str, Held | None], sought: Mapping[str, Seek], words: list[str]
+    components: Components,
+    held: Mapping[str, Held | None],
+    sought: Mapping[str, Seek],
+    words: list[str],
 ) -> dict[str, Json]:
     starts: dict[str, Json] = {}
     positions, _ = furthest_positions(held)
     known = positions or any(
-        lacks_positions(held[n], s.target().exists) for n, s in parts.sinks.items()
+        lacks_positions(held[n], s.target().exists) for n, s in components.sinks.items()
     )
-    for name, source in parts.inputs.items():
+    for name, source in components.inputs.items():
         if name in sought:
             starts[name] = sought[name].end
         elif name in positions and not source.remembers:
@@ -263,49 +268,52 @@ def _starts(
 
 
 def _seeks(
-    parts: Parts, positions: Mapping[str, Json], wanted: Mapping[str, str], words: list[str]
+    components: Components,
+    positions: Mapping[str, Json],
+    wanted: Mapping[str, str],
+    words: list[str],
 ) -> dict[str, Seek]:
     """Resolve each --from value to a position."""
-    unknown = wanted.keys() - parts.inputs.keys()
+    unknown = wanted.keys() - components.inputs.keys()
     if unknown:
         raise refuse(
             words,
             f"there is no input {', '.join(sorted(unknown))}",
-            f"Pass one of: {', '.join(parts.inputs)}.",
+            f"Pass one of: {', '.join(components.inputs)}.",
         )
     seeks: dict[str, Seek] = {}
-    for name, source in parts.inputs.items():
+    for name, source in components.inputs.items():
         if name in wanted:
-            memory = ReadOnlyMemory(parts.log.memory(name))
+            memory = ReadOnlyMemory(components.log.memory(name))
             source.open(InputContext(NO_SESSION, name, memory, lambda _: iter(())))
             seeks[name] = source.seek(wanted[name], positions.get(name))
     return seeks
 
 
-def _costs(parts: Parts, name: str, seek: Seek) -> list[str]:
+def _costs(components: Components, name: str, seek: Seek) -> list[str]:
     """Describe the skipped data. Only the lost log knew how much of it was read."""
     if seek.passed_over == 0:
         return []
     count = "existing data" if seek.passed_over is None else count_text(seek.passed_over, "record")
     lines = [f"input {name} skips {count} that may or may not have been read before"]
-    if parts.inputs[name].remembers:
-        again = command_line(parts, "reset", name, "--to", "PATH@beginning")
+    if components.inputs[name].remembers:
+        again = command_line(components, "reset", name, "--to", "PATH@beginning")
         lines.append(f"afterwards, run this for each file that you know was never read: {again}")
     return lines
 
 
 def _lines(new: NewLog, wanted: Mapping[str, str], losing: list[str]) -> list[str]:
-    parts = new.parts
-    lines = [f"a new log begins at window {new.window_id + 1}, in {parts.log.describe()}"]
+    components = new.components
+    lines = [f"a new log begins at window {new.window_id + 1}, in {components.log.describe()}"]
     for name, held in new.held.items():
         before = "no window" if held is None else f"window {held.window_id}"
         lines.append(f"sink {name} moves from {before} to window {new.window_id} of the new log")
         if name in losing:
             lines.append(f"sink {name} will never get the rows that only other sinks have")
-    for name in parts.inputs:
+    for name in components.inputs:
         start = repr(wanted[name]) if name in wanted else "the position in the ledgers"
         lines.append(f"input {name} continues at {start}")
-    if parts.store is not None:
+    if components.store is not None:
         kept = "empty"
         if new.checkpoint is not None:
             kept = f"copied from the checkpoint of window {new.checkpoint.window_id}"
@@ -313,7 +321,7 @@ def _lines(new: NewLog, wanted: Mapping[str, str], losing: list[str]) -> list[st
                 kept += "; rows that are read again count twice, unless you add --empty-state"
         lines.append(f"the state after window {new.window_id} is {kept}")
     lines += new.costs
-    gone = sorted(new.positions.keys() - parts.inputs.keys())
+    gone = sorted(new.positions.keys() - components.inputs.keys())
     return lines + [f"input {name} is no longer in the pipeline and is left out" for name in gone]
 
 
@@ -321,9 +329,9 @@ def _lines(new: NewLog, wanted: Mapping[str, str], losing: list[str]) -> list[st
 # The log's second copy
 
 
-def adopt_folder(parts: Parts, words: list[str]) -> Proposal:
+def adopt_folder(components: Components, words: list[str]) -> Proposal:
     """Propose that the empty local folder replaces the one that the mirror is paired with."""
-    pair = pair_of(parts.log.storage)
+    pair = pair_of(components.log.storage)
     if pair is None:
         raise refuse(
             words,
@@ -342,8 +350,8 @@ def adopt_folder(parts: Parts, words: list[str]) -> Proposal:
         )
     if local.header is not None or local.pairing is not None:
         raise refuse(words, f"there is already a log in {local.where}", "Move it away first.")
-    end = _end(cast("MirroredStorage", parts.log.storage).mirror)
-    _register_inputs(parts)
+    end = _end(cast("MirroredStorage", components.log.storage).mirror)
+    _register_inputs(components)
     lines = [
         f"{local.where} replaces {theirs.place} as the log's folder",
         f"the log continues from the log copy {mirror.where}, which ends at window {end}",
@@ -354,11 +362,11 @@ def adopt_folder(parts: Parts, words: list[str]) -> Proposal:
     return Proposal(lines, pair.take_over)
 
 
-def adopt_mirror(parts: Parts, words: list[str]) -> Proposal:
+def adopt_mirror(components: Components, words: list[str]) -> Proposal:
     """Propose to fill the mirror from the local folder or, without `mirror=`, to detach it."""
-    pair = pair_of(parts.log.storage)
+    pair = pair_of(components.log.storage)
     if pair is None:
-        return _detach_mirror(parts, words)
+        return _detach_mirror(components, words)
     local, mirror = pair.sides()
     if local.header is None:
         raise refuse(
@@ -367,11 +375,11 @@ def adopt_mirror(parts: Parts, words: list[str]) -> Proposal:
             "Run this command on the machine that last ran the pipeline.",
         )
     _check_fillable(local, mirror, words)
-    storage = cast("MirroredStorage", parts.log.storage)
+    storage = cast("MirroredStorage", components.log.storage)
     near, far = storage.local, storage.mirror
     if local.pairing == mirror.pairing and not _lacking(near, far):
         return Proposal([f"the log copy {mirror.where} is already up to date"], None)
-    _register_inputs(parts)
+    _register_inputs(components)
     lines = [
         f"{local.where} has a log that ends at window {_end(near)}",
         f"the missing records are copied to the log copy {mirror.where}",
@@ -380,8 +388,8 @@ def adopt_mirror(parts: Parts, words: list[str]) -> Proposal:
     return Proposal(lines, pair.refill, [first])
 
 
-def _detach_mirror(parts: Parts, words: list[str]) -> Proposal:
-    storage = parts.log.storage
+def _detach_mirror(components: Components, words: list[str]) -> Proposal:
+    storage = components.log.storage
     side = read_side(storage)
     if side.pairing is None:
         raise refuse(
@@ -414,9 +422,9 @@ def _check_fillable(local: Side, mirror: Side, words: list[str]) -> None:
         )
 
 
-def _register_inputs(parts: Parts) -> None:
-    for name in parts.inputs:
-        parts.log.memory(name)  # Registers the input's folder, so that it is copied too.
+def _register_inputs(components: Components) -> None:
+    for name in components.inputs:
+        components.log.memory(name)  # Registers the input's folder, so that it is copied too.
 
 
 def _lacking(near: Storage, far: Storage) -> set[str]:

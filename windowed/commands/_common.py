@@ -43,7 +43,7 @@ from windowed_base.packages import PACKAGES, describe_clash
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.contracts import Input
     from windowed_base.model.values import Json, Seek
@@ -378,7 +378,7 @@ SINK_REFUSALS = (
 class Opened:
     """An open pipeline and the facts that a start would find."""
 
-    parts: Parts
+    components: Components
     facts: Facts
     run_id: str
 
@@ -389,52 +389,56 @@ class Opened:
 
     def window(self, window_id: int) -> Window:
         """Read a kept window with its skips."""
-        return self.parts.log.read(window_id)
+        return self.components.log.read(window_id)
 
     def is_decided(self, window_id: int) -> bool:
         """Tell whether a replay of this kept window would use recorded outputs."""
-        if self.parts.deterministic:
+        if self.components.deterministic:
             return False
         try:
-            found, _ = self.parts.log.recordings.decision(window_id, self.window(window_id).digest)
+            found, _ = self.components.log.recordings.decision(
+                window_id, self.window(window_id).digest
+            )
         except RecordingLost:
             return True
         return found is not None
 
 
 @contextmanager
-def exclusive_parts(locator: str, loaded: Pipeline | None = None) -> Iterator[Parts]:
-    """Load a pipeline, reserve its parts for this command, and close them at the end."""
+def exclusive_components(locator: str, loaded: Pipeline | None = None) -> Iterator[Components]:
+    """Load a pipeline, reserve its components for this command, and close them at the end."""
     pipeline = loaded or locate(locator)
-    parts = replace(pipeline.parts, locator=locator, locator_note=locator_note(locator))
-    with parts.exclusively():
+    components = replace(pipeline.parts, locator=locator, locator_note=locator_note(locator))
+    with components.exclusively():
         try:
-            yield parts
+            yield components
         except ChoiceRefused as error:
             # With relative paths, the wrong working directory leads to a different log.
             known = {name: error.values[name] for name in ("command", "reason", "remedy")}
-            raise ChoiceRefused(choices=(), looked=_checked_text(parts), **known) from None
+            raise ChoiceRefused(choices=(), looked=_checked_text(components), **known) from None
         finally:
-            close_quietly(parts)
+            close_quietly(components)
 
 
-def _checked_text(parts: Parts) -> str:
-    sinks = [repr(s) for s in parts.sinks.values() if type(s).__repr__ is not object.__repr__]
-    return f"The command checked {', '.join([f'the log {parts.log.describe()}', *sinks])}."
+def _checked_text(components: Components) -> str:
+    sinks = [repr(s) for s in components.sinks.values() if type(s).__repr__ is not object.__repr__]
+    return f"The command checked {', '.join([f'the log {components.log.describe()}', *sinks])}."
 
 
 @contextmanager
 def opened_pipeline(locator: str, *, observes: bool = False) -> Iterator[Opened]:
     """Open the log and the sinks, and read the facts. Creates nothing."""
-    with exclusive_parts(locator) as parts:
+    with exclusive_components(locator) as components:
         run_id = str(uuid4())
-        yield Opened(parts, lifecycle.open_and_read(parts, run_id, observes=observes), run_id)
+        yield Opened(
+            components, lifecycle.open_and_read(components, run_id, observes=observes), run_id
+        )
 
 
 def open_input(opened: Opened, name: str) -> Input:
     """Open input `name` read-only. It is closed with the pipeline."""
-    lifecycle.open_inputs(opened.parts, NO_SESSION, only=name, read_only=True)
-    return opened.parts.inputs[name]
+    lifecycle.open_inputs(opened.components, NO_SESSION, only=name, read_only=True)
+    return opened.components.inputs[name]
 
 
 def plan_to_replay(opened: Opened, window_id: int, name: str, words: list[str]) -> Plan:
@@ -457,7 +461,7 @@ def plan_to_replay(opened: Opened, window_id: int, name: str, words: list[str]) 
             "Pass the window that the error names.",
         )
     if opened.is_decided(window_id):
-        command = command_line(opened.parts, "discard", str(window_id))
+        command = command_line(opened.components, "discard", str(window_id))
         reason = f"the outputs of window {window_id} are recorded, so its inputs are not read again"
         raise refuse(words, reason, f"To give those up, run `{command}` first.")
     plans = opened.window(window_id).plans
@@ -475,8 +479,8 @@ def plan_to_replay(opened: Opened, window_id: int, name: str, words: list[str]) 
 
 def check_input_exists(opened: Opened, name: str, words: Sequence[str]) -> None:
     """Refuse unless the pipeline has this input."""
-    if name not in opened.parts.inputs:
-        known = ", ".join(opened.parts.inputs)
+    if name not in opened.components.inputs:
+        known = ", ".join(opened.components.inputs)
         raise refuse(words, f"the pipeline has no input {name}", f"Pass one of: {known}.")
 
 
@@ -509,12 +513,14 @@ def record_move(
     opened: Opened, name: str, identity: InputIdentity | None, end: Json, reason: str | None
 ) -> None:
     """Log the move of an input; see `moves.record_move`."""
-    parts = opened.parts
+    components = opened.components
     facts = opened.facts
     # Whoever points an input that takes at another source has also decided where its rows go.
     is_changed = identity not in (None, facts.recorded_inputs().get(name))
-    is_decided = is_changed and describe_taking(parts.inputs[name]) is not None
-    original = find_original(parts, facts)
+    is_decided = is_changed and describe_taking(components.inputs[name]) is not None
+    original = find_original(components, facts)
     is_decided = is_decided and not (original and original.has_same_input)
-    locations = parts.locate_sinks() if is_decided else None
-    moves.record_move(parts, facts, opened.run_id, name, identity, end, reason, locations=locations)
+    locations = components.locate_sinks() if is_decided else None
+    moves.record_move(
+        components, facts, opened.run_id, name, identity, end, reason, locations=locations
+    )

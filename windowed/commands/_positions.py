@@ -47,11 +47,11 @@ def add_last_commit(health: Health, opened: Opened) -> Health:
 
 def measure_lag(opened: Opened) -> tuple[dict[str, Lag], list[str]]:
     """Return the lag of each input that knows it, and the errors that kept others from telling."""
-    for sink in opened.parts.sinks.values():
+    for sink in opened.components.sinks.values():
         sink.idle()  # A run that starts meanwhile needs its database file.
     lags = {}
     problems = []
-    for name in opened.parts.inputs:
+    for name in opened.components.inputs:
         try:
             with IMPATIENT.applied():
                 source = open_input(opened, name)

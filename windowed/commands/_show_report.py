@@ -10,7 +10,7 @@ from windowed.copies.surveys import IMPATIENT, Survey
 from windowed.engine import start_warnings
 from windowed.recovery.naming import sink_location
 from windowed.recovery.originals import LooksLikeCopy, refuse_copy
-from windowed.recovery.table import Decision, decide, refusal_error
+from windowed.recovery.table import RecoveryAnswer, consult_table, refusal_error
 from windowed_base.contracts import OwnsResources, has_ability
 from windowed_base.contracts.asking import inferred_schema
 from windowed_base.messages.errors import KitError, RecordNotFound, RecordTorn
@@ -18,7 +18,7 @@ from windowed_base.model.codec import format_time
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import InputFacts, SinkFacts
     from windowed_base.contracts import Storage
     from windowed_base.model.values import Json
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
 CAN_START = ("plan", "replay")
 
 
-def describe_unopened(parts: Parts, error: Exception) -> dict[str, Any]:
+def describe_unopened(components: Components, error: Exception) -> dict[str, Any]:
     """Build the report for a pipeline that cannot even be opened."""
     return {
-        "pipeline": parts.pipeline,
+        "pipeline": components.pipeline,
         "start": _refused(None, error),
-        "folder": parts.log.storage.folder or parts.log.describe(),
-        "log": {"where": parts.log.describe()},
+        "folder": components.log.storage.folder or components.log.describe(),
+        "log": {"where": components.log.describe()},
         "inputs": [],
         "sinks": [],
         "windows": [],
@@ -46,12 +46,12 @@ def describe_pipeline(opened: Opened, window_count: int) -> dict[str, Any]:
     """Build the full report, with at most `window_count` of the newest windows."""
     facts = opened.facts
     return {
-        "pipeline": opened.parts.pipeline,
-        "start": _start(opened, decide(facts)),
-        "folder": opened.parts.log.storage.folder or opened.parts.log.describe(),
+        "pipeline": opened.components.pipeline,
+        "start": _start(opened, consult_table(facts)),
+        "folder": opened.components.log.storage.folder or opened.components.log.describe(),
         "log": {
-            "where": opened.parts.log.describe(),
-            **_mirror(opened.parts.log.storage),
+            "where": opened.components.log.describe(),
+            **_mirror(opened.components.log.storage),
             "id": facts.header.log_id if facts.header.exists else None,
             "first": facts.header.first,
             "mark": facts.log.mark,
@@ -69,10 +69,10 @@ def describe_pipeline(opened: Opened, window_count: int) -> dict[str, Any]:
 
 
 def _redo(opened: Opened) -> dict[str, Any]:
-    _, redo = opened.parts.log.redos.newest()
+    _, redo = opened.components.log.redos.newest()
     if redo is None:
         return {}
-    text = f"Warning: {start_warnings.unfinished_text(opened.parts, redo)}"
+    text = f"Warning: {start_warnings.unfinished_text(opened.components, redo)}"
     return {"unfinished_redo": {"windows": redo.span, "text": text}}
 
 
@@ -90,34 +90,34 @@ def _refused(row: str | None, error: Exception) -> dict[str, Any]:
     return {"row": row, "answer": type(error).__name__, "text": str(error), "choices": choices}
 
 
-def _start(opened: Opened, decision: Decision) -> dict[str, Any]:
+def _start(opened: Opened, answer: RecoveryAnswer) -> dict[str, Any]:
     facts = opened.facts
     try:
-        refuse_copy(opened.parts, facts)
+        refuse_copy(opened.components, facts)
     except LooksLikeCopy as stop:
         return _refused(None, stop)
-    if decision.refused and (way := way_after_refusal(opened.parts, facts)) is not None:
+    if answer.refused and (way := way_after_refusal(opened.components, facts)) is not None:
         text = "begins anew, since no committed row depends on the log"
         if way is Way.MOVED:
             text = "goes on where it was, since its files, log and target have moved together"
-        return {"row": decision.row.letter, "answer": "plan", "text": text, "choices": []}
-    if decision.refused:
-        error = refusal_error(opened.parts, facts, decision, Survey(opened.parts, facts))
-        return _refused(decision.row.letter, error)
-    if decision.replay:
-        windows = windows_text(decision.replay[0], decision.replay[-1])
+        return {"row": answer.row.letter, "answer": "plan", "text": text, "choices": []}
+    if answer.refused:
+        error = refusal_error(opened.components, facts, answer, Survey(opened.components, facts))
+        return _refused(answer.row.letter, error)
+    if answer.replay:
+        windows = windows_text(answer.replay[0], answer.replay[-1])
         text = f"replays {windows}, then continues with window {facts.log.newest + 1}"
-        if opened.is_decided(last := decision.replay[-1]):
+        if opened.is_decided(last := answer.replay[-1]):
             text += f"; window {last} is decided, so its recorded outputs are written"
-        return {"row": decision.row.letter, "answer": "replay", "text": text, "choices": []}
+        return {"row": answer.row.letter, "answer": "replay", "text": text, "choices": []}
     begins = "continues with" if facts.has_windows else "begins with"
     text = f"{begins} window {facts.log.newest + 1}"
-    return {"row": decision.row.letter, "answer": "plan", "text": text, "choices": []}
+    return {"row": answer.row.letter, "answer": "plan", "text": text, "choices": []}
 
 
 def _standing(opened: Opened, name: str, position: Json) -> dict[str, Any]:
     """Let the input describe its position, unless another kind of input recorded it."""
-    source, recorded = opened.parts.inputs[name], opened.facts.recorded_inputs().get(name)
+    source, recorded = opened.components.inputs[name], opened.facts.recorded_inputs().get(name)
     if position is None or recorded is None or recorded.kind != source.identity().kind:
         return {"standing": None}
     found: dict[str, Any] = {"standing": source.standing(position)}
@@ -134,7 +134,7 @@ def _standing(opened: Opened, name: str, position: Json) -> dict[str, Any]:
 
 def _input(opened: Opened, source: InputFacts) -> dict[str, Any]:
     position = opened.facts.positions().get(source.name)
-    schema = inferred_schema(opened.parts.inputs[source.name], position)
+    schema = inferred_schema(opened.components.inputs[source.name], position)
     return {
         "name": source.name,
         "kind": source.identity.kind,
@@ -147,7 +147,7 @@ def _input(opened: Opened, source: InputFacts) -> dict[str, Any]:
 
 
 def _sink(opened: Opened, sink: SinkFacts) -> dict[str, Any]:
-    held, place = sink.held, sink_location(opened.parts, sink.name)
+    held, place = sink.held, sink_location(opened.components, sink.name)
     return {
         "name": sink.name,
         "target": sink.identity.target,

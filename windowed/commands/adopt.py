@@ -22,7 +22,7 @@ from windowed.commands._common import (
     check_input_may_move,
     command_words,
     cost_text,
-    exclusive_parts,
+    exclusive_components,
     open_input,
     opened_pipeline,
     record_move,
@@ -75,7 +75,7 @@ def adopt_sink(opened: Opened, name: str, where: str, words: list[str]) -> Propo
         _check_inputs(opened, opened.window(window_id), words)
     lines = [f"sink {name} moves from {_ledger_text(sink.held)} to {_ledger_text(after)}"]
     lines += _consequences(opened, sink, first)
-    return Proposal(lines, lambda: opened.parts.sinks[name].adopt(sink.held, after))
+    return Proposal(lines, lambda: opened.components.sinks[name].adopt(sink.held, after))
 
 
 def _check_needs_recovery(opened: Opened, name: str, words: list[str]) -> None:
@@ -89,32 +89,32 @@ def _check_needs_recovery(opened: Opened, name: str, words: list[str]) -> None:
 
 def _check_unpublished(opened: Opened, name: str, first: int, words: list[str]) -> None:
     """Refuse to write windows again that are already published."""
-    free = first_free_window(opened.parts.sinks[name])
+    free = first_free_window(opened.components.sinks[name])
     newest = opened.facts.log.newest
     if first >= free:
         return
-    target = sink_location(opened.parts, name).target
+    target = sink_location(opened.components, name).target
     remedy = "Give the sink another location, or move the existing data away."
     if free <= newest + 1:
-        command = continue_command(opened.parts, opened.facts, name, free)
+        command = continue_command(opened.components, opened.facts, name, free)
         remedy = f"Continue after them (`{command}`), or move away those that you want to replay."
     raise refuse(words, f"windows up to {free - 1} are in {target} already", remedy)
 
 
 def _check_rejects(opened: Opened, name: str, first: int, words: list[str]) -> None:
     """Refuse a start after which records would be reported as set aside, but not stored."""
-    needed = unfinished_window_for_rejects(opened.parts, opened.facts, name)
+    needed = unfinished_window_for_rejects(opened.components, opened.facts, name)
     if needed is not None and first > needed and opened.refusals().keys() == {NewSink}:
-        command = continue_command(opened.parts, opened.facts, name, needed)
+        command = continue_command(opened.components, opened.facts, name, needed)
         reason = f"window {needed} is unfinished, and what it sets aside would be stored nowhere"
         raise refuse(words, reason, f"Begin with that window: `{command}`.")
 
 
 def _check_changes(opened: Opened, name: str, first: int, words: list[str]) -> None:
     """Refuse to drop changes that a mirror or history would then lack for ever."""
-    needed = unfinished_window_for_changes(opened.parts, opened.facts, name)
+    needed = unfinished_window_for_changes(opened.components, opened.facts, name)
     if needed is not None and first > needed:
-        command = continue_command(opened.parts, opened.facts, name, needed)
+        command = continue_command(opened.components, opened.facts, name, needed)
         reason = f"window {needed} is unfinished, and sink {name} would never get its changes"
         raise refuse(words, reason, f"Continue with that window: `{command}`.")
 
@@ -178,7 +178,7 @@ def _consequences(opened: Opened, sink: SinkFacts, first: int) -> Iterator[str]:
     if not sink.target.exists and first > opened.facts.header.first:
         for absent in sink.target.missing or ["its target"]:
             yield f"{absent} does not exist, so it will lack all rows from before window {first}"
-    if rows := Survey(opened.parts, opened.facts).describe_overwritten_rows(sink.name):
+    if rows := Survey(opened.components, opened.facts).describe_overwritten_rows(sink.name):
         yield f"the sink overwrites, so its next window deletes {rows}"
 
 
@@ -190,7 +190,9 @@ def _may_have(sink: SinkFacts, first: int) -> bool:
 
 
 def _check_inputs(opened: Opened, window: Window, words: list[str]) -> None:
-    gone = sorted(n for n, p in window.plans.items() if p.parts and n not in opened.parts.inputs)
+    gone = sorted(
+        n for n, p in window.plans.items() if p.parts and n not in opened.components.inputs
+    )
     if gone:
         reason = f"window {window.id} has rows of input {', '.join(gone)}, which was removed"
         raise refuse(words, reason, "Add it to inputs= again until the sink has caught up.")
@@ -203,7 +205,7 @@ def _check_inputs(opened: Opened, window: Window, words: list[str]) -> None:
 def rename_sink(opened: Opened, name: str, old: str, words: list[str]) -> Proposal:
     """Propose that sink `name` takes over the position of sink `old`."""
     sink = next(sink for sink in opened.facts.sinks if sink.name == name)
-    if old in opened.parts.sinks:
+    if old in opened.components.sinks:
         raise refuse(
             words,
             f"sink {old} is still in the pipeline, so both sinks would write",
@@ -229,9 +231,9 @@ def rename_sink(opened: Opened, name: str, old: str, words: list[str]) -> Propos
     def apply() -> None:
         """Retire the old row first, to fence its driver before two names write to one target."""
         _open_as(opened, name, old)
-        opened.parts.sinks[name].adopt(found, moved)
+        opened.components.sinks[name].adopt(found, moved)
         _open_as(opened, name, name)
-        opened.parts.sinks[name].adopt(sink.held, after)
+        opened.components.sinks[name].adopt(sink.held, after)
 
     return Proposal([f"sink {name} takes over from {old} at {_ledger_text(after)}"], apply)
 
@@ -268,15 +270,15 @@ def _kept_digest(opened: Opened, held: Held, words: list[str]) -> str:
 def _held_as(opened: Opened, name: str, old: str) -> Held | None:
     _open_as(opened, name, old)
     try:
-        return opened.parts.sinks[name].held()
+        return opened.components.sinks[name].held()
     finally:
         _open_as(opened, name, name)
 
 
 def _open_as(opened: Opened, name: str, known_as: str) -> None:
     log_id = opened.facts.header.log_id
-    context = SinkContext(opened.parts.pipeline, known_as, log_id, opened.run_id)
-    opened.parts.sinks[name].open(context)
+    context = SinkContext(opened.components.pipeline, known_as, log_id, opened.run_id)
+    opened.components.sinks[name].open(context)
 
 
 # ----------------------------------------------------------------------------
@@ -291,9 +293,9 @@ _COPIED = (
 
 def adopt_input(opened: Opened, name: str, where: str, words: list[str]) -> Proposal:
     """Propose that a new or moved input starts at `where`: same, beginning, end or a position."""
-    identity = opened.parts.inputs[name].identity()
+    identity = opened.components.inputs[name].identity()
     recorded = opened.facts.recorded_inputs().get(name)
-    original = find_original(opened.parts, opened.facts)
+    original = find_original(opened.components, opened.facts)
     if recorded == identity and where == "same" and original is not None:
         return _take_over_source(opened, original, words)
     if recorded == identity:
@@ -334,7 +336,9 @@ def _take_over_source(opened: Opened, original: Original, words: list[str]) -> P
     if not LOG_REFUSALS.isdisjoint(opened.refusals()):
         raise refuse(words, BAD_LOG, SEE_SHOW)
     lines = [f"the job writes {original.own_target} from now on", _describe_takeover(original)]
-    return Proposal(lines, lambda: record_new_targets(opened.parts, opened.facts, opened.run_id))
+    return Proposal(
+        lines, lambda: record_new_targets(opened.components, opened.facts, opened.run_id)
+    )
 
 
 def _describe_takeover(original: Original) -> str:
@@ -352,8 +356,8 @@ def _seek_input(opened: Opened, name: str, where: str, words: list[str]) -> Seek
         if where not in ("now", "oldest") or error.values["argument"] != "to":
             raise
         remedy = (
-            f"Name one of the sinks instead: {', '.join(opened.parts.sinks)}. For an input, --from"
-            " takes same, beginning, end or a position."
+            f"Name one of the sinks instead: {', '.join(opened.components.sinks)}. For an"
+            " input, --from takes same, beginning, end or a position."
         )
         reason = f"{name} is an input, and --from {where} is for sinks"
         raise refuse(words, reason, remedy) from None
@@ -379,7 +383,7 @@ def _recognised(source: Input, identity: InputIdentity, words: list[str]) -> lis
 
 def remove_input(opened: Opened, name: str, words: list[str]) -> Proposal:
     """Propose to continue without input `name` from the next window on."""
-    if name in opened.parts.inputs:
+    if name in opened.components.inputs:
         raise refuse(
             words, f"input {name} is still in the pipeline", "Remove it from inputs= first."
         )
@@ -516,9 +520,9 @@ def _adopt_log(
             "Pass --from INPUT=beginning, INPUT=end or INPUT=POSITION.",
         )
     starts = {name: place for name, _, place in pairs}
-    with exclusive_parts(locator) as parts:
+    with exclusive_components(locator) as components:
         empty = "--empty-state" in words
-        proposal = adopt_log(parts, starts, losing, words, empty_state=empty)
+        proposal = adopt_log(components, starts, losing, words, empty_state=empty)
         carry_out(proposal, words, apply=apply)
 
 
@@ -529,8 +533,8 @@ def _adopt_side(locator: str, words: list[str], *, folder: bool, alone: bool, ap
             "--folder and --mirror cannot be combined with other arguments",
             "Pass only one of the two.",
         )
-    with exclusive_parts(locator) as parts:
-        proposal = adopt_folder(parts, words) if folder else adopt_mirror(parts, words)
+    with exclusive_components(locator) as components:
+        proposal = adopt_folder(components, words) if folder else adopt_mirror(components, words)
         carry_out(proposal, words, apply=apply)
 
 
@@ -540,15 +544,19 @@ def _proposal(
     if name is None:
         return adopt_empty_state(opened, words)
     # A sink and an input may share a name; the value of --from then tells them apart.
-    an_input = name in opened.parts.inputs and (where or [""])[0] in ("same", "beginning", "end")
-    if name in opened.parts.sinks and (where or old) and not an_input:
+    an_input = name in opened.components.inputs and (where or [""])[0] in (
+        "same",
+        "beginning",
+        "end",
+    )
+    if name in opened.components.sinks and (where or old) and not an_input:
         if old:
             return rename_sink(opened, name, old, words)
         return adopt_sink(opened, name, (where or [""])[0], words)
-    if where and name in opened.parts.inputs:
+    if where and name in opened.components.inputs:
         return adopt_input(opened, name, where[0], words)
     if not where and not old:
         return remove_input(opened, name, words)
     wanted = "sink" if old else "sink or input"
-    known = ", ".join([*opened.parts.sinks, *(() if old else opened.parts.inputs)])
+    known = ", ".join([*opened.components.sinks, *(() if old else opened.components.inputs)])
     raise refuse(words, f"the pipeline has no {wanted} {name}", f"Pass one of: {known}.")

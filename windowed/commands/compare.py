@@ -91,7 +91,7 @@ def compare(
     with opened_pipeline(pipeline, observes=True) as opened:
         if not opened.refusals().keys().isdisjoint(LOG_REFUSALS):
             raise refuse(words, BAD_LOG, SEE_SHOW)
-        for sink in opened.parts.sinks.values():
+        for sink in opened.components.sinks.values():
             sink.idle()  # A running job needs its DuckDB file back.
         mirrors = list(_mirrors(opened))
         if not (names := [each.name for each in mirrors]):
@@ -99,10 +99,12 @@ def compare(
             raise refuse(words, "the pipeline has no mirror", remedy)
         for name in sorted(set(table or ()) - set(names)):
             raise refuse(words, f"{name} is no mirror", f"Pass one of: {', '.join(names)}.")
-        if not opened.parts.policy.passes_rows_on:
+        if not opened.components.policy.passes_rows_on:
             typer.echo(_TRANSFORMED)
         results = [_check(opened, each, rows) for each in mirrors if each.name in (table or names)]
-        health = reported_health(place_of(opened.parts.log, opened.parts.pipeline, pipeline))
+        health = reported_health(
+            place_of(opened.components.log, opened.components.pipeline, pipeline)
+        )
     if _Result.FAILED in results:
         raise typer.Exit(1)
     if _Result.INCOMPLETE in results and not health.is_running:
@@ -114,7 +116,7 @@ def _mirrors(opened: Opened) -> Iterator[_Mirror]:
     """Open the inputs that name their frames, and pair the tables with those as a copy does."""
     positions = opened.facts.positions()
     origins: dict[str, tuple[str, str]] = {}
-    for name, source in opened.parts.inputs.items():
+    for name, source in opened.components.inputs.items():
         if source.named_frames or source.frames_vary or isinstance(source, FeedsMirror):
             open_input(opened, name)
             frames = source.named_frames
@@ -122,7 +124,7 @@ def _mirrors(opened: Opened) -> Iterator[_Mirror]:
                 frames = source.original_frames(positions.get(name))
             origins |= {frame: (name, frame) for frame in frames}
     sole = next(iter(origins.values())) if len(origins) == 1 else None
-    for name, sink in opened.parts.sinks.items():
+    for name, sink in opened.components.sinks.items():
         if not has_ability(sink, MirrorsChanges):
             continue
         for table in origins if sink.routes else sink.tables or (None,):
@@ -136,7 +138,7 @@ def _check(opened: Opened, mirror: _Mirror, examples_max: int) -> _Result:
     if mirror.origin is None:
         return _not_compared(mirror, "no table of the inputs has its name.")
     name, frame = mirror.origin
-    source = opened.parts.inputs[name]
+    source = opened.components.inputs[name]
     position = held.positions.get(name) if held else None
     offer = source.original(frame, position) if has_ability(source, FeedsMirror) else None
     if offer is None:
@@ -150,7 +152,7 @@ def _check(opened: Opened, mirror: _Mirror, examples_max: int) -> _Result:
                 )
             return _compare(opened, mirror, _chosen_original(source, frame, original), examples_max)
     except KitError as error:
-        error.call_pipeline(opened.parts.locator, opened.parts.locator_note)
+        error.call_pipeline(opened.components.locator, opened.components.locator_note)
         return _not_compared(mirror, str(error))
 
 
@@ -162,14 +164,14 @@ def _not_compared(mirror: _Mirror, reason: str) -> _Result:
 def _compare(opened: Opened, mirror: _Mirror, original: Original, examples_max: int) -> _Result:
     from windowed.mirrors.comparison import compared
 
-    sink = with_ability(opened.parts.sinks, MirrorsChanges)[mirror.sink]
+    sink = with_ability(opened.components.sinks, MirrorsChanges)[mirror.sink]
     schema = original.schema
 
     def pieces() -> Iterator[pyarrow.Table]:
         yield from sink.mirrored(mirror.table, schema) or ()
 
     lacking = []
-    if not opened.parts.policy.passes_rows_on and (first := next(pieces(), None)) is not None:
+    if not opened.components.policy.passes_rows_on and (first := next(pieces(), None)) is not None:
         lacking = [name for name in schema.names if name not in first.column_names]
         if keys := [name for name in original.key if name in lacking]:
             return _not_compared(mirror, f"it has no column {keys[0]}, which is the source's key.")
@@ -185,7 +187,7 @@ def _compare(opened: Opened, mirror: _Mirror, original: Original, examples_max: 
         typer.echo(f"  Raise --rows to see the other {more:,}.")
     if found.different and mirror.origin is not None:
         name, frame = mirror.origin
-        reset = command_line(opened.parts, "reset", name, "--to", f"copy:{frame}")
+        reset = command_line(opened.components, "reset", name, "--to", f"copy:{frame}")
         typer.echo(f"  To copy the table again, stop the job and run: {reset}")
     if found.different:
         return _Result.FAILED

@@ -33,7 +33,7 @@ def detach(
     words = command_words("detach", pipeline, name)
     with opened_pipeline(pipeline) as opened:
         check_input_exists(opened, name, words)
-        refuse_copy(opened.parts, opened.facts)
+        refuse_copy(opened.components, opened.facts)
         source = open_input(opened, name)
         lines, remove = propose_removal(source, opened.facts.positions().get(name))
         carry_out(Proposal(lines, remove), words, apply=apply)

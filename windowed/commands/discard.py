@@ -59,5 +59,5 @@ def _proposal(opened: Opened, window_id: int, words: list[str]) -> Proposal:
         for sink in facts.sinks
         if sink.held and sink.held.run_id == PARTLY_AHEAD
     ]
-    recordings = opened.parts.log.recordings
+    recordings = opened.components.log.recordings
     return Proposal(lines, lambda: recordings.discard(window_id, opened.run_id))

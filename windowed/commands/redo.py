@@ -17,7 +17,7 @@ from windowed.commands._common import (
     SparkChoice,
     carry_out,
     command_words,
-    exclusive_parts,
+    exclusive_components,
     locate,
     refuse,
     session_for,
@@ -32,7 +32,7 @@ from windowed_base.spark.sessions import session_zone
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
 
 _Windows = Annotated[
     str, typer.Argument(metavar="FIRST..LAST", help="The windows, such as 3..7, or one window.")
@@ -72,14 +72,16 @@ def redo(
     if unknown := sorted(set(include or ()) - found.sinks.keys()):
         known = ", ".join(found.sinks)
         raise refuse(words, f"there is no sink {unknown[0]}", f"Pass one of: {known}.")
-    with exclusive_parts(pipeline, found) as parts, parts.retry.applied():
+    with exclusive_components(pipeline, found) as components, components.retry.applied():
         if abandon:
-            proposal = _abandonment(parts, wanted, words)
+            proposal = _abandonment(components, wanted, words)
         else:
-            check_supported(parts, wanted)
+            check_supported(components, wanted)
             session, run_id = _session(found, spark), str(uuid4())
-            redoer = Redoer(parts, session, run_id, found._maker(), wanted, allow_gaps=allow_gaps)
-            proposal = _proposal(parts, redoer, include or [])
+            redoer = Redoer(
+                components, session, run_id, found._maker(), wanted, allow_gaps=allow_gaps
+            )
+            proposal = _proposal(components, redoer, include or [])
         carry_out(proposal, words, apply=apply)
 
 
@@ -102,25 +104,25 @@ def _range(text: str, words: list[str]) -> range:
     return wanted
 
 
-def _abandonment(parts: Parts, wanted: range, words: list[str]) -> Proposal:
-    parts.log.open(parts.pipeline, str(uuid4()))
-    number, unfinished = parts.log.redos.newest()
+def _abandonment(components: Components, wanted: range, words: list[str]) -> Proposal:
+    components.log.open(components.pipeline, str(uuid4()))
+    number, unfinished = components.log.redos.newest()
     if unfinished is None:
-        return Proposal([f"the log {parts.log.describe()} has no unfinished redo"], None)
+        return Proposal([f"the log {components.log.describe()} has no unfinished redo"], None)
     if unfinished.span != f"{wanted[0]}..{wanted[-1]}":
         raise refuse(words, f"the unfinished redo is that of {unfinished.span}", "Pass that range.")
     lines = [
         f"the redo of {unfinished.span} is given up, and no longer reported",
         "each of these windows keeps the rows that it has, old or new, so the sinks may disagree",
     ]
-    return Proposal(lines, partial(parts.log.redos.end, number, "abandoned"))
+    return Proposal(lines, partial(components.log.redos.end, number, "abandoned"))
 
 
-def _proposal(parts: Parts, redoer: Redoer, included: list[str]) -> Proposal:
+def _proposal(components: Components, redoer: Redoer, included: list[str]) -> Proposal:
     unfinished = redoer.open(included)
     surveyed = redoer.survey()
     lines = [f"the unfinished redo of {unfinished.span} starts over"] if unfinished else []
-    lines += [line for each in surveyed for line in _window_lines(parts, each)]
+    lines += [line for each in surveyed for line in _window_lines(components, each)]
     changes = [change for each in surveyed for change in each.changes]
     lines += dict.fromkeys(line for change in changes for line in _column_lines(change))
     advice = [
@@ -134,7 +136,7 @@ def _proposal(parts: Parts, redoer: Redoer, included: list[str]) -> Proposal:
     return Proposal(lines, apply if changes else None, advice, slow=True)
 
 
-def _window_lines(parts: Parts, surveyed: Surveyed) -> Iterator[str]:
+def _window_lines(components: Components, surveyed: Surveyed) -> Iterator[str]:
     window = surveyed.window
     start = f"window {window.id} ({window.planned_at:%Y-%m-%d %H:%M} UTC)"
     for change in surveyed.changes:
@@ -142,14 +144,14 @@ def _window_lines(parts: Parts, surveyed: Surveyed) -> Iterator[str]:
         old = "all rows" if count is None else count_text(count, "row")
         end = ", so it becomes EMPTY" if count != 0 and not change.count else ""
         yield f"{start}, {_target(change)}: delete {old} and write {change.count:,}{end}"
-    for name in sorted(parts.sinks.keys() - set(surveyed.sinks)):
+    for name in sorted(components.sinks.keys() - set(surveyed.sinks)):
         why = "it was added or changed later and has no rows with this id"
         yield f"{start}, sink {name}: left out, because {why}; --include {name} writes them"
     for skip in window.skips:
         yield f"{start}, input {skip.input}: {skip.part} stays skipped"
     for name, count in surveyed.set_aside.items():
         yield f"{start}, input {name}: sets aside {count_text(count, 'record')}"
-    for name, source in with_ability(parts.inputs, ChecksReplays).items():
+    for name, source in with_ability(components.inputs, ChecksReplays).items():
         if name in window.plans and (reason := source.reads_differently(window.plans[name])):
             yield f"{start}, input {name}: may be read differently now, because {reason}"
 

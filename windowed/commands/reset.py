@@ -49,7 +49,7 @@ def _check(opened: Opened, name: str, to: str, words: list[str]) -> None:
     check_input_may_move(opened, words)
     # After `adopt --log`, the input has a position although the new log has no window.
     if not opened.facts.has_windows and name not in opened.facts.positions():
-        adopt = command_line(opened.parts, "adopt", name, "--from", to)
+        adopt = command_line(opened.components, "adopt", name, "--from", to)
         remedy = f"To choose where the first run starts, run `{adopt}`."
         raise refuse(words, "the log has no window yet", remedy)
     if opened.facts.unheld and name not in opened.refusals().get(MemoryLost, ()):
@@ -59,11 +59,11 @@ def _check(opened: Opened, name: str, to: str, words: list[str]) -> None:
 
 def _proposal(opened: Opened, name: str, to: str) -> Proposal:
     seek = seek_position(opened, name, to)
-    identity = opened.parts.inputs[name].identity()
+    identity = opened.components.inputs[name].identity()
     window_id = opened.facts.log.newest + 1
     moved = f"input {name} continues at {to!r}; the move is logged as empty window {window_id}"
     reason = REASON.format(to=to)
     lines = [moved, *cost_text(name, seek)]
-    if opened.parts.store is not None:
+    if opened.components.store is not None:
         lines.append("the state is kept, so rows that are read again count twice in it")
     return Proposal(lines, lambda: record_move(opened, name, identity, seek.end, reason))

@@ -52,7 +52,7 @@ def rollup(
 def _proposal(opened: Opened, sink: str, words: list[str]) -> Proposal:
     if not LOG_REFUSALS.isdisjoint(opened.refusals()):
         raise refuse(words, BAD_LOG, SEE_SHOW)
-    known = sorted(opened.parts.sinks)
+    known = sorted(opened.components.sinks)
     if sink and sink not in known:
         raise refuse(words, f"there is no sink {sink}", f"Pass one of: {', '.join(known)}.")
     names = [sink] if sink else known
@@ -72,7 +72,7 @@ def _proposal(opened: Opened, sink: str, words: list[str]) -> Proposal:
 
 def _offer(opened: Opened, name: str, words: list[str]) -> ProposedChange | None:
     """Ask a sink what it would merge. A sink that cannot merge files never blocks the others."""
-    sink = opened.parts.sinks[name]
+    sink = opened.components.sinks[name]
     if not has_ability(sink, RollsUp):
         return None
     try:
@@ -88,5 +88,5 @@ def _offer(opened: Opened, name: str, words: list[str]) -> ProposedChange | None
 def _check_recovered(opened: Opened, name: str, words: list[str]) -> None:
     for kind, names in opened.refusals().items():
         if kind in SINK_REFUSALS and name in names:
-            remedy = f"Run `{command_line(opened.parts, 'show')}` to see your choices."
+            remedy = f"Run `{command_line(opened.components, 'show')}` to see your choices."
             raise refuse(words, f"sink {name} needs recovery first ({kind.__name__})", remedy)

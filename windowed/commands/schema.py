@@ -45,17 +45,19 @@ def schema(
         raise refuse(words, "it needs exactly one new schema", "Pass either --to or --infer.")
     with opened_pipeline(pipeline, observes=not changes) as opened:
         check_input_exists(opened, name, words)
-        current = inferred_schema(opened.parts.inputs[name], opened.facts.positions().get(name))
+        current = inferred_schema(
+            opened.components.inputs[name], opened.facts.positions().get(name)
+        )
         if changes:
             carry_out(_proposal(opened, name, current, to or None, words), words, apply=apply)
         elif current is None:
-            sample = command_line(opened.parts, "schema", name, "--infer")
+            sample = command_line(opened.components, "schema", name, "--infer")
             typer.echo(
                 f"The log has no inferred schema for input {name}. To set one, pass --to with its"
                 f" DDL. To see the columns of the files, run:\n  {sample}"
             )
         else:
-            edit = command_line(opened.parts, "schema", name, "--to", current)
+            edit = command_line(opened.components, "schema", name, "--to", current)
             typer.echo(f"{current}\n\nTo change it, pass --infer, or edit and run:\n  {edit}")
 
 

@@ -14,7 +14,7 @@ import typer
 from windowed.commands._common import (
     Locator,
     Opened,
-    exclusive_parts,
+    exclusive_components,
 )
 from windowed.commands._health import health_without_import, place_of, reported_health
 from windowed.commands._positions import (
@@ -41,7 +41,7 @@ from windowed.monitoring.verdicts import Status
 from windowed_base.messages.errors import BadArgument, KitError
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
 
 
 # Not 1: the command itself has not failed.
@@ -75,14 +75,14 @@ def show(
     has_details = details or windows is not None
     window_count = _USUAL_WINDOWS if windows is None else windows
     try:
-        with exclusive_parts(pipeline) as parts:
-            status = _read_reported(parts, history)
+        with exclusive_components(pipeline) as components:
+            status = _read_reported(components, history)
             if is_text:
-                status = _show_text(status, parts, window_count, details=has_details)
+                status = _show_text(status, components, window_count, details=has_details)
             elif html is not None:
-                status = _write_page(status, parts, window_count, html)
+                status = _write_page(status, components, window_count, html)
             else:
-                status, _ = _check(status, parts, window_count)
+                status, _ = _check(status, components, window_count)
     except NotLocated:
         # The job's file may lack only a password, which its health does not need.
         if is_text and (health := health_without_import(pipeline)):
@@ -96,7 +96,7 @@ def show(
         raise typer.Exit(REFUSED)
 
 
-def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> Status:
+def _show_text(status: Status, components: Components, windows: int, *, details: bool) -> Status:
     """Print the verdicts even if the check fails, and those of a running job before it begins."""
     health = status.health
     if health.is_running:
@@ -105,13 +105,13 @@ def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> 
     policy = BESIDE_A_RUN if is_check_optional else IMPATIENT
     try:
         with nullcontext() if details else waiting_briefly(policy):
-            status, opened = _check(status, parts, windows)
+            status, opened = _check(status, components, windows)
             # Counting a source of which nothing was read yet could take long.
             if opened is not None and opened.facts.has_windows and not health.is_running:
                 status = _with_lag(status, opened)
     except Exception as error:
         if not health.is_running:
-            print_verdicts(_with_failed_check(status, parts, error))
+            print_verdicts(_with_failed_check(status, components, error))
         if details or not (isinstance(error, KitError) and error.passing):
             raise
         # The error's own remedy, a longer timeout in the job, would not change this wait.
@@ -128,14 +128,14 @@ def _show_text(status: Status, parts: Parts, windows: int, *, details: bool) -> 
     return status
 
 
-def _write_page(status: Status, parts: Parts, windows: int, page: Path) -> Status:
+def _write_page(status: Status, components: Components, windows: int, page: Path) -> Status:
     """Write the page even if the check fails, so that no older page still claims good health."""
     try:
-        status, opened = _check(status, parts, windows)
+        status, opened = _check(status, components, windows)
         if opened is not None:
             status = _with_lag(status, opened)
     except Exception as error:
-        _save(page, render(_with_failed_check(status, parts, error), windows))
+        _save(page, render(_with_failed_check(status, components, error), windows))
         raise
     _save(page, render(status, windows))
     return status
@@ -164,10 +164,10 @@ def _save(page: Path, text: str) -> None:
 # Collecting the facts
 
 
-def _read_reported(parts: Parts, history: Path | None) -> Status:
+def _read_reported(components: Components, history: Path | None) -> Status:
     """Read the job's health and history, which needs no server and no lock."""
-    health = reported_health(place_of(parts.log, parts.pipeline, parts.locator))
-    path = history or history_path(parts)
+    health = reported_health(place_of(components.log, components.pipeline, components.locator))
+    path = history or history_path(components)
     if path is None:
         note = (
             "Only a log in a local folder keeps a history. Run the pipeline with"
@@ -175,38 +175,38 @@ def _read_reported(parts: Parts, history: Path | None) -> Status:
         )
         return Status(health, history_note=note)
     try:
-        events = list(read_events(path, parts.pipeline))
+        events = list(read_events(path, components.pipeline))
     except OSError as error:
         return Status(health, history_note=f"Cannot read {path}: {error.strerror}.")
     if history and events and health.state is JobState.UNKNOWN:
-        health = health_from_events(events, parts.pipeline)
+        health = health_from_events(events, components.pipeline)
     note = f"Charts appear once this pipeline has recorded a window in {path}."
     return Status(health, events, history_note=note)
 
 
-def _check(status: Status, parts: Parts, windows: int) -> tuple[Status, Opened | None]:
+def _check(status: Status, components: Components, windows: int) -> tuple[Status, Opened | None]:
     """Add what the log and the sinks say. Also return the open pipeline, if it can start."""
-    report, opened = _report(parts, windows)
+    report, opened = _report(components, windows)
     problems = [report["unfinished_redo"]["text"]] if "unfinished_redo" in report else []
     status = replace(status, report=report, problems=problems)
-    if opened is not None and local_folder(parts.log) is None:
+    if opened is not None and local_folder(components.log) is None:
         status = replace(status, health=add_last_commit(status.health, opened))
     if report["start"]["answer"] not in CAN_START:
         return replace(status, refusal=report["start"]["text"]), None
     return status, opened
 
 
-def _report(parts: Parts, windows: int) -> tuple[dict[str, Any], Opened | None]:
+def _report(components: Components, windows: int) -> tuple[dict[str, Any], Opened | None]:
     """Build the report. Transient errors are raised; others are reported as a refused start."""
     run_id = str(uuid4())
     try:
-        facts = lifecycle.open_and_read(parts, run_id, observes=True)
+        facts = lifecycle.open_and_read(components, run_id, observes=True)
     except KitError as error:
         if error.passing:
             raise
-        error.call_pipeline(parts.locator, parts.locator_note)
-        return describe_unopened(parts, error), None
-    opened = Opened(parts, facts, run_id)
+        error.call_pipeline(components.locator, components.locator_note)
+        return describe_unopened(components, error), None
+    opened = Opened(components, facts, run_id)
     return describe_pipeline(opened, windows), opened
 
 
@@ -216,6 +216,6 @@ def _with_lag(status: Status, opened: Opened) -> Status:
     return replace(status, lag=lags, problems=[*status.problems, *problems])
 
 
-def _with_failed_check(status: Status, parts: Parts, error: Exception) -> Status:
+def _with_failed_check(status: Status, components: Components, error: Exception) -> Status:
     problem = problem_text("the log and the sinks", error)
-    return replace(status, report=describe_unopened(parts, error), problems=[problem])
+    return replace(status, report=describe_unopened(components, error), problems=[problem])

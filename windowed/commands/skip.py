@@ -52,7 +52,7 @@ def _proposal(
 ) -> Proposal:
     plan = plan_to_replay(opened, window_id, name, words)
     present = {
-        other.part for other in opened.parts.log.notes.skips(window_id) if other.input == name
+        other.part for other in opened.components.log.notes.skips(window_id) if other.input == name
     }
     lines, wanted = list[str](), list[Skip]()
     for part_id in dict.fromkeys(part_ids):
@@ -83,7 +83,7 @@ def _proposal(
 
 def _describe_skip(opened: Opened, skipped: Skip) -> str:
     window, name = f"window {skipped.window_id}", skipped.input
-    if name in dimensions_of(opened.parts.inputs):
+    if name in dimensions_of(opened.components.inputs):
         return (
             f"{window} gets the current rows of dimension {name} instead of the recorded rows;"
             " no rows of other inputs are skipped"
@@ -96,7 +96,7 @@ def amount_named(opened: Opened, plan: Plan, name: str, part_id: str) -> str | N
 
     An input may also accept ids for pieces of its parts.
     """
-    source = with_ability(opened.parts.inputs, SkipsPieces).get(name)
+    source = with_ability(opened.components.inputs, SkipsPieces).get(name)
     if source is not None and (amount := source.piece(plan, part_id)) is not None:
         return amount
     part = next((part for part in plan.parts if part.id == part_id), None)
@@ -105,7 +105,7 @@ def amount_named(opened: Opened, plan: Plan, name: str, part_id: str) -> str | N
 
 def _store_skips(opened: Opened, wanted: list[Skip]) -> None:
     for one in wanted:
-        opened.parts.log.notes.skip(one)
+        opened.components.log.notes.skip(one)
 
 
 def _parts_text(plan: Plan) -> str:

@@ -14,7 +14,7 @@ from uuid import uuid4
 
 import typer
 
-from windowed.commands._common import Opened, exclusive_parts, locate
+from windowed.commands._common import Opened, exclusive_components, locate
 from windowed.commands._health import (
     NOT_LOCAL,
     find_unsaved_copies,
@@ -118,9 +118,11 @@ def _find_health(locator: str) -> Health:
 
 def _ask_log_and_sources(health: Health, locator: str, pipeline: Pipeline) -> Health:
     """Add the last commit and the lag to the health of a job whose log is not local."""
-    with exclusive_parts(locator, pipeline) as parts, waiting_briefly(BESIDE_A_RUN):
+    with exclusive_components(locator, pipeline) as components, waiting_briefly(BESIDE_A_RUN):
         run_id = str(uuid4())
-        opened = Opened(parts, lifecycle.open_and_read(parts, run_id, observes=True), run_id)
+        opened = Opened(
+            components, lifecycle.open_and_read(components, run_id, observes=True), run_id
+        )
         health = add_last_commit(health, opened)
         if opened.refusals():
             problems = ["Its log and its targets disagree. Run `windowed show` for the remedy."]
@@ -128,7 +130,7 @@ def _ask_log_and_sources(health: Health, locator: str, pipeline: Pipeline) -> He
             problems = ["Its log has no window yet."]
         else:
             lags, problems = measure_lag(opened)
-            lags = {name: lags.get(name, UnknownLag()) for name in parts.inputs}
+            lags = {name: lags.get(name, UnknownLag()) for name in components.inputs}
             health = replace(health, lag=add_unfinished_window(lags, opened))
             health = health.with_unfollowed_named()
     return replace(health, advice=" ".join([health.advice, *problems]))

@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 def differences(opened: Opened) -> Iterator[str]:
     """Yield the differences between the log and its second copy, if it has one."""
-    storage = opened.parts.log.storage
+    storage = opened.components.log.storage
     pair = pair_of(storage)
     if pair is None:
         return
@@ -55,7 +55,7 @@ def differences(opened: Opened) -> Iterator[str]:
 
 
 def _folders(opened: Opened) -> list[str]:
-    inputs = sorted(opened.parts.inputs.keys() | opened.facts.recorded_inputs().keys())
+    inputs = sorted(opened.components.inputs.keys() | opened.facts.recorded_inputs().keys())
     fixed = [records.HEADERS, records.WINDOWS, records.MARKS, records.SKIPS, records.ADOPTIONS]
     return [*fixed, records.REDOS, *(f"{records.INPUTS}/{name}" for name in inputs)]
 
@@ -123,7 +123,7 @@ def inspect(opened: Opened) -> Report:
     """Run all checks."""
     report = Report()
     refusals = opened.refusals()
-    if refusals and way_after_refusal(opened.parts, opened.facts) is not None:
+    if refusals and way_after_refusal(opened.components, opened.facts) is not None:
         refusals = {}
     for kind, names in refusals.items():
         report.findings.append(f"the pipeline cannot start: {kind.__name__} ({', '.join(names)})")
@@ -168,7 +168,7 @@ def _chain(opened: Opened, report: Report) -> None:
 
 
 def _header_and_marks(opened: Opened, report: Report) -> None:
-    storage = opened.parts.log.storage
+    storage = opened.components.log.storage
     # The newest header was checked on opening. Older ones are left over from earlier logs.
     report.checked[PLURALS["header"]] += opened.facts.header.exists
     _decode_all(storage.within(records.MARKS), "mark", report, floor=0)
@@ -186,7 +186,7 @@ def _unframe(storage: Storage, name: str, kind: str, number: int) -> None:
 
 
 def _notes(opened: Opened, report: Report) -> None:
-    storage, mark = opened.parts.log.storage, opened.facts.log.mark
+    storage, mark = opened.components.log.storage, opened.facts.log.mark
     for folder, kind in ((records.SKIPS, "skip"), (records.ADOPTIONS, "adoption")):
         within = storage.within(folder)
         _decode_all(within, kind, report, floor=mark)
@@ -197,7 +197,7 @@ def _notes(opened: Opened, report: Report) -> None:
         for skip in window.skips:
             plan = window.plans.get(skip.input)
             # A removed input can no longer be asked about ids for pieces of its parts.
-            if plan is not None and skip.input not in opened.parts.inputs:
+            if plan is not None and skip.input not in opened.components.inputs:
                 continue
             if plan is None or amount_named(opened, plan, skip.input, skip.part) is None:
                 lost = f"skip {skip.number} of window {window.id}"
@@ -205,8 +205,8 @@ def _notes(opened: Opened, report: Report) -> None:
 
 
 def _memories(opened: Opened, report: Report) -> None:
-    log, storage = opened.facts.log, opened.parts.log.storage.within(records.INPUTS)
-    for name in sorted(opened.parts.inputs.keys() | opened.facts.recorded_inputs().keys()):
+    log, storage = opened.facts.log, opened.components.log.storage.within(records.INPUTS)
+    for name in sorted(opened.components.inputs.keys() | opened.facts.recorded_inputs().keys()):
         versions = storage.within(name)
         _decode_all(versions, MEMORY_KIND, report, floor=0)
         for version in records.attempts_by_record(versions.list()):
@@ -216,7 +216,7 @@ def _memories(opened: Opened, report: Report) -> None:
 
 
 def _recordings(opened: Opened, report: Report) -> None:
-    storage, mark = opened.parts.log.storage, opened.facts.log.mark
+    storage, mark = opened.components.log.storage, opened.facts.log.mark
     _decode_all(storage.within(records.DECISIONS), DECISION_KIND, report, floor=mark)
     rows = storage.within(records.ROWS)
     reused = {piece for window in report.windows.values() for piece in dimension_pieces(window)}
@@ -227,10 +227,10 @@ def _recordings(opened: Opened, report: Report) -> None:
 
 
 def _redos(opened: Opened, report: Report) -> None:
-    log, count = opened.parts.log, len(report.findings)
+    log, count = opened.components.log, len(report.findings)
     _decode_all(log.storage.within(records.REDOS), REDO_KIND, report, floor=0)
     if len(report.findings) == count and (redo := log.redos.newest()[1]) is not None:
-        report.findings.append(unfinished_text(opened.parts, redo))
+        report.findings.append(unfinished_text(opened.components, redo))
 
 
 def _ledger(opened: Opened, report: Report, sink: SinkFacts) -> Iterator[str]:

@@ -11,7 +11,7 @@
 
 A log is called unbound while no sink has committed a row of it, so that its inputs and sinks may
 still change. This module only reads. `windowed/copies/starting_over.py` asks the guard of deletes,
-and carries the decision out.
+and takes that way.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from windowed_base.model.wiring import PARTLY_AHEAD
 from windowlog import records
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed_base.model.window import Window
     from windowed_base.model.wiring import InputIdentity
     from windowlog.log import LogState, WindowLog
@@ -74,20 +74,20 @@ class Unbound:
     may_drop_plans: bool
 
 
-def way_after_refusal(parts: Parts, facts: Facts) -> Way | None:
+def way_after_refusal(components: Components, facts: Facts) -> Way | None:
     """Return the way for a start that the table refuses, or None if the refusal stands."""
     if any(fence_purpose(sink.held) == RELOADS for sink in facts.sinks):
         return Way.RELOAD
-    if late_entries(parts, facts):
-        has_mirror = any(feeds_mirror(source) for source in parts.inputs.values())
+    if late_entries(components, facts):
+        has_mirror = any(feeds_mirror(source) for source in components.inputs.values())
         return Way.TABLES if has_mirror else Way.REJECTS
     refusals = {
         refusal
         for refusal, name in list_refusals(facts)
-        if not (refusal is NewSink and is_late_sink(parts, facts, NewSink, name))
+        if not (refusal is NewSink and is_late_sink(components, facts, NewSink, name))
     }
     harmless_without_rows = {TargetChanged, TargetLost, InputChanged, LogMismatch}
-    unbound = find_unbound_log(parts, facts) if refusals <= harmless_without_rows else None
+    unbound = find_unbound_log(components, facts) if refusals <= harmless_without_rows else None
     if unbound is not None:
         # The run that has fenced a ledger for another log may still create that log's header.
         is_contested = any(entry.log_id != facts.header.log_id for entry in facts.ledger_entries)
@@ -96,27 +96,27 @@ def way_after_refusal(parts: Parts, facts: Facts) -> Way | None:
             return Way.NEW_LOG
         if InputChanged not in refusals:
             return Way.SAME_LOG
-    if _can_repeat_full_load(parts, facts):
+    if _can_repeat_full_load(components, facts):
         return Way.FULL_LOAD
-    if refusals == {InputChanged} and _has_moved_whole(parts, facts):
+    if refusals == {InputChanged} and _has_moved_whole(components, facts):
         return Way.MOVED
     return None
 
 
-def way_after_failure(parts: Parts, facts: Facts) -> Way | None:
+def way_after_failure(components: Components, facts: Facts) -> Way | None:
     """Return the way for a run that failed on an earlier run's plan or target, or else None."""
     window = facts.log.window
     is_pending = window is not None and facts.held_min < window.id
-    unbound = find_unbound_log(parts, facts)
+    unbound = find_unbound_log(components, facts)
     if unbound is not None:
-        if unbound.may_drop_plans and parts.policy.may_reload and is_pending:
+        if unbound.may_drop_plans and components.policy.may_reload and is_pending:
             return Way.NEW_LOG
-        if any(_has_empty_target(parts, name) for name in parts.sinks):
+        if any(_has_empty_target(components, name) for name in components.sinks):
             return Way.NEW_LOG if unbound.may_drop_plans else Way.SAME_LOG
         return None
     # A user who skips bad records one by one must not lose the earlier skips.
     is_stuck = window is not None and is_pending and not window.skips
-    return Way.FULL_LOAD if is_stuck and _can_repeat_full_load(parts, facts) else None
+    return Way.FULL_LOAD if is_stuck and _can_repeat_full_load(components, facts) else None
 
 
 def may_be_unbound(facts: Facts) -> bool:
@@ -133,11 +133,11 @@ def may_be_unbound(facts: Facts) -> bool:
     return all(entry.window_id < window.id for entry in unfenced_entries)
 
 
-def find_unbound_log(parts: Parts, facts: Facts) -> Unbound | None:
+def find_unbound_log(components: Components, facts: Facts) -> Unbound | None:
     """Return an `Unbound` if it is certain that no sink has committed a row of this log."""
     if not may_be_unbound(facts):
         return None
-    windows = _read_windows_if_uncommitted(parts.log, facts.log)
+    windows = _read_windows_if_uncommitted(components.log, facts.log)
     if windows is None:
         return None
     entries = {sink.name: sink.held for sink in facts.sinks}
@@ -148,12 +148,12 @@ def find_unbound_log(parts: Parts, facts: Facts) -> Unbound | None:
     for sink in facts.sinks:
         if sink.held is None or fence_purpose(sink.held) == HOLDS_NOTHING:
             continue
-        if sink.name in mismatched_sinks or not _has_written_no_rows(parts, facts, sink):
+        if sink.name in mismatched_sinks or not _has_written_no_rows(components, facts, sink):
             return None
-    return Unbound(may_drop_plans=not windows or _may_drop_plans(parts, facts, windows))
+    return Unbound(may_drop_plans=not windows or _may_drop_plans(components, facts, windows))
 
 
-def _has_written_no_rows(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
+def _has_written_no_rows(components: Components, facts: Facts, sink: SinkFacts) -> bool:
     """Tell whether a sink that holds at most empty windows has certainly written no rows."""
     assert sink.held is not None
     if not sink.held.positions:
@@ -161,11 +161,11 @@ def _has_written_no_rows(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     if sink.held.window_id < facts.header.first:
         # Before the first window, positions stand for the rows of an earlier log.
         return False
-    if parts.policy.passes_rows_on:
+    if components.policy.passes_rows_on:
         return True
     # A transform may make rows from an empty window, so only the target can tell.
     has_same_target = sink.held.identity.target == sink.identity.target
-    return has_same_target and _has_empty_target(parts, sink.name)
+    return has_same_target and _has_empty_target(components, sink.name)
 
 
 def bound_inputs(log: WindowLog, pipeline: str) -> dict[str, InputIdentity]:
@@ -201,17 +201,17 @@ def _read_windows_if_uncommitted(log: WindowLog, state: LogState) -> list[Window
     return [*earlier_windows, state.window]
 
 
-def _may_drop_plans(parts: Parts, facts: Facts, windows: list[Window]) -> bool:
+def _may_drop_plans(components: Components, facts: Facts, windows: list[Window]) -> bool:
     """Tell whether a new log can replace these windows without losing anything.
 
     It would lose a user's reset, skip or schema, the position at which an input has started, and
     rows that cannot be read or computed again.
     """
-    if facts.resets or windows[-1].skips or not parts.deterministic:
+    if facts.resets or windows[-1].skips or not components.deterministic:
         return False
     changed_inputs = InputChanged.condition(facts)
     empty_windows = [window for window in windows if _is_empty_window(window)]
-    for name, source in parts.inputs.items():
+    for name, source in components.inputs.items():
         if name in changed_inputs:
             continue
         if not (source.plans_afresh or source.is_full) or source.cannot_repeat():
@@ -220,41 +220,41 @@ def _may_drop_plans(parts: Parts, facts: Facts, windows: list[Window]) -> bool:
         ends = [window.plans[name].end for window in empty_windows if name in window.plans]
         if any(inferred_schema(source, end) for end in ends):
             return False
-    return not any(_irreplaceable_inputs(parts, facts))
+    return not any(_irreplaceable_inputs(components, facts))
 
 
-def _can_repeat_full_load(parts: Parts, facts: Facts) -> bool:
+def _can_repeat_full_load(components: Components, facts: Facts) -> bool:
     """Tell whether the pipeline is a full load, and no former input still needs the log."""
-    return is_full_load(parts) and not any(_irreplaceable_inputs(parts, facts))
+    return is_full_load(components) and not any(_irreplaceable_inputs(components, facts))
 
 
-def _has_moved_whole(parts: Parts, facts: Facts) -> bool:
+def _has_moved_whole(components: Components, facts: Facts) -> bool:
     """Tell whether each changed input has moved with the job, and has the files that it read."""
     changed_inputs = InputChanged.condition(facts)
-    if not all(shares_moved_folder(parts, facts, name) for name in changed_inputs):
+    if not all(shares_moved_folder(components, facts, name) for name in changed_inputs):
         return False
-    found = map(Survey(parts, facts).find_past_data, changed_inputs)
+    found = map(Survey(components, facts).find_past_data, changed_inputs)
     return all(past_data is not None and past_data.is_same_data for past_data in found)
 
 
-def _irreplaceable_inputs(parts: Parts, facts: Facts) -> Iterator[str]:
+def _irreplaceable_inputs(components: Components, facts: Facts) -> Iterator[str]:
     """Yield the former inputs that may have taken rows from their source, or keep a slot there."""
     recorded = facts.recorded_inputs()
     for name in InputChanged.condition(facts):
         if name not in recorded:
             continue
-        source = parts.inputs.get(name)
+        source = components.inputs.get(name)
         if source is not None and base_kind(source.identity()) == base_kind(recorded[name]):
             if source.is_consumed or source.limits_deliveries:
                 yield name
-        elif parts.log.storage.within(records.ROWS).list():
+        elif components.log.storage.within(records.ROWS).list():
             yield name
 
 
-def _has_empty_target(parts: Parts, name: str) -> bool:
+def _has_empty_target(components: Components, name: str) -> bool:
     """Tell whether the sink has created a target that has no rows."""
     with suppress(KitError):
-        offer = propose_clearing(parts.sinks[name], keeps_rows=True)
+        offer = propose_clearing(components.sinks[name], keeps_rows=True)
         if offer is not None:
             _, remove_empty_target = offer
             return remove_empty_target is not None

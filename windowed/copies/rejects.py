@@ -21,18 +21,18 @@ from windowed.wiring.copying import adds_only_rejects, takes_only_rejects
 from windowed_base.model.wiring import Held
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed.recovery.refusals import Refused
 
 
-def late_entries(parts: Parts, facts: Facts, run_id: str = "") -> dict[str, Held]:
+def late_entries(components: Components, facts: Facts, run_id: str = "") -> dict[str, Held]:
     """Return the new ledger entry of each late sink, by name. Writes nothing.
 
     The result is empty if the start is also refused for another reason.
     """
     refusals = list_refusals(facts)
-    if not all(is_late_sink(parts, facts, refusal, name) for refusal, name in refusals):
+    if not all(is_late_sink(components, facts, refusal, name) for refusal, name in refusals):
         return {}
     late_names = {name for _, name in refusals}
     late_sinks = [sink for sink in facts.sinks if sink.name in late_names]
@@ -62,21 +62,21 @@ def late_entries(parts: Parts, facts: Facts, run_id: str = "") -> dict[str, Held
     return entries
 
 
-def is_late_sink(parts: Parts, facts: Facts, refusal: type[Refused], name: str) -> bool:
+def is_late_sink(components: Components, facts: Facts, refusal: type[Refused], name: str) -> bool:
     """Tell whether a sink is refused only because rejects or mirrored tables came or went."""
     sink = next((sink for sink in facts.sinks if sink.name == name), None)
     if sink is None or facts.log.window is None:
         return False
     if refusal is TargetChanged and sink.held is not None:
-        adds_rejects = parts.policy.routes_by_name and adds_only_rejects(
-            parts, sink.held.identity, sink.identity
+        adds_rejects = components.policy.routes_by_name and adds_only_rejects(
+            components, sink.held.identity, sink.identity
         )
-        return adds_rejects or follows_its_input(parts, facts, sink)
+        return adds_rejects or follows_its_input(components, facts, sink)
     if refusal is TargetLost:
-        return lacks_only_former_tables(parts, facts, sink)
-    if refusal not in (NewSink, PlansPurged) or not parts.policy.routes_by_name:
+        return lacks_only_former_tables(components, facts, sink)
+    if refusal not in (NewSink, PlansPurged) or not components.policy.routes_by_name:
         return False
     if name in facts.log.window.sinks:
         # The sink is behind although it took part, so it was restored and lacks records.
         return False
-    return takes_only_rejects(parts, name) or takes_only_new_frames(parts, facts, name)
+    return takes_only_rejects(components, name) or takes_only_new_frames(components, facts, name)

@@ -19,31 +19,33 @@ from windowed_base.messages.errors import (
 )
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
 
 
 class RenewingStarter(Starter):
     """Asks the guard before a run, and begins anew where that loses nothing."""
 
-    _decide_start = staticmethod(starting_over.recover)
+    _choose_start = staticmethod(starting_over.recover)
     recover_from_failure = staticmethod(starting_over.recover_from_failure)
     recover_changed_target = staticmethod(starting_over.recover_changed_target)
     as_it_would_start = staticmethod(starting_over.as_it_would_start)
     start_over = staticmethod(starting_over.start_over)
 
-    def may_get_past(self, error: KitError, parts: Parts, facts: Facts, *, is_replay: bool) -> bool:
+    def may_get_past(
+        self, error: KitError, components: Components, facts: Facts, *, is_replay: bool
+    ) -> bool:
         """Tell whether an earlier run's plan or empty target may have caused a window's error."""
         if isinstance(error, Fenced | CommitUnknown | PreviousFailure | WouldDelete):
             return False
         if error.passing or not facts.has_windows:
             return False
-        return (is_replay and is_full_load(parts)) or may_be_unbound(facts)
+        return (is_replay and is_full_load(components)) or may_be_unbound(facts)
 
-    def admits_late_sinks(self, parts: Parts, facts: Facts) -> bool:
+    def admits_late_sinks(self, components: Components, facts: Facts) -> bool:
         """Tell whether `recover` would only let added sinks or tables join the log."""
-        return bool(late_entries(parts, facts))
+        return bool(late_entries(components, facts))
 
-    def gather_evidence(self, parts: Parts, facts: Facts) -> Survey:
+    def gather_evidence(self, components: Components, facts: Facts) -> Survey:
         """Return a survey of the inputs and the sinks."""
-        return Survey(parts, facts)
+        return Survey(components, facts)

@@ -35,7 +35,7 @@ from windowed.ownership.owners import Ledgers
 from windowed.recovery.facts import highest_window, read_facts
 from windowed.recovery.fences import HOLDS_NOTHING, LOADS_IN_FULL, RELOADS, STARTS_OVER, fence_entry
 from windowed.recovery.originals import refuse_copy, warn_of_copy
-from windowed.recovery.table import Decision, decide
+from windowed.recovery.table import RecoveryAnswer, consult_table
 from windowed.wiring.copying import is_full_load
 from windowed_addons.copies.abilities import propose_clearing
 from windowed_addons.ownership.abilities import KnowsOwners
@@ -52,7 +52,7 @@ from windowed_base.rows.stored_modes import stored_mode
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.contracts import Sink
     from windowed_base.model.values import Json
@@ -74,48 +74,50 @@ _KEEPING_ROWS = (LOADS_IN_FULL, RELOADS)
 
 
 def _begin_log(
-    parts: Parts,
+    components: Components,
     run_id: str,
     held: Ledgers,
     purpose: str,
     let_go: Callable[[], None] = lambda: None,
 ) -> None:
     """Take all steps. `held` lacks the sinks whose ledgers are damaged."""
-    log, old = parts.log, parts.log.header
-    parts.begin()
-    published = (first_free_window(sink) - 1 for sink in parts.sinks.values())
-    window_id = max(highest_window(parts.log, parts.inputs, held), *published) + 1
+    log, old = components.log, components.log.header
+    components.begin()
+    published = (first_free_window(sink) - 1 for sink in components.sinks.values())
+    window_id = max(highest_window(components.log, components.inputs, held), *published) + 1
     has_rows = purpose in _KEEPING_ROWS and any(
-        sink.target().may_have_rows for sink in parts.sinks.values()
+        sink.target().may_have_rows for sink in components.sinks.values()
     )
-    header = log.renew(parts.pipeline, run_id, window_id + 1, _EARLIER_ROWS if has_rows else {})
+    header = log.renew(
+        components.pipeline, run_id, window_id + 1, _EARLIER_ROWS if has_rows else {}
+    )
     firsts = {
         name: Held(header.log_id, window_id, header.digest, run_id, sink.identity())
-        for name, sink in parts.sinks.items()
+        for name, sink in components.sinks.items()
     }
-    fences = _fence(parts, held, firsts, purpose)  # 1
+    fences = _fence(components, held, firsts, purpose)  # 1
     let_go()  # 2
-    if parts.store is not None:
+    if components.store is not None:
         for log_id in {old.log_id, *(entry.log_id for entry in held.values() if entry)}:
-            parts.store.close()
-            parts.store.open(StateContext(None, parts.pipeline, log_id, run_id))
-            parts.store.let_go(header.first)
+            components.store.close()
+            components.store.open(StateContext(None, components.pipeline, log_id, run_id))
+            components.store.let_go(header.first)
     with suppress(LogUnusable):
         number, unfinished = log.redos.newest()
         if unfinished is not None:
             log.redos.end(number, "abandoned")
     log.create()  # 3
     log.mark(header.first)  # It tells a driver of the old log why its plans are gone.
-    _finish(parts, fences, firsts, purpose)  # 4 and 5
+    _finish(components, fences, firsts, purpose)  # 4 and 5
 
 
-def _keep_log(parts: Parts, run_id: str, facts: Facts) -> None:
+def _keep_log(components: Components, run_id: str, facts: Facts) -> None:
     """Take steps 1, 4 and 5 for a log of which no row is committed."""
     held, entries = {sink.name: sink.held for sink in facts.sinks}, _kept_entries(facts, run_id)
-    fences = _fence(parts, held, entries, HOLDS_NOTHING)
+    fences = _fence(components, held, entries, HOLDS_NOTHING)
     if facts.header.first > 1:
-        parts.log.mark(facts.header.first)  # A kill in step 3 may have left only the header.
-    _finish(parts, fences, entries, HOLDS_NOTHING)
+        components.log.mark(facts.header.first)  # A kill in step 3 may have left only the header.
+    _finish(components, fences, entries, HOLDS_NOTHING)
 
 
 def _kept_entries(facts: Facts, run_id: str) -> dict[str, Held]:
@@ -130,27 +132,27 @@ def _kept_entries(facts: Facts, run_id: str) -> dict[str, Held]:
 
 
 def _fence(
-    parts: Parts, held: Ledgers, entries: Mapping[str, Held], purpose: str
+    components: Components, held: Ledgers, entries: Mapping[str, Held], purpose: str
 ) -> dict[str, Held]:
-    """Move the ledgers in the order in which drivers commit, so that the first one decides."""
+    """Move the ledgers in the order in which drivers commit, so the first one settles a race."""
     fences = {name: fence_entry(entry, purpose) for name, entry in entries.items()}
     for name, before in sorted(held.items()):
         # A folder takes another format only once it is cleared. If it will not be, it refuses now.
         if before is not None and purpose == STARTS_OVER:
             fences[name] = replace(fences[name], identity=before.identity)
-        parts.sinks[name].adopt(before, fences[name])
+        components.sinks[name].adopt(before, fences[name])
     return fences
 
 
 def _finish(
-    parts: Parts, fences: Mapping[str, Held], entries: Mapping[str, Held], purpose: str
+    components: Components, fences: Mapping[str, Held], entries: Mapping[str, Held], purpose: str
 ) -> None:
     """Clear each sink and give it its entry. A ledger may go together with its target."""
     evidence = "it has moved the ledger of sink {} while this pipeline was beginning anew"
     # Drivers commit to the first sink first, so its fence must stay until the others are ready.
-    for name, sink in sorted(parts.sinks.items(), reverse=True):
+    for name, sink in sorted(components.sinks.items(), reverse=True):
         if _ledgers({name: sink}).get(name) not in (None, fences[name]):
-            raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
+            raise Fenced(pipeline=components.pipeline, evidence=evidence.format(name))
         if purpose not in _KEEPING_ROWS:
             _, clear = propose_clearing(sink, keeps_rows=purpose != STARTS_OVER) or ((), None)
             if clear is not None:
@@ -158,7 +160,7 @@ def _finish(
         if (before := sink.held()) not in (None, fences[name]):
             if purpose == STARTS_OVER:
                 _fence_again(sink, fences[name])
-            raise Fenced(pipeline=parts.pipeline, evidence=evidence.format(name))
+            raise Fenced(pipeline=components.pipeline, evidence=evidence.format(name))
         if before is not None:
             _renew_claims(sink, purpose)
         sink.adopt(before, entries[name])
@@ -209,156 +211,164 @@ _TOLD = {
 }
 
 
-def recover(parts: Parts, run_id: str, spark: SparkSession | None) -> tuple[Facts, Decision]:
-    """Like `lifecycle.decide_start`, but begin anew where that loses nothing."""
+def recover(
+    components: Components, run_id: str, spark: SparkSession | None
+) -> tuple[Facts, RecoveryAnswer]:
+    """Like `lifecycle.choose_start`, but begin anew where that loses nothing."""
     try:
-        facts = lifecycle.open_and_read(parts, run_id, spark)
+        facts = lifecycle.open_and_read(components, run_id, spark)
     except LogUnusable:
-        if not is_full_load(parts):
+        if not is_full_load(components):
             raise
-        _open_without_log(parts, run_id, spark)
-        held = {name: sink.held() for name, sink in parts.sinks.items()}
-        fresh = as_first_run(parts).log
+        _open_without_log(components, run_id, spark)
+        held = {name: sink.held() for name, sink in components.sinks.items()}
+        fresh = as_first_run(components).log
         _ask_guard(
-            parts,
-            read_facts(fresh, parts.inputs, parts.sinks),
+            components,
+            read_facts(fresh, components.inputs, components.sinks),
             Way.FULL_LOAD,
-            owners.survey_sinks(parts),
+            owners.survey_sinks(components),
         )
-        _begin_log(parts, run_id, held, LOADS_IN_FULL)
-        return _restart(parts, run_id, spark, Way.FULL_LOAD)
-    refuse_copy(parts, facts)
-    decision = decide(facts)
-    if (way := _way_at_start(parts, facts, decision, spark)) is None:
-        lifecycle.accepted(parts, facts, decision, Survey(parts, facts))
-    warn_of_copy(parts, facts)
-    targets = owners.survey_sinks(parts)
-    if (way := _ask_guard(parts, facts, way, targets)) is None:
-        owners.accept_deletions(parts, targets)
-        return facts, decision
-    lifecycle.check_unchanged(parts, facts)
-    return _take(parts, run_id, spark, facts, way)
+        _begin_log(components, run_id, held, LOADS_IN_FULL)
+        return _restart(components, run_id, spark, Way.FULL_LOAD)
+    refuse_copy(components, facts)
+    answer = consult_table(facts)
+    if (way := _way_at_start(components, facts, answer, spark)) is None:
+        lifecycle.accepted(components, facts, answer, Survey(components, facts))
+    warn_of_copy(components, facts)
+    targets = owners.survey_sinks(components)
+    if (way := _ask_guard(components, facts, way, targets)) is None:
+        owners.accept_deletions(components, targets)
+        return facts, answer
+    lifecycle.check_unchanged(components, facts)
+    return _take(components, run_id, spark, facts, way)
 
 
 def _ask_guard(
-    parts: Parts, facts: Facts, way: Way | None, targets: Sequence[Target]
+    components: Components, facts: Facts, way: Way | None, targets: Sequence[Target]
 ) -> Way | None:
     """Return the way that a start takes given whose rows its targets have, or raise a stop."""
-    if parts.protection is not None and not all(target.claim for target in targets):
-        owners.refuse_own_source(parts, targets, counts_queries=False)
-    rulings = owners.judge_overwrites(parts, facts, targets)
-    swaps = owners.judge_swaps(parts, facts, targets)
-    refuse_losses([*rulings, *swaps, *owners.judge_new_mirrors(parts, targets)])
+    if components.protection is not None and not all(target.claim for target in targets):
+        owners.refuse_own_source(components, targets, counts_queries=False)
+    rulings = owners.judge_overwrites(components, facts, targets)
+    swaps = owners.judge_swaps(components, facts, targets)
+    refuse_losses([*rulings, *swaps, *owners.judge_new_mirrors(components, targets)])
     for ruling in rulings:
-        owners.warn_of_changed_query(parts, facts, ruling)
+        owners.warn_of_changed_query(components, facts, ruling)
     if way is Way.FULL_LOAD:
-        _refuse_other_log(parts, facts.log.window, targets)
+        _refuse_other_log(components, facts.log.window, targets)
     if way is not None and way not in (Way.MOVED, Way.REJECTS, Way.TABLES):
         return way
-    if parts.protection is not None and is_full_load(parts):
+    if components.protection is not None and is_full_load(components):
         # Unchanged files would give no window, although the target no longer equals them.
-        reads_files = any(source.remembers for source in parts.inputs.values())
+        reads_files = any(source.remembers for source in components.inputs.values())
         takes_over = reads_files and any(target.is_taken_over for target in targets)
         is_due = takes_over or any(target.new_deletions() for target in targets)
         return Way.FULL_LOAD if is_due and facts.has_windows else way
     ledgers = {sink.name: sink.held for sink in facts.sinks}
-    return Way.RELOAD if owners.must_reload(parts, targets, ledgers) else way
+    return Way.RELOAD if owners.must_reload(components, targets, ledgers) else way
 
 
-def _refuse_other_log(parts: Parts, window: Window | None, targets: Sequence[Target]) -> None:
+def _refuse_other_log(
+    components: Components, window: Window | None, targets: Sequence[Target]
+) -> None:
     """Only the log of another full load has nothing that its own target would miss."""
     if window is None or all(stored_mode(one, None).replaces_all for one in window.sinks.values()):
         return
-    counts_tables = parts.protection is not None
-    if other := find_other_target(parts, window, targets, counts_tables=counts_tables):
-        raise LogServesOther(pipeline=parts.pipeline, where=parts.log.describe(), other=other)
+    counts_tables = components.protection is not None
+    if other := find_other_target(components, window, targets, counts_tables=counts_tables):
+        raise LogServesOther(
+            pipeline=components.pipeline, where=components.log.describe(), other=other
+        )
 
 
 def recover_from_failure(
-    parts: Parts, run_id: str, spark: SparkSession | None
-) -> tuple[Facts, Decision] | None:
+    components: Components, run_id: str, spark: SparkSession | None
+) -> tuple[Facts, RecoveryAnswer] | None:
     """Open everything again and begin anew, or return None if that cannot help or may harm."""
-    close_quietly(parts)
+    close_quietly(components)
     try:
-        facts = lifecycle.open_and_read(parts, run_id, spark)
-        way = None if decide(facts).refused else anew.way_after_failure(parts, facts)
+        facts = lifecycle.open_and_read(components, run_id, spark)
+        way = None if consult_table(facts).refused else anew.way_after_failure(components, facts)
     except KitError:
         return None  # The run's own error says more.
-    return None if way is None else _take(parts, run_id, spark, facts, way)
+    return None if way is None else _take(components, run_id, spark, facts, way)
 
 
 def recover_changed_target(
-    parts: Parts, run_id: str, spark: SparkSession | None
-) -> tuple[Facts, Decision] | None:
+    components: Components, run_id: str, spark: SparkSession | None
+) -> tuple[Facts, RecoveryAnswer] | None:
     """Begin a full load anew if a target's count has changed, as after a restore. Else None."""
-    if parts.protection is None or not is_full_load(parts):
+    if components.protection is None or not is_full_load(components):
         return None
-    findings = map(describe_changed_count, owners.survey_sinks(parts))
+    findings = map(describe_changed_count, owners.survey_sinks(components))
     if (finding := next(filter(None, findings), None)) is None:
         return None
-    close_quietly(parts)
-    facts, _ = lifecycle.decide_start(parts, run_id, spark)
-    _ask_guard(parts, facts, Way.FULL_LOAD, owners.survey_sinks(parts))
-    tell(f"{parts.pipeline}: {finding}, so the source is loaded again.", logger)
-    return _take(parts, run_id, spark, facts, Way.FULL_LOAD)
+    close_quietly(components)
+    facts, _ = lifecycle.choose_start(components, run_id, spark)
+    _ask_guard(components, facts, Way.FULL_LOAD, owners.survey_sinks(components))
+    tell(f"{components.pipeline}: {finding}, so the source is loaded again.", logger)
+    return _take(components, run_id, spark, facts, Way.FULL_LOAD)
 
 
 def _way_at_start(
-    parts: Parts, facts: Facts, decision: Decision, spark: SparkSession | None
+    components: Components, facts: Facts, answer: RecoveryAnswer, spark: SparkSession | None
 ) -> Way | None:
-    """Return how a run would begin anew, or None if it takes the decision. Changes nothing."""
-    if decision.refused:
-        return anew.way_after_refusal(parts, facts)
+    """Return how a run would begin anew, or None if it follows the answer. Changes nothing."""
+    if answer.refused:
+        return anew.way_after_refusal(components, facts)
     window = facts.log.window
     if window is None or facts.held_max >= window.id or not anew.may_be_unbound(facts):
         return None
     # To begin anew at every start would let overlapping runs fence each other for ever.
-    asked = [name for name in parts.inputs if _is_worth_planning(parts, name, window)]
-    found = anew.find_unbound_log(parts, facts) if asked else None
+    asked = [name for name in components.inputs if _is_worth_planning(components, name, window)]
+    found = anew.find_unbound_log(components, facts) if asked else None
     if found is None or not found.may_drop_plans:
         return None
-    fresh = as_first_run(parts)
+    fresh = as_first_run(components)
     return Way.NEW_LOG if any(_plans_differently(fresh, n, window, spark) for n in asked) else None
 
 
 def as_it_would_start(
-    parts: Parts, facts: Facts, spark: SparkSession | None
-) -> tuple[Parts, Facts]:
-    """Return the parts and facts that a run would have after beginning anew. Changes nothing."""
-    refuse_copy(parts, facts)
-    decision = decide(facts)
-    way = _way_at_start(parts, facts, decision, spark)
-    if way is not None or not decision.refused:
-        way = _ask_guard(parts, facts, way, owners.survey_sinks(parts))
+    components: Components, facts: Facts, spark: SparkSession | None
+) -> tuple[Components, Facts]:
+    """Return a run's components and facts as they would be after beginning anew. Only reads."""
+    refuse_copy(components, facts)
+    answer = consult_table(facts)
+    way = _way_at_start(components, facts, answer, spark)
+    if way is not None or not answer.refused:
+        way = _ask_guard(components, facts, way, owners.survey_sinks(components))
     if way is None:
-        return parts, facts
+        return components, facts
     if way is Way.MOVED:
         logged = facts.recorded_inputs()
         inputs = (replace(source, identity=logged[source.name]) for source in facts.inputs)
-        return parts, replace(facts, inputs=tuple(inputs))
+        return components, replace(facts, inputs=tuple(inputs))
     if way in (Way.REJECTS, Way.TABLES):
-        late = late_entries(parts, facts)
+        late = late_entries(components, facts)
         joined = (replace(sink, held=late.get(sink.name, sink.held)) for sink in facts.sinks)
-        return parts, replace(facts, sinks=tuple(joined))
+        return components, replace(facts, sinks=tuple(joined))
     entries: Ledgers = _kept_entries(facts, "") if way is Way.SAME_LOG else {}
     sinks = tuple(
         replace(sink, held=entries.get(sink.name), target=replace(sink.target, rows=None))
         for sink in facts.sinks
     )
     if way is not Way.SAME_LOG:
-        parts = as_first_run(parts)
-        facts = read_facts(parts.log, parts.inputs, {}, parts.store)
-    return parts, replace(facts, sinks=sinks)
+        components = as_first_run(components)
+        facts = read_facts(components.log, components.inputs, {}, components.store)
+    return components, replace(facts, sinks=sinks)
 
 
-def _is_worth_planning(parts: Parts, name: str, window: Window) -> bool:
-    source, plan = parts.inputs[name], window.plans.get(name)
+def _is_worth_planning(components: Components, name: str, window: Window) -> bool:
+    source, plan = components.inputs[name], window.plans.get(name)
     if plan is None or plan.empty or source.is_recorded or not source.plans_afresh:
         return False
-    return parts.policy.may_reload or inferred_schema(source, plan.end) is not None
+    return components.policy.may_reload or inferred_schema(source, plan.end) is not None
 
 
-def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSession | None) -> bool:
+def _plans_differently(
+    fresh: Components, name: str, window: Window, spark: SparkSession | None
+) -> bool:
     """Tell whether the input now infers another schema, or in a copy leaves out a logged part."""
     source, logged = fresh.inputs[name], window.plans[name]
     try:
@@ -379,39 +389,41 @@ def _plans_differently(fresh: Parts, name: str, window: Window, spark: SparkSess
 
 
 def _take(
-    parts: Parts, run_id: str, spark: SparkSession | None, facts: Facts, way: Way
-) -> tuple[Facts, Decision]:
+    components: Components, run_id: str, spark: SparkSession | None, facts: Facts, way: Way
+) -> tuple[Facts, RecoveryAnswer]:
     held = {sink.name: sink.held for sink in facts.sinks}
     if way is Way.SAME_LOG:
-        _keep_log(parts, run_id, facts)
+        _keep_log(components, run_id, facts)
     elif way is Way.MOVED:
-        positions = Survey(parts, facts).find_moved_positions()
-        record_new_places(parts, facts, run_id, positions, parts.locate_sinks())
+        positions = Survey(components, facts).find_moved_positions()
+        record_new_places(components, facts, run_id, positions, components.locate_sinks())
     elif way in (Way.REJECTS, Way.TABLES):
-        for name, entry in late_entries(parts, facts, run_id).items():
-            parts.sinks[name].adopt(held[name], entry)
+        for name, entry in late_entries(components, facts, run_id).items():
+            components.sinks[name].adopt(held[name], entry)
     elif way is Way.RELOAD:
-        removals = plan_removals(parts, facts.log.window, held, owners.survey_sinks(parts))
-        _begin_log(parts, run_id, held, RELOADS, removals.let_go)
+        removals = plan_removals(
+            components, facts.log.window, held, owners.survey_sinks(components)
+        )
+        _begin_log(components, run_id, held, RELOADS, removals.let_go)
     else:
-        _begin_log(parts, run_id, held, HOLDS_NOTHING if way is Way.NEW_LOG else LOADS_IN_FULL)
-    return _restart(parts, run_id, spark, way)
+        _begin_log(components, run_id, held, HOLDS_NOTHING if way is Way.NEW_LOG else LOADS_IN_FULL)
+    return _restart(components, run_id, spark, way)
 
 
 def _restart(
-    parts: Parts, run_id: str, spark: SparkSession | None, way: Way
-) -> tuple[Facts, Decision]:
-    tell(f"{parts.pipeline}: {_TOLD[way]}.", logger)
-    close_quietly(parts)
-    return lifecycle.decide_start(parts, run_id, spark)
+    components: Components, run_id: str, spark: SparkSession | None, way: Way
+) -> tuple[Facts, RecoveryAnswer]:
+    tell(f"{components.pipeline}: {_TOLD[way]}.", logger)
+    close_quietly(components)
+    return lifecycle.choose_start(components, run_id, spark)
 
 
 def _open_without_log(
-    parts: Parts, run_id: str, spark: SparkSession | None, *, starts_over: bool = False
+    components: Components, run_id: str, spark: SparkSession | None, *, starts_over: bool = False
 ) -> None:
-    close_quietly(parts)
-    parts.log.renew(parts.pipeline, run_id, 1, {})
-    lifecycle.open_sinks(parts, run_id, spark, starts_over=starts_over)
+    close_quietly(components)
+    components.log.renew(components.pipeline, run_id, 1, {})
+    lifecycle.open_sinks(components, run_id, spark, starts_over=starts_over)
 
 
 # ----------------------------------------------------------------------------
@@ -419,51 +431,62 @@ def _open_without_log(
 
 
 def start_over(
-    parts: Parts, run_id: str, spark: SparkSession | None, *, apply: bool, allow_empty: bool = False
+    components: Components,
+    run_id: str,
+    spark: SparkSession | None,
+    *,
+    apply: bool,
+    allow_empty: bool = False,
 ) -> list[str]:
     """Implement `Pipeline.start_over`."""
-    surveyed = _check_removed_data_is_back(parts, run_id, spark)
+    surveyed = _check_removed_data_is_back(components, run_id, spark)
     try:
-        parts.log.open(parts.pipeline, run_id)
-        window = parts.log.scan().window
-        lifecycle.open_sinks(parts, run_id, spark, starts_over=True)
+        components.log.open(components.pipeline, run_id)
+        window = components.log.scan().window
+        lifecycle.open_sinks(components, run_id, spark, starts_over=True)
     except LogUnusable:
         window = None
-        _open_without_log(parts, run_id, spark, starts_over=True)
-    plan = plan_start_over(parts, window, _ledgers(parts.sinks), allow_empty=allow_empty)
+        _open_without_log(components, run_id, spark, starts_over=True)
+    plan = plan_start_over(components, window, _ledgers(components.sinks), allow_empty=allow_empty)
     if apply:
-        for sink in parts.sinks.values():
+        for sink in components.sinks.values():
             sink.close()  # A trial leaves it with planned tables.
-        lifecycle.open_sinks(parts, run_id, spark)
+        lifecycle.open_sinks(components, run_id, spark)
         # A window that is committed after the survey removes more data, so it must fail the fence.
-        _begin_log(parts, run_id, surveyed or _ledgers(parts.sinks), STARTS_OVER, plan.let_go)
-        logger.info("%s: started over", parts.pipeline)
+        _begin_log(
+            components, run_id, surveyed or _ledgers(components.sinks), STARTS_OVER, plan.let_go
+        )
+        logger.info("%s: started over", components.pipeline)
     return plan.lines
 
 
-def _check_removed_data_is_back(parts: Parts, run_id: str, spark: SparkSession | None) -> Ledgers:
+def _check_removed_data_is_back(
+    components: Components, run_id: str, spark: SparkSession | None
+) -> Ledgers:
     """Raise CannotStartOver if an input removes what it reads, unless all of that is back.
 
     Return the ledgers for which that is known, or none if no input removes anything.
     """
-    removing = {name: source for name, source in parts.inputs.items() if source.cannot_repeat()}
+    removing = {
+        name: source for name, source in components.inputs.items() if source.cannot_repeat()
+    }
     if not removing:
         return {}
     for name, source in removing.items():
         if not has_ability(source, ShowsPastData):
             removal = describe_removing_input(name, source)
-            raise CannotStartOver(pipeline=parts.pipeline, reason=removal)
+            raise CannotStartOver(pipeline=components.pipeline, reason=removal)
     with suppress(LogUnusable), ExitStack() as opened:
-        opened.callback(close_quietly, parts)
-        parts.log.open(parts.pipeline, run_id)
-        parts.log.scan()
-        lifecycle.open_sinks(parts, run_id, spark, starts_over=True)
-        if _ledgers(parts.sinks).keys() == parts.sinks.keys():
-            facts = read_facts(parts.log, parts.inputs, parts.sinks)
-            if reason := Survey(parts, facts).find_obstacle_to_start_over():
-                raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+        opened.callback(close_quietly, components)
+        components.log.open(components.pipeline, run_id)
+        components.log.scan()
+        lifecycle.open_sinks(components, run_id, spark, starts_over=True)
+        if _ledgers(components.sinks).keys() == components.sinks.keys():
+            facts = read_facts(components.log, components.inputs, components.sinks)
+            if reason := Survey(components, facts).find_obstacle_to_start_over():
+                raise CannotStartOver(pipeline=components.pipeline, reason=reason)
             return {sink.name: sink.held for sink in facts.sinks}
     # The log or a ledger is damaged.
     name, source = next(iter(removing.items()))
     reason = describe_removing_input(name, source, UNKNOWN_PAST.format(name))
-    raise CannotStartOver(pipeline=parts.pipeline, reason=reason)
+    raise CannotStartOver(pipeline=components.pipeline, reason=reason)

@@ -32,7 +32,7 @@ from windowed_base.retries.retry import RetryPolicy
 from windowed_base.rows.stored_modes import modes_by_table
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts, SinkFacts
     from windowed_base.contracts import Input
     from windowed_base.contracts.targets import Target
@@ -48,8 +48,8 @@ _TARGETS_NAMED_MAX = 3
 class Survey(Evidence):
     """Asks the inputs and the open sinks of a pipeline."""
 
-    def __init__(self, parts: Parts, facts: Facts) -> None:
-        self._parts = parts
+    def __init__(self, components: Components, facts: Facts) -> None:
+        self._components = components
         self._facts = facts
         self._past_data: dict[str, PastData | None] = {}
         self._moved_positions: dict[str, Json] = {}
@@ -70,7 +70,7 @@ class Survey(Evidence):
         """Return the positions with which the inputs go on if their data has only moved."""
         recorded = self._facts.recorded_inputs()
         for name, identity in self._facts.configured_inputs().items():
-            if identity != recorded.get(name) and name in self._parts.inputs:
+            if identity != recorded.get(name) and name in self._components.inputs:
                 self._ask_input(name)
         return {**self._facts.positions(), **self._moved_positions}
 
@@ -79,7 +79,7 @@ class Survey(Evidence):
         if any(fence_purpose(sink.held) == STARTS_OVER for sink in self._facts.sinks):
             return None  # An interrupted start-over has asked, and no run has read anything since.
         has_ledgers = all(sink.held for sink in self._facts.sinks)
-        for name, source in self._parts.inputs.items():
+        for name, source in self._components.inputs.items():
             if not source.cannot_repeat():
                 continue
             if not has_ability(source, ShowsPastData):
@@ -92,7 +92,7 @@ class Survey(Evidence):
 
     def _describe_lack(self, name: str) -> str:
         """Say why an input may not have all that it has read, or return "" if it has."""
-        facts, source = self._facts, self._parts.inputs[name]
+        facts, source = self._facts, self._components.inputs[name]
         if not facts.has_sound_log or (source.remembers and facts.header.positions):
             return UNKNOWN_PAST.format(name)
         if name not in facts.recorded_inputs():
@@ -102,8 +102,8 @@ class Survey(Evidence):
         return f"input {name} {past_data.loss}" if past_data.loss else ""
 
     def _ask_input(self, name: str) -> PastData | None:
-        parts, log = self._parts, self._parts.log
-        source = parts.inputs[name]
+        components, log = self._components, self._components.log
+        source = components.inputs[name]
         recorded = self._facts.recorded_inputs().get(name)
         if recorded is None or base_kind(recorded) != base_kind(source.identity()):
             return None
@@ -115,12 +115,14 @@ class Survey(Evidence):
             ReadOnlyMemory(log.memory(name)),
             partial(log.plans_after, name),
             skips_of=lambda window_id: log.read(window_id).skips,
-            pipeline=parts.pipeline,
+            pipeline=components.pipeline,
             log_id=log.header.log_id,
         )
         position = self._facts.positions().get(name)
         # Another format would count other records.
-        counts_records = parts.policy.passes_rows_on and recorded.kind == source.identity().kind
+        counts_records = (
+            components.policy.passes_rows_on and recorded.kind == source.identity().kind
+        )
         with calling(warned=None, collects=True), IMPATIENT.applied(), closing(source):
             source.open(context)
             if recorded.place != source.identity().place:
@@ -133,27 +135,27 @@ class Survey(Evidence):
     def find_original(self) -> Original | None:
         """Without the log's windows, go by where the ledgers say that their rows were written."""
         if self._facts.log.window is not None and self._facts.has_sound_log:
-            return find_original(self._parts, self._facts)
+            return find_original(self._components, self._facts)
         sites = {
             sink: target.claim.site
-            for sink in self._parts.sinks
+            for sink in self._components.sinks
             for target in self._survey_sink(sink) or ()
             if target.claim is not None and target.claim.site is not None
         }
-        return find_original(self._parts, self._facts, sites)
+        return find_original(self._components, self._facts, sites)
 
     def _find_filled_targets(self, sink: str) -> list[Target] | None:
         """Return those of a sink's tables or folders that may have rows, or None if unknown."""
         targets = self._survey_sink(sink)
         has_ledger = any(one.name == sink and one.held for one in self._facts.sinks)
-        if self._parts.sinks[sink].routes and not has_ledger:
+        if self._components.sinks[sink].routes and not has_ledger:
             return None
         return None if targets is None else [one for one in targets if one.count_rows() != 0]
 
     def _survey_sink(self, sink: str) -> Sequence[Target] | None:
         if sink not in self._targets:
             self._targets[sink] = None
-            connector = self._parts.sinks[sink]
+            connector = self._components.sinks[sink]
             if has_ability(connector, KnowsOwners):
                 with suppress(Exception):
                     targets = connector.survey_targets()
@@ -163,7 +165,7 @@ class Survey(Evidence):
 
     def may_have_rows(self, sink: SinkFacts) -> bool:
         """Return False if it is certain that a sink's targets are missing or empty."""
-        if self._parts.sinks[sink.name].routes and sink.held is None:
+        if self._components.sinks[sink.name].routes and sink.held is None:
             return True  # Only the ledger knows which tables a template has named.
         return sink.target.may_have_rows and self._find_filled_targets(sink.name) != []
 
@@ -174,7 +176,7 @@ class Survey(Evidence):
     def copies_same_database(self) -> bool:
         """Ask the claims, which also know a database under another address."""
         targets = [
-            one for name in self._parts.sinks for one in self._find_filled_targets(name) or ()
+            one for name in self._components.sinks for one in self._find_filled_targets(name) or ()
         ]
         return bool(targets) and all(map(_has_same_database, targets))
 
@@ -200,21 +202,25 @@ class Survey(Evidence):
         return StartOver(self._describe_deleted_rows(), doubt)
 
     def _may_start_over(self) -> bool:
-        parts = self._parts
+        components = self._components
         with suppress(Exception):
             return (
                 self.find_obstacle_to_start_over() is None
-                and all(propose_clearing(sink, keeps_rows=False) for sink in parts.sinks.values())
+                and all(
+                    propose_clearing(sink, keeps_rows=False) for sink in components.sinks.values()
+                )
                 and not self._serves_other_target()
             )
         return False
 
     def _serves_other_target(self) -> bool:
-        parts = self._parts
-        targets = [target for name in parts.sinks for target in self._survey_sink(name) or ()]
-        is_protected = parts.protection is not None
+        components = self._components
+        targets = [target for name in components.sinks for target in self._survey_sink(name) or ()]
+        is_protected = components.protection is not None
         return bool(
-            find_other_target(parts, self._facts.log.window, targets, counts_tables=is_protected)
+            find_other_target(
+                components, self._facts.log.window, targets, counts_tables=is_protected
+            )
         )
 
     def _describe_deleted_rows(self) -> str:
@@ -222,7 +228,9 @@ class Survey(Evidence):
         targets: list[Target] = []
         for sink in filter(self.may_have_rows, self._facts.sinks):
             if (filled := self._find_filled_targets(sink.name)) is None:
-                descriptions.append(f"all rows of {sink_location(self._parts, sink.name).target}")
+                descriptions.append(
+                    f"all rows of {sink_location(self._components, sink.name).target}"
+                )
             else:
                 targets += filled
         if len(targets) <= _TARGETS_NAMED_MAX:
@@ -253,14 +261,14 @@ class Survey(Evidence):
                 yield f"nothing records who has filled {target.label}"
 
     def _list_doubts_about_inputs(self) -> Iterator[str]:
-        facts, parts = self._facts, self._parts
+        facts, components = self._facts, self._components
         recorded = facts.recorded_inputs()
-        for name in sorted(recorded.keys() - parts.inputs.keys()):
+        for name in sorted(recorded.keys() - components.inputs.keys()):
             yield f"input {name} was removed"
-        if parts.log.memory(REMOVED_INPUTS).version() is not None:
+        if components.log.memory(REMOVED_INPUTS).version() is not None:
             yield "an earlier input was removed"
-        are_snapshots = all(map(overwrites_all, parts.sinks.values()))
-        for name, source in parts.inputs.items():
+        are_snapshots = all(map(overwrites_all, components.sinks.values()))
+        for name, source in components.inputs.items():
             if source.is_full and are_snapshots:
                 continue  # Its next window would replace all rows anyway.
             if lack := self._describe_lack(name):
@@ -268,9 +276,9 @@ class Survey(Evidence):
 
     def _list_surplus_rows(self) -> Iterator[str]:
         """A copy makes at most one row of a record, so any further rows are another program's."""
-        found = [self.find_past_data(name) for name in self._parts.inputs]
+        found = [self.find_past_data(name) for name in self._components.inputs]
         counts = [past_data.records if past_data else None for past_data in found]
-        if not self._parts.policy.passes_rows_on or None in counts:
+        if not self._components.policy.passes_rows_on or None in counts:
             return
         records = sum(count or 0 for count in counts)
         for sink in self._facts.sinks:
@@ -279,11 +287,11 @@ class Survey(Evidence):
                     yield f"{target.label} has {rows_text(surplus)} more than the copy has read"
 
 
-def can_start_over(parts: Parts) -> bool:
+def can_start_over(components: Components) -> bool:
     """Tell whether the connectors are of kinds that can start over. They need not be open."""
-    if any(source.cannot_repeat() for source in parts.inputs.values()):
+    if any(source.cannot_repeat() for source in components.inputs.values()):
         return False
-    return all(has_ability(sink, StartsOver) for sink in parts.sinks.values())
+    return all(has_ability(sink, StartsOver) for sink in components.sinks.values())
 
 
 def describe_removing_input(name: str, source: Input, lack: str = "") -> str:
@@ -295,7 +303,7 @@ def describe_removing_input(name: str, source: Input, lack: str = "") -> str:
 
 
 def find_other_target(
-    parts: Parts, window: Window | None, targets: Sequence[Target], *, counts_tables: bool
+    components: Components, window: Window | None, targets: Sequence[Target], *, counts_tables: bool
 ) -> str | None:
     """Name the target that the log serves, if the guard keeps this pipeline from removing it.
 
@@ -304,8 +312,8 @@ def find_other_target(
     if window is None:
         return None
     others = []
-    for name, sink in parts.sinks.items():
-        if (location := parts.guard.locate_sink(parts.sinks[name])) is None:
+    for name, sink in components.sinks.items():
+        if (location := components.guard.locate_sink(components.sinks[name])) is None:
             continue
         logged = window.locations.get(name)
         present = sink.identity()

@@ -18,10 +18,10 @@ from windowed.recovery.evidence import Evidence
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.model.health import Health
     from windowed.recovery.facts import Facts
-    from windowed.recovery.table import Decision
+    from windowed.recovery.table import RecoveryAnswer
     from windowed_base.messages.errors import KitError
     from windowed_base.messages.waits import Waits
     from windowed_base.model.values import Json, Lag
@@ -29,57 +29,59 @@ if TYPE_CHECKING:
 
 
 class Starter:
-    """Decides how a run starts. This one follows the recovery table, and never begins anew."""
+    """Chooses how a run starts. This one follows the recovery table, and never begins anew."""
 
     def recover(
-        self, parts: Parts, run_id: str, spark: SparkSession | None
-    ) -> tuple[Facts, Decision]:
-        """Open the log and the sinks, and decide how to recover, or raise Refused or Fenced."""
-        lifecycle.check_container(parts, spark)
-        facts, decision = self._decide_start(parts, run_id, spark)
-        start_warnings.warn_of_local_paths(parts, facts, spark)
-        return facts, decision
+        self, components: Components, run_id: str, spark: SparkSession | None
+    ) -> tuple[Facts, RecoveryAnswer]:
+        """Open the log and the sinks, and choose how to recover, or raise Refused or Fenced."""
+        lifecycle.check_container(components, spark)
+        facts, answer = self._choose_start(components, run_id, spark)
+        start_warnings.warn_of_local_paths(components, facts, spark)
+        return facts, answer
 
-    def _decide_start(
-        self, parts: Parts, run_id: str, spark: SparkSession | None
-    ) -> tuple[Facts, Decision]:
-        _refuse_protection(parts)
-        return lifecycle.decide_start(parts, run_id, spark)
+    def _choose_start(
+        self, components: Components, run_id: str, spark: SparkSession | None
+    ) -> tuple[Facts, RecoveryAnswer]:
+        _refuse_protection(components)
+        return lifecycle.choose_start(components, run_id, spark)
 
-    def may_get_past(self, error: KitError, parts: Parts, facts: Facts, *, is_replay: bool) -> bool:
+    def may_get_past(
+        self, error: KitError, components: Components, facts: Facts, *, is_replay: bool
+    ) -> bool:
         """Tell whether an earlier run's plan or empty target may have caused a window's error."""
         return False
 
     def recover_from_failure(
-        self, parts: Parts, run_id: str, spark: SparkSession | None
-    ) -> tuple[Facts, Decision] | None:
+        self, components: Components, run_id: str, spark: SparkSession | None
+    ) -> tuple[Facts, RecoveryAnswer] | None:
         """Open everything again and begin anew, or return None if that cannot help or may harm."""
         return None
 
     def recover_changed_target(
-        self, parts: Parts, run_id: str, spark: SparkSession | None
-    ) -> tuple[Facts, Decision] | None:
+        self, components: Components, run_id: str, spark: SparkSession | None
+    ) -> tuple[Facts, RecoveryAnswer] | None:
         """Begin anew if a run has found nothing new although its target has changed. Else None."""
         return None
 
     def as_it_would_start(
-        self, parts: Parts, facts: Facts, spark: SparkSession | None
-    ) -> tuple[Parts, Facts]:
-        """Return the parts and facts that a run would have after `recover`. Changes nothing."""
-        _refuse_protection(parts)
-        return parts, facts
+        self, components: Components, facts: Facts, spark: SparkSession | None
+    ) -> tuple[Components, Facts]:
+        """Return the components and facts that a run would have after `recover`. Only reads."""
+        _refuse_protection(components)
+        return components, facts
 
-    def admits_late_sinks(self, parts: Parts, facts: Facts) -> bool:
+    def admits_late_sinks(self, components: Components, facts: Facts) -> bool:
         """Tell whether `recover` would only let added sinks or tables join the log."""
         return False
 
-    def gather_evidence(self, parts: Parts, facts: Facts) -> Evidence:
+    def gather_evidence(self, components: Components, facts: Facts) -> Evidence:
         """Return what ranks the choices of a refusal."""
         return Evidence()
 
     def start_over(
         self,
-        parts: Parts,
+        components: Components,
         run_id: str,
         spark: SparkSession | None,
         *,
@@ -90,10 +92,10 @@ class Starter:
         raise missing_add_on("copies", argument="method", value="start_over")
 
 
-def _refuse_protection(parts: Parts) -> None:
+def _refuse_protection(components: Components) -> None:
     """Only the starter of the add-on asks the guard before a run."""
-    if parts.protection is not None:
-        raise missing_add_on("copies", argument="protection", value=parts.protection)
+    if components.protection is not None:
+        raise missing_add_on("copies", argument="protection", value=components.protection)
 
 
 class Monitor(Listener):
@@ -122,11 +124,11 @@ class Monitor(Listener):
         """Return the listeners that hear each event before those of the user."""
         return []
 
-    def history_listener(self, parts: Parts) -> Listener:
+    def history_listener(self, components: Components) -> Listener:
         """Return the listener that keeps the history of a run that was not refused."""
         return Listener()
 
-    def attach(self, parts: Parts, listeners: Sequence[Listener]) -> None:
+    def attach(self, components: Components, listeners: Sequence[Listener]) -> None:
         """Take the pipeline and the listeners of a start or restart. This writes nothing."""
 
     def note_recovery(self) -> None:

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from pyspark.sql import DataFrame, SparkSession
 
     from windowed.engine.timing import Timing
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed_base.contracts import Frame, Output, Sink
     from windowed_base.model.window import Window
     from windowlog.recordings import Decided, Recordings
@@ -342,14 +342,16 @@ def _update(
     return state.repeat({part: frame(number) for part, number in recorded.items()})
 
 
-def look_up_decision(parts: Parts, window: Window, run_id: str, timing: Timing) -> TwoPhases | None:
+def look_up_decision(
+    components: Components, window: Window, run_id: str, timing: Timing
+) -> TwoPhases | None:
     """Return the phases of a pipeline's window, or None if the pipeline is deterministic."""
-    if parts.deterministic:
+    if components.deterministic:
         return None
     with timing.step("log"):
-        phases = TwoPhases(parts.log.recordings, window.id, window.digest, run_id)
-    if phases.unnamed(parts.sinks):
-        other_sinks = {name: sink.target().other_sinks for name, sink in parts.sinks.items()}
+        phases = TwoPhases(components.log.recordings, window.id, window.digest, run_id)
+    if phases.unnamed(components.sinks):
+        other_sinks = {name: sink.target().other_sinks for name, sink in components.sinks.items()}
         phases.follow_renames(other_sinks)
     return phases
 

@@ -10,11 +10,13 @@ from windowed.stateful.keeper import Keeper
 from windowed_base.messages.errors import Fenced
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
 
 
 @contextmanager
-def fencing(parts: Parts, held: Mapping[str, int], keeper: Keeper | None = None) -> Iterator[None]:
+def fencing(
+    components: Components, held: Mapping[str, int], keeper: Keeper | None = None
+) -> Iterator[None]:
     """In a pipeline with state, raise Fenced for an error that another driver has caused.
 
     A driver that is further ahead deletes older states, including those that this one has staged or
@@ -27,18 +29,20 @@ def fencing(parts: Parts, held: Mapping[str, int], keeper: Keeper | None = None)
         raise
     except Exception as error:
         evidence = (
-            _evidence_of_other_driver(parts, held, keeper) if parts.store is not None else None
+            _evidence_of_other_driver(components, held, keeper)
+            if components.store is not None
+            else None
         )
         if evidence is None:
             raise
-        raise Fenced(pipeline=parts.pipeline, evidence=evidence) from error
+        raise Fenced(pipeline=components.pipeline, evidence=evidence) from error
 
 
 def _evidence_of_other_driver(
-    parts: Parts, held: Mapping[str, int], keeper: Keeper | None
+    components: Components, held: Mapping[str, int], keeper: Keeper | None
 ) -> str | None:
     with suppress(Exception):  # The caller then raises the original error.
-        for name, sink in parts.sinks.items():
+        for name, sink in components.sinks.items():
             entry = sink.held()
             if entry is not None and entry.window_id != held[name]:
                 return f"it has changed the ledger of sink {name}"

@@ -6,7 +6,7 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed_base.clients.folders import check_folders, remember_folder
 from windowed_base.contracts import ReadsFiles, StateStore, Storage, has_ability
 from windowed_base.contracts.asking import written_folders
@@ -30,23 +30,23 @@ def blaming_folders() -> Iterator[None]:
         raise
 
 
-def watch_folders(parts: Parts) -> None:
+def watch_folders(components: Components) -> None:
     """Check the folders that a service has seen, and remember those that have appeared since."""
     if current_waits().is_service:
         check_folders()
         # A target that is a single file may be taken away by its reader.
-        for folder in filter(os.path.isdir, _list_folders(parts)):
+        for folder in filter(os.path.isdir, _list_folders(components)):
             remember_folder(folder)
 
 
-def _list_folders(parts: Parts) -> Iterator[str]:
-    if log := Storage.adapt(parts.log.storage).folder:
+def _list_folders(components: Components) -> Iterator[str]:
+    if log := Storage.adapt(components.log.storage).folder:
         yield log
         yield os.path.join(log, WINDOWS)
-    for source in parts.inputs.values():
+    for source in components.inputs.values():
         if has_ability(source, ReadsFiles):
             yield from source.folders()
-    for sink in parts.sinks.values():
+    for sink in components.sinks.values():
         yield from written_folders(sink)
-    if parts.store is not None:
-        yield from StateStore.adapt(parts.store).folders()
+    if components.store is not None:
+        yield from StateStore.adapt(components.store).folders()

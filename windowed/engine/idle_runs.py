@@ -19,7 +19,7 @@ from windowed.engine.add_ons import Monitor, Starter
 from windowed.engine.planning import Planner
 from windowed.engine.timing import Timing
 from windowed.model.components import close_quietly, error_name
-from windowed.recovery.table import decide
+from windowed.recovery.table import consult_table
 from windowed.spark.session import is_spark_running
 from windowed_base.contracts.idling import can_idle_without_spark
 from windowed_base.messages.caller import caller, calling
@@ -28,7 +28,7 @@ from windowed_base.messages.waits import Waits
 from windowlog.storage.mirrored import pair_of
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.model.values import Bounds, Plan
     from windowlog.recordings import LogRecorder
@@ -39,60 +39,62 @@ logger = logging.getLogger(__name__)
 _SILENCE_TIMEOUT_S = 5.0
 
 
-def can_skip_spark(parts: Parts, starter: Starter) -> bool:
+def can_skip_spark(components: Components, starter: Starter) -> bool:
     """Tell whether a run until `drained()` would start Spark only to find nothing new."""
-    if is_spark_running() or not _may_look(parts):
+    if is_spark_running() or not _may_look(components):
         return False
     try:
-        with _looking(parts):
-            return _finds_nothing(parts, starter)
+        with _looking(components):
+            return _finds_nothing(components, starter)
     except Exception as error:  # noqa: BLE001 (the run meets it again, and reports it)
-        logger.debug("%s: starting Spark after %s", parts.pipeline, error_name(error))
+        logger.debug("%s: starting Spark after %s", components.pipeline, error_name(error))
         return False
 
 
-def _may_look(parts: Parts) -> bool:
+def _may_look(components: Components) -> bool:
     # A state is loaded through Spark, and a protected run may decide to reload at its end.
-    if parts.store is not None or parts.protection is not None:
+    if components.store is not None or components.protection is not None:
         return False
     # A mirrored log warns only once of a side that is away, so the run would not repeat that.
-    if pair_of(parts.log.storage) is not None:
+    if pair_of(components.log.storage) is not None:
         return False
-    return all(map(can_idle_without_spark, [*parts.inputs.values(), *parts.sinks.values()]))
+    return all(
+        map(can_idle_without_spark, [*components.inputs.values(), *components.sinks.values()])
+    )
 
 
-def _finds_nothing(parts: Parts, starter: Starter) -> bool:
-    facts = lifecycle.open_and_read(parts, str(uuid4()), observes=True)
+def _finds_nothing(components: Components, starter: Starter) -> bool:
+    facts = lifecycle.open_and_read(components, str(uuid4()), observes=True)
     if not _is_settled(facts):
         return False
-    lifecycle.open_inputs(parts, None, read_only=True)
-    planner = IdlePlanner(parts, None, Timing(), Monitor(Waits()))
-    planner.start(facts, parts.log.recorder())
+    lifecycle.open_inputs(components, None, read_only=True)
+    planner = IdlePlanner(components, None, Timing(), Monitor(Waits()))
+    planner.start(facts, components.log.recorder())
     bounds = planner.bounds()
     planner.plan(lambda: bounds, create_ledgers=lambda: None)
     if planner.has_found_data or planner.awaits_input or planner.waiting(bounds):
         return False
     # The guard may still stop the run, or let it begin anew.
-    _, facts_at_start = starter.as_it_would_start(parts, facts, None)
+    _, facts_at_start = starter.as_it_would_start(components, facts, None)
     return facts_at_start == facts
 
 
 def _is_settled(facts: Facts) -> bool:
     """Tell whether the log has a window, all sinks hold it, and no refusal applies."""
-    decision = decide(facts)
-    return facts.log.window is not None and not decision.refused and not decision.replay
+    answer = consult_table(facts)
+    return facts.log.window is not None and not answer.refused and not answer.replay
 
 
 @contextmanager
-def _looking(parts: Parts) -> Iterator[None]:
+def _looking(components: Components) -> Iterator[None]:
     """Reserve the pipeline and close it afterwards. Nothing is reported, and nothing is retried."""
-    silence_s = min(parts.retry.silence_timeout_s, _SILENCE_TIMEOUT_S)
-    impatient = replace(parts.retry, request_timeout_s=0, silence_timeout_s=silence_s)
-    with parts.exclusively(), _without_messages(), impatient.applied():
+    silence_s = min(components.retry.silence_timeout_s, _SILENCE_TIMEOUT_S)
+    impatient = replace(components.retry, request_timeout_s=0, silence_timeout_s=silence_s)
+    with components.exclusively(), _without_messages(), impatient.applied():
         try:
             yield
         finally:
-            close_quietly(parts)
+            close_quietly(components)
 
 
 @contextmanager
@@ -131,7 +133,7 @@ class IdlePlanner(Planner):
         """Raise Fenced if there is a window to replay, which the look has not seen."""
         if not _is_settled(facts):
             evidence = "a sink's ledger or the log changed while this run was reading them"
-            raise Fenced(pipeline=self._parts.pipeline, evidence=evidence)
+            raise Fenced(pipeline=self._components.pipeline, evidence=evidence)
         super().start(facts, recorder)
 
     def plan(
@@ -146,7 +148,7 @@ class IdlePlanner(Planner):
         return None
 
     def _has_lag(self, name: str, bounds: Bounds) -> bool:
-        lag = self._parts.inputs[name].lag_behind(self.positions.get(name), bounds)
+        lag = self._components.inputs[name].lag_behind(self.positions.get(name), bounds)
         return lag is None or bool(lag.records or lag.bytes)
 
     def waiting(self, bounds: Mapping[str, Bounds]) -> list[str]:

@@ -61,11 +61,11 @@ from windowed_base.spark.unused_rows import release_stored_rows
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.model.stopping import Clock
     from windowed.progress import Listener
     from windowed.recovery.facts import Facts
-    from windowed.recovery.table import Decision
+    from windowed.recovery.table import RecoveryAnswer
     from windowed.state import Made, State
     from windowed_base.contracts import Frame, Sink
     from windowed_base.model.values import Bounds, Plan
@@ -96,7 +96,7 @@ class Loop:
         keeper: Has the pipeline's state, and makes its checkpoints. None if there is no state.
     """
 
-    parts: Parts
+    components: Components
     spark: SparkSession | None
     run_id: str
     clock: Clock
@@ -107,9 +107,11 @@ class Loop:
     planner_class: type[Planner] = Planner
 
     def __post_init__(self) -> None:
-        self.report = Reporter(self.parts, self.spark, self.listener, self.gauges)
+        self.report = Reporter(self.components, self.spark, self.listener, self.gauges)
         self.timing = self.report.timing
-        self.planner = self.planner_class(self.parts, self.spark, self.timing, self.report.monitor)
+        self.planner = self.planner_class(
+            self.components, self.spark, self.timing, self.report.monitor
+        )
         self.keeper: Keeper | None = None
         self.expiry: ExpiryHold | None = None
 
@@ -180,25 +182,25 @@ class Loop:
                     self._decide(phases)
             if phases is not None:
                 # After a purge, a paused driver could decide the window a second time.
-                self.parts.log.fence(window.id)
+                self.components.log.fence(window.id)
             self._hold(window)  # 7
 
     # ------------------------------------------------------------------------
     # Step 0: recover
 
     def open(self) -> None:
-        """Step 0: recover, or raise Refused or Fenced. Writes nothing before it has decided."""
+        """Step 0: recover, or raise Refused or Fenced. A refused start writes nothing."""
         self.report.open()
         with self.timing.step("decide"):
-            facts, decision = self.starter.recover(self.parts, self.run_id, self.spark)
-            decision = self._start(facts, decision)
+            facts, answer = self.starter.recover(self.components, self.run_id, self.spark)
+            answer = self._start(facts, answer)
         self.report.begin_history()
-        self._repeat_committed(decision)
+        self._repeat_committed(answer)
 
     def open_anew(self, error: KitError) -> bool:
         """Repeat step 0 if the starter can get past this error. Return whether it could."""
         is_replay = not self.planner.has_planned
-        if not self.starter.may_get_past(error, self.parts, self._facts, is_replay=is_replay):
+        if not self.starter.may_get_past(error, self.components, self._facts, is_replay=is_replay):
             return False
         return self._open_again(self.starter.recover_from_failure)
 
@@ -207,44 +209,47 @@ class Loop:
         return self._open_again(self.starter.recover_changed_target)
 
     def _open_again(
-        self, recover: Callable[[Parts, str, SparkSession | None], tuple[Facts, Decision] | None]
+        self,
+        recover: Callable[
+            [Components, str, SparkSession | None], tuple[Facts, RecoveryAnswer] | None
+        ],
     ) -> bool:
         with self.timing.step("decide"):
-            recovered = recover(self.parts, self.run_id, self.spark)
+            recovered = recover(self.components, self.run_id, self.spark)
             if recovered is None:
                 return False
-            facts, decision = recovered
-            decision = self._start(facts, decision)
-        self._repeat_committed(decision)
+            facts, answer = recovered
+            answer = self._start(facts, answer)
+        self._repeat_committed(answer)
         return True
 
-    def _start(self, facts: Facts, decision: Decision) -> Decision:
+    def _start(self, facts: Facts, answer: RecoveryAnswer) -> RecoveryAnswer:
         """Open the inputs and the state, and continue where the ledgers and the log have ended."""
-        start_warnings.warn_of_existing_rows(self.parts, facts)
-        warn_of_whole_sources(self.parts)
-        self.parts.begin()
-        redo_number, self._unfinished_redo = self.parts.log.redos.newest()
-        start_warnings.warn_of_redos(self.parts, redo_number, self._unfinished_redo)
-        self._recorder = self.parts.log.recorder(self.run_id)
+        start_warnings.warn_of_existing_rows(self.components, facts)
+        warn_of_whole_sources(self.components)
+        self.components.begin()
+        redo_number, self._unfinished_redo = self.components.log.redos.newest()
+        start_warnings.warn_of_redos(self.components, redo_number, self._unfinished_redo)
+        self._recorder = self.components.log.recorder(self.run_id)
         self._open_inputs()
-        while moves.withdraw_changed(self.parts, facts, self.run_id):
-            # That has changed the log, so the decision is out of date.
-            for source in self.parts.inputs.values():
+        while moves.withdraw_changed(self.components, facts, self.run_id):
+            # That has changed the log, so the answer is out of date.
+            for source in self.components.inputs.values():
                 source.close()
-            facts, decision = lifecycle.decide_start(self.parts, self.run_id, self.spark)
+            facts, answer = lifecycle.choose_start(self.components, self.run_id, self.spark)
             self._open_inputs()
         self._facts = facts
         self._held = facts.held_windows()
-        self._replay = iter(decision.replay)
+        self._replay = iter(answer.replay)
         self.planner.start(facts, self._recorder)
         self._guard_looked_s = self.clock.monotonic_s()
         self._load_state(facts)
-        self._staging = Staging(self.parts, self.spark, self.keeper, self.timing)
-        return decision
+        self._staging = Staging(self.components, self.spark, self.keeper, self.timing)
+        return answer
 
     def _open_inputs(self) -> None:
         lifecycle.open_inputs(
-            self.parts,
+            self.components,
             self.spark,
             waiting=self.report.listener.waiting,
             recorder=self._recorder,
@@ -253,33 +258,37 @@ class Loop:
 
     def _load_state(self, facts: Facts) -> None:
         """Load the checkpoint that the replays start from, if the pipeline has a state."""
-        if self.parts.store is None:
+        if self.components.store is None:
             return
-        with fencing(self.parts, facts.held_windows()):
-            self.keeper = Keeper(self.parts, self.parts.store, facts, self.report.note_waiting)
+        with fencing(self.components, facts.held_windows()):
+            self.keeper = Keeper(
+                self.components, self.components.store, facts, self.report.note_waiting
+            )
         had_expiry = self.keeper.had_expiry
-        self.expiry = open_hold(self.parts, facts, self.clock, had_expiry=had_expiry, in_run=True)
+        self.expiry = open_hold(
+            self.components, facts, self.clock, had_expiry=had_expiry, in_run=True
+        )
         self.planner.expiry = self.expiry
         self.report.tell_state_problems(self.keeper.problems)
 
-    def _repeat_committed(self, decision: Decision) -> None:
+    def _repeat_committed(self, answer: RecoveryAnswer) -> None:
         """Take step 8 for the last window that all sinks hold, since a kill may have prevented it.
 
         This publishes what a file sink has committed, even if no new window follows.
         """
-        self.report.log_recovery(self._held, decision.replay)
+        self.report.log_recovery(self._held, answer.replay)
         self._committed = min(self._held.values())
         if self._committed >= self._facts.log.oldest:
-            self._notify_committed(self.parts.log.read(self._committed))
+            self._notify_committed(self.components.log.read(self._committed))
 
     def _begin_replay(self, window_id: int) -> Window:
         """Take a window's plan from the log, in place of steps 1 and 2."""
         self.report.begin_window(f"window {window_id} (replay)")
-        window = reading.read_logged_window(self.parts, window_id)
+        window = reading.read_logged_window(self.components, window_id)
         is_needed = bool(self._sinks_behind(window))
         age_s = (self.clock.now() - window.planned_at).total_seconds() if is_needed else None
         self.report.note_replay(window, age_s, self._facts)
-        reading.warn_if_read_differently(self.parts, window, self._held, self.is_recorded)
+        reading.warn_if_read_differently(self.components, window, self._held, self.is_recorded)
         return window
 
     # ------------------------------------------------------------------------
@@ -287,7 +296,7 @@ class Loop:
 
     def _plan(self, bounds: Callable[[], Mapping[str, Bounds]]) -> dict[str, Plan] | None:
         """Return the plans of a new window, or None if there is nothing to log."""
-        self.report.begin_window(f"window {self.parts.log.newest + 1}")
+        self.report.begin_window(f"window {self.components.log.newest + 1}")
         plans = self.planner.plan(bounds, self._create_ledgers)
         if plans is None and not self.planner.awaits_input:
             self.report.count_duplicates()
@@ -304,20 +313,20 @@ class Loop:
             self._create_ledgers()
             self._recorder.keep()  # Recorded rows are durable before the plan that names them.
             draft = self.planner.draft(plans, self.run_id, self.clock.now())
-            window = self.parts.log.append(draft)
+            window = self.components.log.append(draft)
         self.planner.positions = window.positions
         self.report.note_planned(window)
         return window
 
     def _ask_guard_if_due(self) -> None:
         if self.clock.monotonic_s() - self._guard_looked_s >= OWNERS_EVERY_S:
-            self.parts.guard.look_for_deletions(self.parts)
+            self.components.guard.look_for_deletions(self.components)
             self._guard_looked_s = self.clock.monotonic_s()
 
     def _create_ledgers(self) -> None:
         """Before the first window, create the log's header and then each sink's ledger entry."""
-        if not self.parts.log.begun and not self._has_ledgers:
-            lifecycle.create_ledgers(self.parts, self._facts, self.run_id)
+        if not self.components.log.begun and not self._has_ledgers:
+            lifecycle.create_ledgers(self.components, self._facts, self.run_id)
             self._has_ledgers = True
 
     # ------------------------------------------------------------------------
@@ -325,7 +334,7 @@ class Loop:
 
     def read(self, window: Window) -> dict[str, Frame]:
         """Step 3: return exactly the rows that the window's plan names."""
-        frames = reading.read_frames(self.parts, window, self._held, self.timing)
+        frames = reading.read_frames(self.components, window, self._held, self.timing)
         self._frames = frames
         return frames
 
@@ -347,7 +356,7 @@ class Loop:
     def _verify(self, window: Window) -> None:
         """Spark reads lazily, so only now can an input tell that its data has stayed the same."""
         with self.timing.step("verify"):
-            for name, source in self.parts.inputs.items():
+            for name, source in self.components.inputs.items():
                 if name in window.plans:
                     source.verify(window.plans[name], window.skips)
         self.report.count_records(window)
@@ -359,7 +368,7 @@ class Loop:
                 phases.decide()
 
     def _look_up_decision(self, window: Window) -> TwoPhases | None:
-        return look_up_decision(self.parts, window, self.run_id, self.timing)
+        return look_up_decision(self.components, window, self.run_id, self.timing)
 
     def is_recorded(self, window: Window) -> bool:
         """Tell whether a decision has the rows for each sink that lacks the window."""
@@ -384,7 +393,7 @@ class Loop:
 
     def _sinks_behind(self, window: Window) -> list[tuple[str, Sink]]:
         """Return the sinks that lack the window. All drivers commit to them in this order."""
-        sinks = sorted(self.parts.sinks.items())
+        sinks = sorted(self.components.sinks.items())
         return [(name, sink) for name, sink in sinks if self._held[name] < window.id]
 
     # ------------------------------------------------------------------------
@@ -396,9 +405,9 @@ class Loop:
         if window.id >= self._committed:
             with self.timing.step("committed"):
                 for name, plan in window.plans.items():
-                    if name in self.parts.inputs:
-                        self.parts.inputs[name].committed([(window.id, plan)])
-                for sink in self.parts.sinks.values():
+                    if name in self.components.inputs:
+                        self.components.inputs[name].committed([(window.id, plan)])
+                for sink in self.components.sinks.values():
                     sink.committed(window.id)
             self._committed = window.id
         self.report.note_committed(window)
@@ -409,7 +418,7 @@ class Loop:
     def checkpoint(self) -> None:
         """Step 9: save the state unless it is saved already, and delete unneeded checkpoints."""
         if self.keeper is not None:
-            with self.timing.step("checkpoint"), fencing(self.parts, self._held, self.keeper):
+            with self.timing.step("checkpoint"), fencing(self.components, self._held, self.keeper):
                 self.keeper.save()
 
     # ------------------------------------------------------------------------
@@ -419,30 +428,32 @@ class Loop:
         """Tell the inputs which windows no sink, state or restored backup will need again."""
         window_id = min(self._last_without_replay(), self._last_not_kept())
         with self.timing.step("committed"):
-            for source in with_ability(self.parts.inputs, ReleasesData).values():
+            for source in with_ability(self.components.inputs, ReleasesData).values():
                 source.release_windows(max(window_id, 0))
 
     def _purge_if_due(self) -> None:
         self._windows_since_purge += 1
-        is_large = self.parts.log.recordings.written_bytes >= PURGE_RECORDED_BYTES
+        is_large = self.components.log.recordings.written_bytes >= PURGE_RECORDED_BYTES
         if self._windows_since_purge >= PURGE_EVERY or is_large:
             self.purge(DELETIONS_AT_ONCE)
         else:
             with self.timing.step("purge"):
-                self.parts.log.sweep(DELETIONS_AT_ONCE)  # These plans are below the mark already.
+                self.components.log.sweep(
+                    DELETIONS_AT_ONCE
+                )  # These plans are below the mark already.
 
     def purge(self, at_once: int | None = None) -> None:
         """Step 10: move the low-water mark (I5), and delete up to `at_once` plans (None: all)."""
         with self.timing.step("purge"):
             self._windows_since_purge = 0
             # An input that has folded nothing needs every plan.
-            folded = [source.folded() or 0 for source in self.parts.inputs.values()]
+            folded = [source.folded() or 0 for source in self.components.inputs.values()]
             self._look_for_redo()
             mark = min(self._last_without_replay(), self._last_not_kept(), *folded)
-            self.parts.log.purge(mark, at_once)
-            reused = dimension_pieces if dimensions_of(self.parts.inputs) else None
-            if reused is not None or self.parts.records_rows:
-                self.parts.log.purge_recordings(reused, self.parts.mirrors.still_needed)
+            self.components.log.purge(mark, at_once)
+            reused = dimension_pieces if dimensions_of(self.components.inputs) else None
+            if reused is not None or self.components.records_rows:
+                self.components.log.purge_recordings(reused, self.components.mirrors.still_needed)
 
     def _last_without_replay(self) -> int:
         """Return the newest window that all sinks hold, and that the older checkpoint includes."""
@@ -451,17 +462,17 @@ class Loop:
 
     def _last_not_kept(self) -> int:
         """Return the newest window that neither `keep` nor an unfinished redo needs."""
-        last = self.parts.log.newest - self.parts.keep
+        last = self.components.log.newest - self.components.keep
         if self._unfinished_redo is None:
             return last
         return min(last, self._unfinished_redo.windows[0].id - 1)
 
     def _look_for_redo(self) -> None:
         """A command may have begun a redo beside this run, and needs the plans of its windows."""
-        _, redo = self.parts.log.redos.newest()
+        _, redo = self.components.log.redos.newest()
         if redo is not None and redo != self._unfinished_redo:
-            text = start_warnings.unfinished_text(self.parts, redo)
-            start_warnings.warn_of_redo(self.parts, text)
+            text = start_warnings.unfinished_text(self.components, redo)
+            start_warnings.warn_of_redo(self.components, text)
         self._unfinished_redo = redo
 
     # ------------------------------------------------------------------------
@@ -472,7 +483,7 @@ class Loop:
 
         Any other error ends the loop as a kill would, and step 0 finds out what was committed.
         """
-        attempts = self.parts.retry.window_attempts
+        attempts = self.components.retry.window_attempts
         for attempt in range(1, attempts + 1):
             try:
                 self._write(window, make)
@@ -482,12 +493,12 @@ class Loop:
                     raise
                 self.report.monitor.note_failure(error)
                 self._abandon(window)
-                pause_s = 0.0 if self.stop.is_set() else self.parts.retry.pause_s(attempt)
+                pause_s = 0.0 if self.stop.is_set() else self.components.retry.pause_s(attempt)
                 self.report.log_retry(window, error, attempt, pause_s)
                 self.clock.wait(pause_s, self.stop)
             except KitError as error:
                 if any(self._held.values()):  # Otherwise the next run begins afresh.
-                    offer_current_rows(error, self.parts.inputs, window)
+                    offer_current_rows(error, self.components.inputs, window)
                 raise
             finally:
                 if self.keeper is not None:
@@ -504,9 +515,9 @@ class Loop:
     def _explaining_errors(self, window: Window) -> Iterator[None]:
         """Name the window and the input in an error, or raise Fenced if another driver is ahead."""
         with (
-            naming_window(self.parts.pipeline, window),
-            explaining_input_errors(self.parts.inputs),
-            fencing(self.parts, self._held, self.keeper),
+            naming_window(self.components.pipeline, window),
+            explaining_input_errors(self.components.inputs),
+            fencing(self.components, self._held, self.keeper),
         ):
             yield
 
@@ -516,7 +527,7 @@ class Loop:
     @contextmanager
     def working(self) -> Iterator[None]:
         """Apply the retry policy in this thread, and keep its warnings for the listeners."""
-        with self.parts.retry.applied(), self.report.listening():
+        with self.components.retry.applied(), self.report.listening():
             yield
 
     def idle(self) -> None:
@@ -524,7 +535,7 @@ class Loop:
         self.report.account.report_if_due()
         if self.expiry is not None:
             self.expiry.save_if_due()
-        for sink in self.parts.sinks.values():
+        for sink in self.components.sinks.values():
             sink.idle()
 
     def finish(self) -> None:
@@ -541,13 +552,18 @@ class Loop:
 @contextmanager
 def opened_loop(loop: Loop) -> Iterator[Loop]:
     """Open the loop and close it afterwards. A normal end also checkpoints and purges."""
-    with loop.parts.exclusively():
+    with loop.components.exclusively():
         yield from _opened(loop)
 
 
 def _opened(loop: Loop) -> Iterator[Loop]:
-    parts = loop.parts
-    logger.info("%s: run %s started with log %s", parts.pipeline, loop.run_id, parts.log.describe())
+    components = loop.components
+    logger.info(
+        "%s: run %s started with log %s",
+        components.pipeline,
+        loop.run_id,
+        components.log.describe(),
+    )
     # `working` does not reach across the `yield`: a user's own loop may interleave several
     # pipelines, or leave its `with` block in another thread.
     try:
@@ -558,16 +574,18 @@ def _opened(loop: Loop) -> Iterator[Loop]:
             with loop.working():
                 loop.finish()
     except BaseException as error:
-        logger.warning("%s: run %s ended with %s", parts.pipeline, loop.run_id, error_name(error))
+        logger.warning(
+            "%s: run %s ended with %s", components.pipeline, loop.run_id, error_name(error)
+        )
         try:
             loop.report.listener.failed(error)
         finally:
             with loop.working():
-                close_quietly(parts)
+                close_quietly(components)
         raise
     else:
         _close_after_success(loop)
-        logger.info("%s: run %s ended", parts.pipeline, loop.run_id)
+        logger.info("%s: run %s ended", components.pipeline, loop.run_id)
     finally:
         loop.report.note_end()
 
@@ -575,7 +593,7 @@ def _opened(loop: Loop) -> Iterator[Loop]:
 def _close_after_success(loop: Loop) -> None:
     try:
         with loop.working():
-            close(loop.parts)
+            close(loop.components)
     except Exception as error:
         loop.report.listener.failed(error)
         raise

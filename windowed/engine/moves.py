@@ -19,27 +19,30 @@ from windowed_base.model.window import Draft
 from windowed_base.model.wiring import Adoption, InputIdentity
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.model.location import ResolvedLocation
 
 logger = logging.getLogger(__name__)
 
 
-def withdraw_changed(parts: Parts, facts: Facts, run_id: str) -> bool:
+def withdraw_changed(components: Components, facts: Facts, run_id: str) -> bool:
     """Let an open input take back a plan that no sink holds. Return whether one did."""
     for name, window_id in facts.unheld.items():
-        if name not in parts.inputs:
+        if name not in components.inputs:
             continue
         for at in range(max(window_id, facts.held_max + 1), facts.log.newest + 1):
-            window, source = parts.log.read(at), parts.inputs[name]
+            window, source = components.log.read(at), components.inputs[name]
             plan = window.plans.get(name)
             if plan is None or plan.empty or not has_ability(source, RereadsData):
                 continue
-            if not parts.deterministic and parts.log.recordings.decision(at, window.digest)[0]:
+            if (
+                not components.deterministic
+                and components.log.recordings.decision(at, window.digest)[0]
+            ):
                 continue
             if (seek := source.withdraw(plan, facts.positions().get(name))) is not None:
-                record_move(parts, facts, run_id, name, source.identity(), seek.end)
+                record_move(components, facts, run_id, name, source.identity(), seek.end)
                 for note in seek.notes:
                     tell(f"Input {name}: {note}", logger)
                 return True
@@ -47,7 +50,7 @@ def withdraw_changed(parts: Parts, facts: Facts, run_id: str) -> bool:
 
 
 def record_new_places(
-    parts: Parts,
+    components: Components,
     facts: Facts,
     run_id: str,
     positions: Mapping[str, Json],
@@ -58,18 +61,20 @@ def record_new_places(
     for name, identity in facts.configured_inputs().items():
         if identity != recorded[name]:
             end = positions.get(name)
-            record_move(parts, facts, run_id, name, identity, end, locations=locations)
-            facts = read_facts(parts.log, parts.inputs, parts.sinks, parts.store)
+            record_move(components, facts, run_id, name, identity, end, locations=locations)
+            facts = read_facts(
+                components.log, components.inputs, components.sinks, components.store
+            )
 
 
-def record_new_targets(parts: Parts, facts: Facts, run_id: str) -> None:
+def record_new_targets(components: Components, facts: Facts, run_id: str) -> None:
     """Log an empty window that differs from the last one only in where the targets are."""
     window = facts.log.window
     assert window is not None, "a window has logged the former targets"
     positions = facts.positions()
     inputs = facts.recorded_inputs()
-    _forget_beyond(parts, facts, inputs)
-    parts.log.append(
+    _forget_beyond(components, facts, inputs)
+    components.log.append(
         Draft(
             window_id=window.id + 1,
             planned_at=datetime.now(UTC),
@@ -77,15 +82,15 @@ def record_new_targets(parts: Parts, facts: Facts, run_id: str) -> None:
             inputs=inputs,
             sinks=window.sinks,
             run_id=run_id,
-            locations=parts.locate_sinks(),
+            locations=components.locate_sinks(),
             width=stored_mark(facts),
-            read_until=stored_read_until(parts, facts),
+            read_until=stored_read_until(components, facts),
         )
     )
 
 
 def record_move(
-    parts: Parts,
+    components: Components,
     facts: Facts,
     run_id: str,
     name: str,
@@ -109,16 +114,16 @@ def record_move(
     positions = facts.positions()
     if not facts.has_windows:
         # As in a first run: create the ledgers, and list every input in the first window.
-        lifecycle.create_ledgers(parts, facts, run_id)
-        inputs = {known: source.identity() for known, source in parts.inputs.items()}
+        lifecycle.create_ledgers(components, facts, run_id)
+        inputs = {known: source.identity() for known, source in components.inputs.items()}
     if identity is None:
         inputs.pop(name, None)
-        parts.log.memory(REMOVED_INPUTS).save(facts.log.newest, b"")
+        components.log.memory(REMOVED_INPUTS).save(facts.log.newest, b"")
     else:
         inputs[name] = identity
         positions[name] = end
-    _forget_beyond(parts, facts, {name, *inputs})
-    window = parts.log.append(
+    _forget_beyond(components, facts, {name, *inputs})
+    window = components.log.append(
         Draft(
             window_id=facts.log.newest + 1,
             planned_at=datetime.now(UTC),
@@ -128,25 +133,25 @@ def record_move(
             run_id=run_id,
             locations=locations or (facts.log.window.locations if facts.log.window else {}),
             width=stored_mark(facts),
-            read_until=stored_read_until(parts, facts),
+            read_until=stored_read_until(components, facts),
         )
     )
     if reason is not None:
-        parts.log.notes.adopt(Adoption(window.id, name, identity, end, reason))
+        components.log.notes.adopt(Adoption(window.id, name, identity, end, reason))
 
 
-def _forget_beyond(parts: Parts, facts: Facts, names: Iterable[str]) -> None:
+def _forget_beyond(components: Components, facts: Facts, names: Iterable[str]) -> None:
     """Delete input memories that are newer than the log, as after restoring an older backup.
 
     This must happen for all inputs before the window number is reused, or a stale memory would
     count as the new window's. A crash in between leaves a log with only its own memories.
     """
-    log, newest = parts.log, facts.log.newest
+    log, newest = components.log, facts.log.newest
     beyond = {name: log.memory(name).beyond(newest) for name in sorted(names)}
     # A driver logs a window before it saves a memory of it. If the log has not grown since the
     # memories were listed, they do not belong to a running driver.
     if any(beyond.values()) and log.scan().newest != newest:
         evidence = f"it has logged a window after {newest}"
-        raise Fenced(pipeline=parts.pipeline, evidence=evidence)
+        raise Fenced(pipeline=components.pipeline, evidence=evidence)
     for name, versions in beyond.items():
         log.memory(name).forget(versions)

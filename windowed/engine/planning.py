@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
     from windowed.engine.add_ons import Monitor
     from windowed.engine.timing import Timing
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed.stateful.expiry_hold import ExpiryHold
     from windowed_base.model.location import ResolvedLocation
@@ -34,11 +34,11 @@ if TYPE_CHECKING:
     from windowlog.recordings import LogRecorder
 
 
-def read_bounds(parts: Parts, expiry: ExpiryHold | None) -> dict[str, Bounds]:
+def read_bounds(components: Components, expiry: ExpiryHold | None) -> dict[str, Bounds]:
     """Return what each input's source holds now."""
     if expiry is not None:
         return expiry.bounds()
-    return {name: source.bounds() for name, source in parts.inputs.items()}
+    return {name: source.bounds() for name, source in components.inputs.items()}
 
 
 class Planner:
@@ -51,12 +51,12 @@ class Planner:
     """
 
     def __init__(
-        self, parts: Parts, spark: SparkSession | None, timing: Timing, monitor: Monitor
+        self, components: Components, spark: SparkSession | None, timing: Timing, monitor: Monitor
     ) -> None:
         self.positions: Mapping[str, Json] = {}
-        self.width = Width(parts, spark)
+        self.width = Width(components, spark)
         self.expiry: ExpiryHold | None = None
-        self._parts = parts
+        self._components = components
         self._timing = timing
         self._monitor = monitor
         self._recorder: LogRecorder
@@ -74,7 +74,7 @@ class Planner:
         self._bounds = None
         self._recorder = recorder
         self.width.start(facts)
-        self._locations = self._parts.locate_sinks()
+        self._locations = self._components.locate_sinks()
         self.positions = dict(facts.positions())
         self._monitor.note_positions(facts.positions())
 
@@ -92,7 +92,7 @@ class Planner:
 
     def bounds(self) -> dict[str, Bounds]:
         """Return what each input's source holds now."""
-        bounds = read_bounds(self._parts, self.expiry)
+        bounds = read_bounds(self._components, self.expiry)
         self._monitor.note_bounds()
         return bounds
 
@@ -110,11 +110,11 @@ class Planner:
     def draft(self, plans: Mapping[str, Plan], run_id: str, planned_at: datetime) -> Draft:
         """Return the next window's record, ready to be logged."""
         return Draft(
-            window_id=self._parts.log.newest + 1,
+            window_id=self._components.log.newest + 1,
             planned_at=planned_at,
             plans=plans,
-            inputs={name: source.identity() for name, source in self._parts.inputs.items()},
-            sinks={name: sink.identity() for name, sink in self._parts.sinks.items()},
+            inputs={name: source.identity() for name, source in self._components.inputs.items()},
+            sinks={name: sink.identity() for name, sink in self._components.sinks.items()},
             run_id=run_id,
             locations=self._locations,
             width=self.width.mark,
@@ -125,7 +125,7 @@ class Planner:
         self, bounds: Mapping[str, Bounds], create_ledgers: Callable[[], None]
     ) -> dict[str, Plan]:
         """Plan the dimensions only if a window is due, so that an idle run does not read them."""
-        dimensions = dimensions_of(self._parts.inputs)
+        dimensions = dimensions_of(self._components.inputs)
         # A dimension that keeps failing must not cost a queue's records their deliveries.
         doubtful = {name: source for name, source in dimensions.items() if not source.is_loaded}
         if not self._load_dimensions(doubtful, bounds):
@@ -139,7 +139,7 @@ class Planner:
         for name, source in dimensions.items():
             with self._timing.step("plan"):
                 plans[name] = source.plan(self.positions.get(name), bounds[name])
-        return {name: plans[name] for name in self._parts.inputs}
+        return {name: plans[name] for name in self._components.inputs}
 
     def _load_dimensions(
         self, dimensions: Mapping[str, Dimension], bounds: Mapping[str, Bounds]
@@ -156,7 +156,7 @@ class Planner:
         self, bounds: Mapping[str, Bounds], create_ledgers: Callable[[], None]
     ) -> dict[str, Plan]:
         """Plan the inputs that limit a record's deliveries after all else that can fail."""
-        inputs = self._parts.inputs
+        inputs = self._components.inputs
         plans: dict[str, Plan] = {}
         for name in sorted(bounds, key=lambda name: inputs[name].limits_deliveries):
             if inputs[name].limits_deliveries:
@@ -174,7 +174,7 @@ class Planner:
         position = self.positions.get(name)
         if self.expiry is not None:
             return self.expiry.plan(name, position)
-        return self._parts.inputs[name].plan(position, bounds)
+        return self._components.inputs[name].plan(position, bounds)
 
     def _complete(self, plans: dict[str, Plan]) -> dict[str, Plan] | None:
         """Check the plans. Return them as they will be logged, or None if they make no window."""
@@ -187,22 +187,22 @@ class Planner:
             self.width.note_idle()
             return None
         # A reload begins only after a logged window has failed, so such a run stops in step 3.
-        if not self._parts.policy.may_reload:
+        if not self._components.policy.may_reload:
             with self._dropping_plans_on_error():
-                check_overwrites(self._parts, plans, self._parts.sinks)
+                check_overwrites(self._components, plans, self._components.sinks)
         return self.width.complete_plans(plans)
 
     def _has_nothing_new(self, plans: Mapping[str, Plan]) -> bool:
         """The first window is logged even if it is empty: it pins where each input starts."""
-        return self._parts.log.begun and all(plan.empty for plan in plans.values())
+        return self._components.log.begun and all(plan.empty for plan in plans.values())
 
     def _check_column_names(self) -> None:
         """Check them once in a run. After a misspelt name, the log must not keep the column."""
         if self._has_checked_names:
             return
         with self._dropping_plans_on_error():
-            for name in self._parts.inputs:
-                check_column_names(self._parts, name, self.positions.get(name))
+            for name in self._components.inputs:
+                check_column_names(self._components, name, self.positions.get(name))
         self._has_checked_names = True
 
     @contextmanager
@@ -219,8 +219,8 @@ class Planner:
     def waiting(self, bounds: Mapping[str, Bounds]) -> list[str]:
         """Name the data that exists but cannot be planned yet."""
         by_input = {
-            name: list(self._parts.inputs[name].waiting(bounds[name]))
-            for name in self._awaited_inputs or self._parts.inputs
+            name: list(self._components.inputs[name].waiting(bounds[name]))
+            for name in self._awaited_inputs or self._components.inputs
         }
         self._unready_inputs = [name for name, items in by_input.items() if items]
         return [item for items in by_input.values() for item in items]
@@ -228,7 +228,7 @@ class Planner:
     def lag(self) -> dict[str, Lag]:
         """Return what the inputs have left of the bounds that they last planned from."""
         answers = {
-            name: self._parts.inputs[name].lag_behind(self.positions.get(name), bounds)
+            name: self._components.inputs[name].lag_behind(self.positions.get(name), bounds)
             for name, bounds in (self._bounds or {}).items()
         }
         lags = {name: lag for name, lag in answers.items() if lag is not None}

@@ -15,28 +15,28 @@ from windowed_base.model.values import Plan
 
 if TYPE_CHECKING:
     from windowed.engine.timing import Timing
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed_base.contracts import Frame
     from windowed_base.model.window import Window
 
 
 def read_frames(
-    parts: Parts, window: Window, held: Mapping[str, int], timing: Timing
+    components: Components, window: Window, held: Mapping[str, int], timing: Timing
 ) -> dict[str, Frame]:
     """Return the window's frames. `held` has the window in each sink's ledger, if it is known.
 
     Raises:
         SourceChanged: The window needs an input that the pipeline no longer has.
     """
-    for name in window.plans.keys() - parts.inputs.keys():
+    for name in window.plans.keys() - components.inputs.keys():
         _check_removed_input(name, window)
-    sinks_behind = [name for name in parts.sinks if held.get(name, 0) < window.id]
-    check_overwrites(parts, window.plans, sinks_behind)
+    sinks_behind = [name for name in components.sinks if held.get(name, 0) < window.id]
+    check_overwrites(components, window.plans, sinks_behind)
     try:
         with timing.step("read"):
-            return read_all(parts.inputs, window)
+            return read_all(components.inputs, window)
     except RecordingLost:
-        parts.log.fence(window.id)  # Another driver may have purged a dimension's rows.
+        components.log.fence(window.id)  # Another driver may have purged a dimension's rows.
         raise
 
 
@@ -55,10 +55,10 @@ def _check_removed_input(name: str, window: Window) -> None:
         )
 
 
-def read_logged_window(parts: Parts, window_id: int) -> Window:
+def read_logged_window(components: Components, window_id: int) -> Window:
     """Return a window for a replay, without the parts of plans that an input has withdrawn."""
-    window = parts.log.read(window_id)
-    inputs = with_ability(parts.inputs, RereadsData)
+    window = components.log.read(window_id)
+    inputs = with_ability(components.inputs, RereadsData)
     # An overwrite would take the missing rows of a plan with parts for an empty source.
     withdrawn = {
         name: Plan((), plan.end)
@@ -69,16 +69,19 @@ def read_logged_window(parts: Parts, window_id: int) -> Window:
 
 
 def warn_if_read_differently(
-    parts: Parts, window: Window, held: Mapping[str, int], is_recorded: Callable[[Window], bool]
+    components: Components,
+    window: Window,
+    held: Mapping[str, int],
+    is_recorded: Callable[[Window], bool],
 ) -> None:
     """Warn if a replay may give other rows than those that some sinks have committed."""
     holders = ", ".join(name for name in held if held[name] >= window.id)
-    others = [f"sink {name}" for name in sorted(parts.sinks) if held[name] < window.id]
-    if parts.store is not None:
+    others = [f"sink {name}" for name in sorted(components.sinks) if held[name] < window.id]
+    if components.store is not None:
         others.append("the state")
     if not (holders and others):
         return
-    for name, source in with_ability(parts.inputs, ChecksReplays).items():
+    for name, source in with_ability(components.inputs, ChecksReplays).items():
         reason = source.reads_differently(window.plans[name]) if name in window.plans else None
         if reason and not is_recorded(window):
             text = (
@@ -86,4 +89,4 @@ def warn_if_read_differently(
                 f" read differently, because {reason}. Compare its rows of this window with"
                 f" those of {' and '.join(others)}."
             )
-            warn(ReadDifferently(f"Pipeline {parts.pipeline!r}: {text}"))
+            warn(ReadDifferently(f"Pipeline {components.pipeline!r}: {text}"))

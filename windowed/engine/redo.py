@@ -54,7 +54,7 @@ from windowlog.redos import Redo
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed.state import Made
     from windowed_base.contracts import Frame
@@ -91,15 +91,15 @@ class Surveyed:
         return sorted({change.sink for change in self.changes})
 
 
-def check_supported(parts: Parts, wanted: range) -> None:
+def check_supported(components: Components, wanted: range) -> None:
     """Refuse a pipeline that can never redo a window. Opens nothing."""
-    if parts.store is not None:
+    if components.store is not None:
         reason = "it has a state, so each window depends on all earlier ones"
         remedy = f"Run a new pipeline into new targets instead. {_OTHER_REPAIRS}"
-        raise _refused(parts, wanted, reason, remedy)
+        raise _refused(components, wanted, reason, remedy)
     reasons = [
         f"sink {name} cannot replace a past window, because {why}"
-        for name, sink in parts.sinks.items()
+        for name, sink in components.sinks.items()
         if (why := _find_obstacle_to_replacing(sink)) is not None
     ]
     if reasons:
@@ -108,7 +108,7 @@ def check_supported(parts: Parts, wanted: range) -> None:
             " layout='windows'. Elsewhere it could repeat rows or revert newer ones."
             f" {_OTHER_REPAIRS}"
         )
-        raise _refused(parts, wanted, "; ".join(reasons), remedy)
+        raise _refused(components, wanted, "; ".join(reasons), remedy)
 
 
 def _find_obstacle_to_replacing(sink: Sink) -> str | None:
@@ -122,17 +122,17 @@ def _as_replacer(sink: Sink) -> ReplacesWindows:
     return cast("ReplacesWindows", sink)
 
 
-def _refused(parts: Parts, wanted: range, reason: str, remedy: str) -> RedoRefused:
+def _refused(components: Components, wanted: range, reason: str, remedy: str) -> RedoRefused:
     span = f"{wanted[0]}..{wanted[-1]}"
-    return RedoRefused(pipeline=parts.pipeline, span=span, reason=reason, remedy=remedy)
+    return RedoRefused(pipeline=components.pipeline, span=span, reason=reason, remedy=remedy)
 
 
 class Redoer:
-    """One redo. After `check_supported`, call `open`, `survey` and `apply`, and close the parts."""
+    """One redo. Call `check_supported`, `open`, `survey` and `apply`, then close the components."""
 
     def __init__(
         self,
-        parts: Parts,
+        components: Components,
         spark: SparkSession | None,
         run_id: str,
         make: Callable[[Window, Mapping[str, Frame], None], Made],
@@ -140,27 +140,27 @@ class Redoer:
         *,
         allow_gaps: bool = False,
     ) -> None:
-        self._parts = parts
+        self._components = components
         self._spark = spark
         self._run_id = run_id
         self._make = make
         self._wanted = wanted
         self._allow_gaps = allow_gaps
-        self._stager = Stager(parts.pipeline)
-        self._account = Account(parts.pipeline)
+        self._stager = Stager(components.pipeline)
+        self._account = Account(components.pipeline)
         self._has_begun = False
 
     def open(self, included: Collection[str] = ()) -> Redo | None:
         """Step 1. Return the unfinished redo that this one takes over, if there is one."""
-        parts = self._parts
-        facts, _ = lifecycle.decide_start(parts, self._run_id, self._spark)
+        components = self._components
+        facts, _ = lifecycle.choose_start(components, self._run_id, self._spark)
         if self._wanted[-1] > facts.held_min:
             reason = f"not every sink has committed window {self._wanted[-1]}"
             remedy = f"Windows up to {facts.held_min} are committed, and a run writes later ones."
             raise self._refused(reason, remedy)
         # Read in this order, a sink's number is higher only if the log was restored or replaced.
-        numbers = [_as_replacer(sink).redo_number() for sink in parts.sinks.values()]
-        number, unfinished = parts.log.redos.newest()
+        numbers = [_as_replacer(sink).redo_number() for sink in components.sinks.values()]
+        number, unfinished = components.log.redos.newest()
         if unfinished is not None:
             self._check_covers(unfinished)
             included = {*included, *unfinished.included}
@@ -169,16 +169,16 @@ class Redoer:
         if (size := len(self._redo.encode(self._run_id))) > RECORD_BYTES_MAX:
             reason = f"the plans take {size} bytes, and a record can have {RECORD_BYTES_MAX}"
             raise self._refused(reason, "Redo fewer windows at a time.")
-        lifecycle.open_sinks(parts, self._run_id, self._spark, redo=self._redo.number)
-        for sink in parts.sinks.values():
+        lifecycle.open_sinks(components, self._run_id, self._spark, redo=self._redo.number)
+        for sink in components.sinks.values():
             sink.held()  # As at every start, a sink first learns what its ledger says.
-        lifecycle.open_inputs(parts, self._spark, read_only=True)
+        lifecycle.open_inputs(components, self._spark, read_only=True)
         return unfinished
 
     def _check_covers(self, unfinished: Redo) -> None:
         command = pipeline_command("redo", unfinished.span)
         reason = f"the redo of {unfinished.span} is unfinished"
-        if unfinished.windows[0].log_id != self._parts.log.header.log_id:
+        if unfinished.windows[0].log_id != self._components.log.header.log_id:
             remedy = f"It belongs to an earlier log. Give it up with `{command} --abandon`."
             raise self._refused(reason, remedy)
         if any(window.id not in self._wanted for window in unfinished.windows):
@@ -191,22 +191,22 @@ class Redoer:
             if window_id not in carried and window_id < facts.log.oldest:
                 remedy = (
                     f"The oldest plan is that of window {facts.log.oldest}. Pipeline(keep=…) keeps"
-                    f" more plans from now on; it is {self._parts.keep}. {_OTHER_REPAIRS}"
+                    f" more plans from now on; it is {self._components.keep}. {_OTHER_REPAIRS}"
                 )
                 raise self._refused(f"the log has no plan of window {window_id}", remedy)
-            yield carried.get(window_id) or self._parts.log.read(window_id)
+            yield carried.get(window_id) or self._components.log.read(window_id)
 
     def survey(self) -> list[Surveyed]:
         """Step 2: find out what would change, or refuse. Changes nothing."""
         stored = [self._stored(window) for window in self._redo.windows]
-        for sink in self._parts.sinks.values():
+        for sink in self._components.sinks.values():
             sink.idle()  # A running job needs its database file back.
         return list(map(self._survey, self._redo.windows, stored))
 
     def _stored(self, window: Window) -> dict[tuple[str, str | None], StoredRows]:
         """Ask the sinks, and leave out those that came later and have nothing of the window."""
         found: dict[tuple[str, str | None], StoredRows] = {}
-        for name, sink in self._parts.sinks.items():
+        for name, sink in self._components.sinks.items():
             tables: list[str | None] = [*sink.tables] or [None]
             own = {
                 (name, table): _as_replacer(sink).stored_rows(window.id, table) for table in tables
@@ -243,12 +243,12 @@ class Redoer:
         except (SourceChanged, RecordingLost) as error:
             reason = f"the data of window {window.id} is gone or has changed ({_cause(error)})"
             raise self._refused(reason, "Restore it, or choose other windows.") from error
-        set_aside = count_rejects(count_records(self._parts.inputs, window))
+        set_aside = count_rejects(count_records(self._components.inputs, window))
         return Surveyed(window, tuple(changes), set_aside)
 
     def _check_inputs(self, window: Window) -> None:
         for name, plan in window.plans.items():
-            source, then = self._parts.inputs.get(name), window.inputs[name]
+            source, then = self._components.inputs.get(name), window.inputs[name]
             if not plan.empty and (source is None or source.identity() != then):
                 reason = (
                     f"window {window.id} was read from input {name} ({then.kind} {then.place}),"
@@ -259,7 +259,7 @@ class Redoer:
     @contextmanager
     def _computed(self, window: Window) -> Iterator[Made]:
         """Read and transform a window, and verify its sources once the rows have been used."""
-        inputs = self._parts.inputs
+        inputs = self._components.inputs
         with explaining_worker_errors(), explaining_input_errors(inputs):
             yield self._make(window, read_all(inputs, window), None)
             for name in sorted(inputs.keys() & window.plans.keys()):
@@ -268,7 +268,7 @@ class Redoer:
                     self._check_gaps(window, name)
 
     def _check_gaps(self, window: Window, name: str) -> None:
-        source = self._parts.inputs[name]
+        source = self._components.inputs[name]
         why = None
         if has_ability(source, ChecksReplays):
             why = source.may_lack_records(window.plans[name], window.skips)
@@ -282,7 +282,7 @@ class Redoer:
 
     def apply(self, surveyed: list[Surveyed], done: Callable[[Window], None]) -> None:
         """Steps 3 to 6. `done` hears of each window that all sinks have replaced."""
-        self._parts.begin()
+        self._components.begin()
         try:
             for each in surveyed:
                 with self._explaining(each.window):
@@ -291,7 +291,7 @@ class Redoer:
                 done(each.window)
         finally:
             self._account.report()
-        self._parts.log.redos.end(self._redo.number, "finished")
+        self._components.log.redos.end(self._redo.number, "finished")
 
     @contextmanager
     def _explaining(self, window: Window) -> Iterator[None]:
@@ -305,7 +305,7 @@ class Redoer:
             if isinstance(error, Fenced):
                 again = "Unless another redo has taken over, finish this one"
             raise RedoInterrupted(
-                pipeline=self._parts.pipeline,
+                pipeline=self._components.pipeline,
                 span=self._redo.span,
                 window_id=window.id,
                 cause=_cause(error),
@@ -313,7 +313,7 @@ class Redoer:
             ) from error
 
     def _replace_with_retries(self, window: Window, names: list[str]) -> None:
-        retry = self._parts.retry
+        retry = self._components.retry
         for attempt in range(1, retry.window_attempts + 1):
             try:
                 self._replace(window, names)
@@ -322,20 +322,22 @@ class Redoer:
                 if attempt == retry.window_attempts or error.refuses_rows:
                     raise
                 logger.warning(
-                    "%s: retrying the redo of window %d", self._parts.pipeline, window.id
+                    "%s: retrying the redo of window %d", self._components.pipeline, window.id
                 )
                 for name in names:
-                    self._parts.sinks[name].abandon(window)
+                    self._components.sinks[name].abandon(window)
                 pause(retry.pause_s(attempt))
 
     def _replace(self, window: Window, names: list[str]) -> None:
-        parts, phases = self._parts, None
-        sinks = {name: parts.sinks[name] for name in names}
+        components, phases = self._components, None
+        sinks = {name: components.sinks[name] for name in names}
         with self._computed(window) as computed:
-            if parts.deterministic:
-                made = computed.with_shared_rows(parts.pipeline)
+            if components.deterministic:
+                made = computed.with_shared_rows(components.pipeline)
             else:
-                phases = TwoPhases(parts.log.recordings, window.id, window.digest, self._run_id)
+                phases = TwoPhases(
+                    components.log.recordings, window.id, window.digest, self._run_id
+                )
                 phases.compute(computed)
                 made = phases.made(self._spark, sinks)
             with computed_once(made.outputs):
@@ -351,18 +353,18 @@ class Redoer:
             self._account.add(name, sink.held_counts(), f"window {window.id}")
 
     def _begin(self) -> None:
-        if not (self._has_begun or self._parts.log.redos.begin(self._redo, self._run_id)):
+        if not (self._has_begun or self._components.log.redos.begin(self._redo, self._run_id)):
             evidence = f"it has begun redo {self._redo.number}"
-            raise Fenced(pipeline=self._parts.pipeline, evidence=evidence)
+            raise Fenced(pipeline=self._components.pipeline, evidence=evidence)
         self._has_begun = True
 
     def _check_newest(self) -> None:
         """The decision's attempt is chosen by now, so that of any later redo will not be lower."""
-        if (number := self._parts.log.redos.newest_number()) > self._redo.number:
-            raise Fenced(pipeline=self._parts.pipeline, evidence=f"it has begun redo {number}")
+        if (number := self._components.log.redos.newest_number()) > self._redo.number:
+            raise Fenced(pipeline=self._components.pipeline, evidence=f"it has begun redo {number}")
 
     def _refused(self, reason: str, remedy: str) -> RedoRefused:
-        return _refused(self._parts, self._wanted, reason, remedy)
+        return _refused(self._components, self._wanted, reason, remedy)
 
 
 def _cause(error: Exception) -> str:

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from windowed.engine.planning import Planner
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.progress import Listener
     from windowed.recovery.facts import Facts
     from windowed_base.model.window import Window
@@ -59,9 +59,13 @@ class Reporter:
     """
 
     def __init__(
-        self, parts: Parts, spark: SparkSession | None, listener: Listener, gauges: Gauges | None
+        self,
+        components: Components,
+        spark: SparkSession | None,
+        listener: Listener,
+        gauges: Gauges | None,
     ) -> None:
-        gauges = gauges or Gauges(monitor=Monitor(Waits()), account=Account(parts.pipeline))
+        gauges = gauges or Gauges(monitor=Monitor(Waits()), account=Account(components.pipeline))
         self.monitor = gauges.monitor
         self.account = gauges.account
         self.timing = gauges.timing
@@ -71,7 +75,7 @@ class Reporter:
         self.aside: dict[str, int] = {}
         self.left_out = 0
         self.duplicates = 0
-        self._parts = parts
+        self._components = components
         self._spark = spark
         self._listeners: list[Listener] = []
         self._warnings: deque[KitWarning] = deque()
@@ -83,24 +87,24 @@ class Reporter:
     def listening(self) -> AbstractContextManager[object]:
         """Collect this thread's warnings for the listeners, and its waits for the monitor."""
         waits = self.monitor.waits
-        waits.silence_timeout_s = self._parts.retry.silence_timeout_s
+        waits.silence_timeout_s = self._components.retry.silence_timeout_s
         return calling(
             warned=self._warnings.append,
-            locator=lambda: self._parts.located().locator,
+            locator=lambda: self._components.located().locator,
             waits=waits,
         )
 
     def open(self) -> None:
         """Gather the listeners before the run recovers."""
-        given_listeners = Listeners([self.listener]).for_pipeline(self._parts.pipeline)
+        given_listeners = Listeners([self.listener]).for_pipeline(self._components.pipeline)
         self._listeners = [*self.monitor.listeners(), *given_listeners.members()]
-        self.monitor.attach(self._parts, self._listeners)
+        self.monitor.attach(self._components, self._listeners)
         self.listener = Listeners(self._listeners, self._warnings)
         self._label_jobs("start")
 
     def begin_history(self) -> None:
         """Add the listener that writes the history. A refused start must leave that as it is."""
-        history = self.monitor.history_listener(self._parts)
+        history = self.monitor.history_listener(self._components)
         self.listener = Listeners([history, *self._listeners], self._warnings)
         self.monitor.note_recovery()
 
@@ -111,7 +115,7 @@ class Reporter:
     def tell_state_problems(self, problems: Iterable[str]) -> None:
         """Tell the user of checkpoints that could not be used."""
         for problem in problems:
-            tell(f"{self._parts.pipeline}: {problem}", state_logger, logging.WARNING)
+            tell(f"{self._components.pipeline}: {problem}", state_logger, logging.WARNING)
 
     def log_recovery(self, held: Mapping[str, int], replay: range) -> None:
         """Log where the sinks are, and how the run goes on."""
@@ -119,7 +123,7 @@ class Reporter:
         if replay:
             action = f"replaying {count_text(len(replay), 'window')} from window {replay[0]}"
         else:
-            action = f"continuing with window {self._parts.log.newest + 1}"
+            action = f"continuing with window {self._components.log.newest + 1}"
         self._log(logging.INFO, "recovery found %s; %s", sinks, action)
 
     def note_end(self) -> None:
@@ -163,7 +167,7 @@ class Reporter:
 
     def count_records(self, window: Window) -> None:
         """Ask the inputs what they have read, and report the records that they have set aside."""
-        by_input = count_records(self._parts.inputs, window)
+        by_input = count_records(self._components.inputs, window)
         self.records = sum(counts.records or 0 for counts in by_input.values())
         self.aside = count_rejects(by_input)
         self.left_out = sum(counts.left_out for counts in by_input.values())
@@ -175,7 +179,7 @@ class Reporter:
 
     def log_retry(self, window: Window, error: NotHeld, attempt: int, pause_s: float) -> None:
         """Log an attempt that has failed."""
-        attempts = self._parts.retry.window_attempts
+        attempts = self._components.retry.window_attempts
         when = f"in {pause_s:g} s" if pause_s else "at once"
         cause = f"{error_name(error)} in sink {error.values.get('sink')}"
         message = "window %d failed with %s (attempt %d of %d); retrying %s"
@@ -183,7 +187,7 @@ class Reporter:
 
     def note_held(self, window: Window, sink: str) -> None:
         """Report that a sink has committed the window."""
-        counts = self._parts.sinks[sink].held_counts()
+        counts = self._components.sinks[sink].held_counts()
         self._written[sink] = counts
         self.account.add(sink, counts, f"window {window.id}")
         self._log(logging.DEBUG, "sink %s has committed window %d", sink, window.id)
@@ -200,7 +204,7 @@ class Reporter:
 
     def count_duplicates(self) -> int:
         """Report and return how many duplicates the inputs have dropped since the last call."""
-        inputs = with_ability(self._parts.inputs, DropsDuplicates)
+        inputs = with_ability(self._components.inputs, DropsDuplicates)
         total = sum(source.duplicate_count() for source in inputs.values())
         count = total - self.duplicates
         self.duplicates = total
@@ -214,7 +218,7 @@ class Reporter:
             return
         sizes = [plan.bytes for plan in window.plans.values() if plan.bytes is not None]
         metrics = WindowMetrics(
-            pipeline=self._parts.pipeline,
+            pipeline=self._components.pipeline,
             window_id=window.id,
             rows=self.records,
             bytes=sum(sizes) if sizes else None,
@@ -231,10 +235,10 @@ class Reporter:
 
     def _label_jobs(self, subject: str) -> None:
         self.timing.spark = self._spark
-        self.timing.subject = f"{self._parts.pipeline}, {subject}"
+        self.timing.subject = f"{self._components.pipeline}, {subject}"
 
     def _log(self, level: int, message: str, *values: object) -> None:
-        logger.log(level, f"%s: {message}", self._parts.pipeline, *values, stacklevel=2)
+        logger.log(level, f"%s: {message}", self._components.pipeline, *values, stacklevel=2)
 
 
 def _describe(window: Window) -> str:

@@ -266,14 +266,14 @@ class Run:
         while True:
             loop = self._make_loop(self._gauges)
             loop.stop = self._stop
-            self._restarts.overlap.note_attempt(loop.clock, loop.parts.retry)
+            self._restarts.overlap.note_attempt(loop.clock, loop.components.retry)
             self._duplicates_before = self.progress.duplicates
             try:
                 with opened_loop(loop), loop.working(), blaming_folders(), self._cut_short(loop):
                     self._run_or_correct(loop)
                     if self._has_found_nothing() and loop.open_for_reload():
                         self._run_windows(loop)
-                    away = loop.parts.is_mirror_away()
+                    away = loop.components.is_log_copy_away()
                 self.progress = replace(self.progress, mirror_away=away)
                 return
             except (CutShort, Stopped):
@@ -285,7 +285,7 @@ class Run:
                 self._check_context(loop, error)
                 if isinstance(error, ExecutorLost):
                     store_twice_from_now(loop.spark)
-                pause_s = self._restarts.plan_restart(error, loop.parts.retry)
+                pause_s = self._restarts.plan_restart(error, loop.components.retry)
                 if pause_s is None:
                     raise
                 if isinstance(error, Fenced):
@@ -296,7 +296,7 @@ class Run:
                 return
 
     def _wait_to_restart(self, loop: Loop, error: Exception, pause_s: float) -> None:
-        pipeline, cause = loop.parts.pipeline, error_name(error)
+        pipeline, cause = loop.components.pipeline, error_name(error)
         if self._stop.is_set():
             logger.warning("%s: not restarting after %s: the run was stopped", pipeline, cause)
             return
@@ -313,7 +313,7 @@ class Run:
         if self._thread is not None:
             self._stop.wait(2 * SIGNAL_POLL_S)
         if not self._stop.is_set():
-            raise SparkEnded(pipeline=loop.parts.pipeline) from cause
+            raise SparkEnded(pipeline=loop.components.pipeline) from cause
 
     def _check_context_if_due(self, loop: Loop) -> None:
         if (now_s := loop.clock.monotonic_s()) >= self._context_due_s:
@@ -335,7 +335,7 @@ class Run:
 
     def _run_or_correct(self, loop: Loop) -> None:
         try:
-            with self._restarts.overlap.blaming_other_driver(loop.parts.log):
+            with self._restarts.overlap.blaming_other_driver(loop.components.log):
                 self._run_windows(loop)
             return
         except KitError as error:
@@ -349,7 +349,7 @@ class Run:
 
     def _run_windows(self, loop: Loop) -> None:
         started_s = loop.clock.monotonic_s()
-        pace = Pace(self._trigger, loop.parts.sinks, loop.clock)
+        pace = Pace(self._trigger, loop.components.sinks, loop.clock)
         cache = _BoundsCache(loop, fixed=self._until.drain, reuses_once=pace.pauses_when_caught_up)
         # Only real pauses can end early, and neither a drain nor a trigger wants data sooner.
         watches = isinstance(loop.clock, SystemClock) and not (self._until.drain or pace.interval_s)
@@ -358,8 +358,8 @@ class Run:
         while not self._stop.is_set():
             replayed = loop.report.replayed
             idle.begin_poll()
-            watch_folders(loop.parts)
-            self._restarts.overlap.close_if_due(loop.parts.log)
+            watch_folders(loop.components)
+            self._restarts.overlap.close_if_due(loop.components.log)
             window = loop.next(cache.bounds)
             self._restarts.has_worked = True
             if window is None:
@@ -390,7 +390,7 @@ class Run:
 
         loop.work(window, make)
         self._update_progress(loop, window, fresh=fresh)
-        watch_folders(loop.parts)
+        watch_folders(loop.components)
 
     def _wait_for_more(
         self, loop: Loop, cache: _BoundsCache, idle: _IdlePeriod, pace: Pace
@@ -427,7 +427,7 @@ class Run:
         limit_s = self._until.timeout_s
         if limit_s is not None and loop.clock.monotonic_s() - started_s > limit_s:
             raise TimedOut(
-                pipeline=loop.parts.pipeline,
+                pipeline=loop.components.pipeline,
                 wanted=self._until.count,
                 timeout_s=limit_s,
                 ran=self._new_windows,
@@ -553,7 +553,7 @@ class _IdlePeriod:
             return False
         answers = [
             has_ability(source, WatchesSource) and source.watch(self._woken.set)
-            for source in self._loop.parts.inputs.values()
+            for source in self._loop.components.inputs.values()
         ]
         return all(answers)
 
@@ -672,7 +672,7 @@ class OwnRun:
 
         def discarded() -> Made:
             evidence = f"it has discarded the decision of window {window.id}"
-            raise Fenced(pipeline=self._loop.parts.pipeline, evidence=evidence)
+            raise Fenced(pipeline=self._loop.components.pipeline, evidence=evidence)
 
         if not self._loop.is_recorded(window):
             return False
@@ -684,7 +684,7 @@ class OwnRun:
         """The state before the current window. Raises OutOfTurn if the pipeline has no state."""
         state = self._loop.state
         if state is None:
-            raise OutOfTurn(what=f"Pipeline {self._loop.parts.pipeline!r} has no state=")
+            raise OutOfTurn(what=f"Pipeline {self._loop.components.pipeline!r} has no state=")
         return state
 
     def hold(
@@ -708,11 +708,15 @@ class OwnRun:
         """
         if window is not self._current:
             raise OutOfTurn(what=f"Window {window.id} is not the one that next() returned last")
-        parts = self._loop.parts
+        components = self._loop.components
         frames = outputs_by_sink(
-            outputs, parts.sinks, parts.pipeline, own_loop=True, arrow=self._loop.spark is None
+            outputs,
+            components.sinks,
+            components.pipeline,
+            own_loop=True,
+            arrow=self._loop.spark is None,
         )
-        check_next(state, self._loop.state, parts.pipeline)
+        check_next(state, self._loop.state, components.pipeline)
         with self._loop.working():
             self._loop.work(window.window, lambda: Made(frames, state))
         self._current = None

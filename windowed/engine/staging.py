@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
     from windowed.engine.timing import Timing
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.state import Made, State
     from windowed_base.contracts import Frame, Output, Sink
 
@@ -47,10 +47,10 @@ if TYPE_CHECKING:
 
 
 def previews_of(
-    parts: Parts, window: Window, output: Output, known_rows: Mapping[int, pyarrow.Table]
+    components: Components, window: Window, output: Output, known_rows: Mapping[int, pyarrow.Table]
 ) -> dict[str | None, Preview]:
     """Describe a sink's output for `PreviewsRows`. `known_rows` is as in `Stager.stage`."""
-    is_guessed = partial(_is_guessed, parts, window)
+    is_guessed = partial(_is_guessed, components, window)
     previews: dict[str | None, Preview] = {}
     for table, frame in output.items() if isinstance(output, Mapping) else [(None, output)]:
         rows = frame if isinstance(frame, pyarrow.Table) else known_rows.get(id(frame))
@@ -58,11 +58,11 @@ def previews_of(
     return previews
 
 
-def _is_guessed(parts: Parts, window: Window, column: str) -> bool:
+def _is_guessed(components: Components, window: Window, column: str) -> bool:
     """Go by the name, which a transform usually keeps. A mistake only delays a widening."""
-    inputs = with_ability(parts.inputs, InfersColumns)
+    inputs = with_ability(components.inputs, InfersColumns)
     for name in window.plans.keys() & inputs.keys():
-        choice = parts.inputs[name].column_choice
+        choice = components.inputs[name].column_choice
         in_source = choice.source_name("", column) if choice else column
         if inputs[name].guesses_type(window.plans[name], in_source):
             return True
@@ -73,17 +73,23 @@ class Staging:
     """Stages the windows of one run. Nothing that it does is visible to a reader."""
 
     def __init__(
-        self, parts: Parts, spark: SparkSession | None, keeper: Keeper | None, timing: Timing
+        self,
+        components: Components,
+        spark: SparkSession | None,
+        keeper: Keeper | None,
+        timing: Timing,
     ) -> None:
-        self._parts = parts
+        self._components = components
         self._spark = spark
         self._keeper = keeper
         self._timing = timing
-        self._stager = Stager(parts.pipeline)
-        self._check_changes = parts.mirrors.watch_changes(parts.sinks)
-        may_disagree = parts.commits_apart or len(parts.sinks) > 1 or parts.store is not None
+        self._stager = Stager(components.pipeline)
+        self._check_changes = components.mirrors.watch_changes(components.sinks)
+        may_disagree = (
+            components.commits_apart or len(components.sinks) > 1 or components.store is not None
+        )
         # Spark's plans are checked only in the run's first window.
-        self._checks_plans = may_disagree and parts.deterministic
+        self._checks_plans = may_disagree and components.deterministic
 
     def stage(
         self, window: Window, sinks: Mapping[str, Sink], compute: Compute, phases: TwoPhases | None
@@ -97,12 +103,14 @@ class Staging:
         elif not self._stage_batches(window):
             made = self._computed(compute)
             with self._timing.step("stage"):
-                made = made.with_shared_rows(self._parts.pipeline)
+                made = made.with_shared_rows(self._components.pipeline)
                 self._stage_made(window, sinks, made)
 
     def _announce(self, window: Window, sinks: Mapping[str, Sink], compute: Compute) -> Compute:
         """Tell the sinks the news. The result also tells them what the transform has left alone."""
-        note_outputs = self._parts.mirrors.announce(self._parts, window, sinks, self._stager.forget)
+        note_outputs = self._components.mirrors.announce(
+            self._components, window, sinks, self._stager.forget
+        )
 
         def compute_and_tell() -> tuple[Mapping[str, Frame], Made]:
             frames, made = compute()
@@ -125,7 +133,7 @@ class Staging:
             with self._timing.step("read"):
                 return phases.made(self._spark, sinks, self._state())
         except RecordingLost:
-            self._parts.log.fence(window.id)
+            self._components.log.fence(window.id)
             raise
 
     def _state(self) -> State | None:
@@ -133,9 +141,9 @@ class Staging:
 
     def _stage_batches(self, window: Window) -> bool:
         """Let the sole sink of a copy without Spark write the rows while the input fetches them."""
-        inputs, sinks = self._parts.inputs, self._parts.sinks
+        inputs, sinks = self._components.inputs, self._components.sinks
         is_simple = len(inputs) == len(sinks) == 1 and window.plans.keys() == inputs.keys()
-        if not (self._parts.policy.passes_rows_on and self._spark is None and is_simple):
+        if not (self._components.policy.passes_rows_on and self._spark is None and is_simple):
             return False
         [(input_name, source)], [(name, sink)] = inputs.items(), sinks.items()
         if source.sets_aside or source.named_frames or sink.tables or sink.routes:
@@ -147,7 +155,7 @@ class Staging:
             if batches is None:
                 return False
             batches = chosen_batches(source, batches)
-            preview = Preview(None, partial(_is_guessed, self._parts, window), in_batches=True)
+            preview = Preview(None, partial(_is_guessed, self._components, window), in_batches=True)
             if has_ability(sink, PreviewsRows) and sink.preview_rows(window, {None: preview}):
                 self._stager.forget(name)
             try:
@@ -163,7 +171,7 @@ class Staging:
             self._checks_plans = False
             inputs = plans_of(frames_of(frames))
             outputs = plans_of(frames_of(made.frames()))
-            warn_if_not_deterministic(self._parts.pipeline, outputs, inputs)
+            warn_if_not_deterministic(self._components.pipeline, outputs, inputs)
         return made
 
     def _take_unchanged(self, frames: Mapping[str, Frame], made: Made) -> Made:
@@ -171,7 +179,7 @@ class Staging:
         passed_on = set(map(id, frames_of(made.outputs)))
         taken = {
             id(frame): take_chosen_rows(source, frame)
-            for name, source in self._parts.inputs.items()
+            for name, source in self._components.inputs.items()
             for frame in own_frames(name, source, frames).values()
         }
         known = {key: rows for key, rows in taken.items() if rows is not None}
@@ -180,7 +188,7 @@ class Staging:
 
     def _stage_made(self, window: Window, sinks: Mapping[str, Sink], made: Made) -> None:
         for name, sink in sinks.items():
-            previews = previews_of(self._parts, window, made.outputs[name], made.known_rows)
+            previews = previews_of(self._components, window, made.outputs[name], made.known_rows)
             if has_ability(sink, PreviewsRows) and sink.preview_rows(window, previews):
                 self._stager.forget(name)
         if self._stage_small_change(window, sinks, made):

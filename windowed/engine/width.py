@@ -24,7 +24,7 @@ from windowed_base.spark.versions import count_slots
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
 
 logger = logging.getLogger(__name__)
@@ -56,8 +56,8 @@ class Width:
         mark: What the next window's record says about the width, for later runs.
     """
 
-    def __init__(self, parts: Parts, spark: SparkSession | None) -> None:
-        self._parts = parts
+    def __init__(self, components: Components, spark: SparkSession | None) -> None:
+        self._components = components
         self._spark = spark
         self.mark = ""
         # The slots that a backlog has earned, where the session's own number is no guide.
@@ -81,7 +81,7 @@ class Width:
         """Return the limits of an input's next plan. This is `InputContext.widen`."""
         self._limits.pop(name, None)
         self._widened_from.pop(name, None)
-        if self._parts.wide_windows is False or not is_cluster(self._spark):
+        if self._components.wide_windows is False or not is_cluster(self._spark):
             return usual
         size_bytes = min([widest.size_bytes, *self._bounds_for_each_input()])
         if size_bytes <= usual.size_bytes:
@@ -110,7 +110,7 @@ class Width:
             return
         self.mark = TOLD
         tell(
-            f"{self._parts.pipeline}: this backlog would go faster with windows as wide as the"
+            f"{self._components.pipeline}: this backlog would go faster with windows as wide as the"
             " cluster. An existing log keeps its size, because a wider window can have the same key"
             " twice. If the transform and sinks allow it, pass Pipeline(..., wide_windows=True).",
             logger,
@@ -136,7 +136,7 @@ class Width:
         self._grown_slots = 1
 
     def _is_allowed(self) -> bool:
-        return bool(self._parts.wide_windows) or self.mark == WIDE
+        return bool(self._components.wide_windows) or self.mark == WIDE
 
     def _count_slots(self) -> int:
         slots = count_slots(self._spark)
@@ -157,12 +157,12 @@ class Width:
 
     def _bounds_for_each_input(self) -> list[int]:
         """Return an input's share of each limit in bytes that the rest of the pipeline has."""
-        parts = self._parts
-        bounds = [_widest_bytes(sink) for sink in parts.sinks.values()]
+        components = self._components
+        bounds = [_widest_bytes(sink) for sink in components.sinks.values()]
         # Recorded outputs and the changes of a state pass through the driver.
-        if not parts.deterministic or parts.store is not None:
+        if not components.deterministic or components.store is not None:
             bounds.append(DRIVER_WINDOW_BYTES)
-        return [bound // len(parts.inputs) for bound in bounds if bound is not None]
+        return [bound // len(components.inputs) for bound in bounds if bound is not None]
 
     def _has_backlog(self, plans: Mapping[str, Plan]) -> bool:
         """Tell whether a limit may have ended a plan. Whole files can leave half of it unused."""

@@ -14,27 +14,30 @@ from windowed_base.contracts import has_ability, stages_as_given, with_ability
 from windowed_base.model.news import FrameNews, SinkNews
 
 if TYPE_CHECKING:
-    from windowed.model.components import OutputsNote, Parts
+    from windowed.model.components import Components, OutputsNote
     from windowed_base.contracts import Frame, Input, Output, Sink, Storage
     from windowed_base.model.window import Window
 
 
-def follows_migrations(parts: Parts, name: str, frame: str) -> bool:
+def follows_migrations(components: Components, name: str, frame: str) -> bool:
     """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
-    return parts.policy.follows_source_columns and all(
+    return components.policy.follows_source_columns and all(
         stages_as_given(sink)
         and has_ability(sink, MirrorsChanges)
         and sink.follows_migrations(table)
-        for sink_name, sink in parts.sinks.items()
-        for table in tables_of_frame(parts, name, frame, sink_name)
+        for sink_name, sink in components.sinks.items()
+        for table in tables_of_frame(components, name, frame, sink_name)
     )
 
 
 def announce(
-    parts: Parts, window: Window, sinks: Mapping[str, Sink], forget_schema: Callable[[str], None]
+    components: Components,
+    window: Window,
+    sinks: Mapping[str, Sink],
+    forget_schema: Callable[[str], None],
 ) -> OutputsNote:
     """Tell the sinks the news. The result also tells them what the transform has left alone."""
-    told = dict(news_for(parts, window, sinks))
+    told = dict(news_for(components, window, sinks))
     followers = with_ability(sinks, MirrorsChanges)
     for name, news in told.items():
         if name in followers:
@@ -54,22 +57,22 @@ def announce(
 
 
 def news_for(
-    parts: Parts, window: Window, sinks: Mapping[str, Sink]
+    components: Components, window: Window, sinks: Mapping[str, Sink]
 ) -> Iterator[tuple[str, SinkNews]]:
     """Yield the news of a window for each of these sinks."""
     frames = [
-        (name, frame, _with_new_names(parts.inputs[name], frame, news))
-        for name, source in with_ability(parts.inputs, FeedsMirror).items()
+        (name, frame, _with_new_names(components.inputs[name], frame, news))
+        for name, source in with_ability(components.inputs, FeedsMirror).items()
         if name in window.plans
-        for frame, news in _read_news(parts.log.storage, window, name, source).items()
+        for frame, news in _read_news(components.log.storage, window, name, source).items()
     ]
     origins = {news.copy: (name, frame) for name, frame, news in frames if news.copy is not None}
     for sink_name, sink in sinks.items():
-        is_exact = parts.policy.passes_rows_on and stages_as_given(sink)
+        is_exact = components.policy.passes_rows_on and stages_as_given(sink)
         tables = {
             table: news if is_exact else _as_hint(news)
             for name, frame, news in frames
-            for table in tables_of_frame(parts, name, frame, sink_name)
+            for table in tables_of_frame(components, name, frame, sink_name)
         }
         yield sink_name, SinkNews(tables, list(origins), is_exact, origins=origins)
 

@@ -15,14 +15,14 @@ from windowed_base.model.templates import filled, is_template
 from windowed_base.rows.stored_modes import modes_by_table
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts, SinkFacts
 
 
-def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
+def follows_its_input(components: Components, facts: Facts, sink: SinkFacts) -> bool:
     """Tell whether a sink's tables have changed only as those of its input have."""
     assert sink.held is not None
-    followed_frames = _read_followed_frames(parts, facts, sink.held.window_id)
+    followed_frames = _read_followed_frames(components, facts, sink.held.window_id)
     if followed_frames is None:
         return False
     old_modes = modes_by_table(sink.held.identity)
@@ -30,7 +30,7 @@ def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     # A table has no mode here if the stored identity notes a changed time zone or schema.
     if any(is_template(table) for table in old_modes) or not all(old_modes.values()):
         return False
-    if parts.sinks[sink.name].routes:
+    if components.sinks[sink.name].routes:
         # A template replaces a list of tables. It must lead to the same tables and modes.
         [(template, mode)] = new_modes.items()
         routed_modes = {filled(template, frame): mode for frame in followed_frames}
@@ -39,7 +39,7 @@ def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
     added_tables = {bare(table) for table in new_modes.keys() - old_modes.keys()}
     removed_tables = {bare(table) for table in old_modes.keys() - new_modes.keys()}
     kept_tables = old_modes.keys() & new_modes.keys()
-    configured_frames = _configured_frames(parts)
+    configured_frames = _configured_frames(components)
     if any(old_modes[table] != new_modes[table] for table in kept_tables):
         return False
     if not added_tables.issubset(configured_frames - followed_frames):
@@ -48,46 +48,48 @@ def follows_its_input(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
         return bool(added_tables)
     # Only a copy may lose tables. With a transform, it is unknown which frames filled them.
     return (
-        parts.policy.routes_by_name
+        components.policy.routes_by_name
         and bool(kept_tables)
         and removed_tables.isdisjoint(configured_frames)
     )
 
 
-def lacks_only_former_tables(parts: Parts, facts: Facts, sink: SinkFacts) -> bool:
+def lacks_only_former_tables(components: Components, facts: Facts, sink: SinkFacts) -> bool:
     """Tell whether a sink with a template still has a table for each frame that a copy follows."""
     assert sink.held is not None
-    connector = parts.sinks[sink.name]
-    followed_frames = _read_followed_frames(parts, facts, sink.held.window_id)
-    are_mirrors = all(feeds_mirror(source) for source in parts.inputs.values())
-    if not (followed_frames and connector.routes and parts.policy.routes_by_name and are_mirrors):
+    connector = components.sinks[sink.name]
+    followed_frames = _read_followed_frames(components, facts, sink.held.window_id)
+    are_mirrors = all(feeds_mirror(source) for source in components.inputs.values())
+    if not (
+        followed_frames and connector.routes and components.policy.routes_by_name and are_mirrors
+    ):
         return False
     return all(columns_of_target(connector, frame).types for frame in followed_frames)
 
 
-def takes_only_new_frames(parts: Parts, facts: Facts, name: str) -> bool:
+def takes_only_new_frames(components: Components, facts: Facts, name: str) -> bool:
     """Tell whether a new sink, or each of its tables, is named after a table that joins now."""
     windows_of_others = [
         other.held.window_id for other in facts.sinks if other.held and other.name != name
     ]
     if not windows_of_others:
         return False
-    followed_frames = _read_followed_frames(parts, facts, min(windows_of_others))
-    sink = parts.sinks[name]
+    followed_frames = _read_followed_frames(components, facts, min(windows_of_others))
+    sink = components.sinks[name]
     if followed_frames is None or sink.routes:
         return False
     tables = {bare(table) for table in sink.tables or [name]}
-    joining_frames = _configured_frames(parts) - followed_frames
+    joining_frames = _configured_frames(components) - followed_frames
     return tables.issubset(joining_frames)
 
 
-def _read_followed_frames(parts: Parts, facts: Facts, window_id: int) -> set[str] | None:
+def _read_followed_frames(components: Components, facts: Facts, window_id: int) -> set[str] | None:
     """Return the frames that mirrors followed at the end of a window, or None if unknown."""
     if not facts.log.oldest <= window_id <= facts.log.newest or window_id in facts.log.damaged:
         return None
-    positions = parts.log.read(window_id).positions
+    positions = components.log.read(window_id).positions
     frames_of_mirrors = []
-    for name, source in parts.inputs.items():
+    for name, source in components.inputs.items():
         frames = mirrored_frames(source, positions.get(name))
         if frames is not None:
             frames_of_mirrors.append(frames)
@@ -96,7 +98,7 @@ def _read_followed_frames(parts: Parts, facts: Facts, window_id: int) -> set[str
     return {frame for frames in frames_of_mirrors for frame in frames}
 
 
-def _configured_frames(parts: Parts) -> set[str]:
+def _configured_frames(components: Components) -> set[str]:
     """Return the frames that the arguments of the pipeline's mirroring inputs name."""
-    mirrors = (source for source in parts.inputs.values() if feeds_mirror(source))
+    mirrors = (source for source in components.inputs.values() if feeds_mirror(source))
     return {frame for source in mirrors for frame in source.named_frames}

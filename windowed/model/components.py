@@ -90,11 +90,13 @@ class Guard:
         """Return these columns of a target's rows, if the sink can read them."""
         return ()
 
-    def source_finder(self, parts: Parts) -> Callable[[str, str | None], ResolvedLocation]:
+    def source_finder(
+        self, components: Components
+    ) -> Callable[[str, str | None], ResolvedLocation]:
         """Return a function that finds the source of a sink's table."""
         return lambda _sink, _table: NO_DATABASE
 
-    def look_for_deletions(self, parts: Parts) -> None:
+    def look_for_deletions(self, components: Components) -> None:
         """Raise RowsDeleted if another job has deleted rows since the run's start."""
 
 
@@ -105,13 +107,13 @@ class Mirrors:
         """Name the frames that an input follows at this position. None if it feeds no mirror."""
         return None
 
-    def follows_migrations(self, parts: Parts, name: str, frame: str) -> bool:
+    def follows_migrations(self, components: Components, name: str, frame: str) -> bool:
         """Tell whether a frame of input `name` reaches, as it is, only tables that can migrate."""
         return False
 
     def announce(
         self,
-        parts: Parts,
+        components: Components,
         window: Window,
         sinks: Mapping[str, Sink],
         forget_schema: Callable[[str], None],
@@ -129,7 +131,7 @@ class Mirrors:
 
 
 @dataclass(frozen=True)
-class Parts:
+class Components:
     """The components and settings of a pipeline, for the loop and the commands.
 
     Attributes:
@@ -177,8 +179,8 @@ class Parts:
         """Whether the log gets recordings, of outputs or of an input's rows."""
         return not self.deterministic or any(each.is_recorded for each in self.inputs.values())
 
-    def located(self) -> Parts:
-        """Return these parts with the locator filled in, if the user gave none.
+    def located(self) -> Components:
+        """Return these components with the locator filled in, if the user gave none.
 
         The search visits every variable of every module, so it runs only for an error message.
         """
@@ -206,13 +208,13 @@ class Parts:
         return {path: owner for owner, part in owners.items() for path in part.paths_on_driver}
 
     def begin(self) -> None:
-        """Pair a mirrored log's sides and synchronize them, after recovery and before any hold."""
+        """Pair and synchronize the log and its second copy, after recovery and before any hold."""
         pair = pair_of(self.log.storage)
         if pair is not None:
             pair.begin()
 
-    def is_mirror_away(self) -> bool:
-        """Tell whether the log has a mirror that is currently treated as unreachable."""
+    def is_log_copy_away(self) -> bool:
+        """Tell whether the log has a second copy that is currently treated as unreachable."""
         pair = pair_of(self.log.storage)
         return pair is not None and pair.away is not None
 
@@ -236,10 +238,10 @@ class Parts:
             self.lock.release()
 
 
-def close(parts: Parts) -> None:
+def close(components: Components) -> None:
     """Close all inputs, sinks, the state store and the log, then raise the first error if any."""
     first: Exception | None = None
-    for action in _close_methods(parts):
+    for action in _close_methods(components):
         try:
             action()
         except Exception as error:  # noqa: BLE001 (all are closed before the first error is raised)
@@ -248,13 +250,13 @@ def close(parts: Parts) -> None:
         raise first
 
 
-def close_quietly(parts: Parts) -> None:
+def close_quietly(components: Components) -> None:
     """Close everything without raising, so that an earlier error is not hidden."""
-    for action in _close_methods(parts):
+    for action in _close_methods(components):
         try:
             action()
         except Exception as error:  # noqa: BLE001 (it must not hide the original failure)
-            logger.warning("%s: ignored %s while closing", parts.pipeline, error_name(error))
+            logger.warning("%s: ignored %s while closing", components.pipeline, error_name(error))
 
 
 def error_name(error: BaseException) -> str:
@@ -263,8 +265,8 @@ def error_name(error: BaseException) -> str:
     return f"{name} [{error.code}]" if isinstance(error, CodedError) else name
 
 
-def _close_methods(parts: Parts) -> list[Callable[[], None]]:
-    inputs = [source.close for source in parts.inputs.values()]
-    sinks = [sink.close for sink in parts.sinks.values()]
-    store = [parts.store.close] if parts.store is not None else []
-    return [*inputs, *sinks, *store, parts.log.close]
+def _close_methods(components: Components) -> list[Callable[[], None]]:
+    inputs = [source.close for source in components.inputs.values()]
+    sinks = [sink.close for sink in components.sinks.values()]
+    store = [components.store.close] if components.store is not None else []
+    return [*inputs, *sinks, *store, components.log.close]

@@ -8,7 +8,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.model.health import Health, JobState
 from windowed.progress import Listener, size_text
 from windowed_base.contracts import OwnsResources, with_ability
@@ -33,7 +33,7 @@ class HeldBackNotices(Listener):
     """Follows the positions of one run across its restarts, and asks the inputs about them."""
 
     def __init__(self, waits: Waits) -> None:
-        self.parts: Parts | None = None
+        self.components: Components | None = None
         self.positions: Mapping[str, Json] = {}
         self._waits = waits
         self._error: BaseException | None = None
@@ -46,11 +46,15 @@ class HeldBackNotices(Listener):
     def failed(self, error: BaseException) -> None:
         """Note the error. A start that fails at a sink has not read the positions yet."""
         self._error = error
-        if self.positions or self.parts is None or not isinstance(error, Exception):
+        if self.positions or self.components is None or not isinstance(error, Exception):
             return
-        if self._inputs() and self.parts.log.has_header and not isinstance(error, StorageFailed):
+        if (
+            self._inputs()
+            and self.components.log.has_header
+            and not isinstance(error, StorageFailed)
+        ):
             with suppress(KitError, OSError):
-                window = self.parts.log.scan().window
+                window = self.components.log.scan().window
                 self.positions = {} if window is None else window.positions
 
     def tell_if_due(self, health: Health) -> None:
@@ -71,7 +75,7 @@ class HeldBackNotices(Listener):
             self._tell("the job runs again. To give the job up, use `windowed detach`.")
 
     def _inputs(self) -> Mapping[str, OwnsResources]:
-        return with_ability(self.parts.inputs, OwnsResources) if self.parts else {}
+        return with_ability(self.components.inputs, OwnsResources) if self.components else {}
 
     def _tell(self, until: str) -> None:
         for name, source in self._inputs().items():

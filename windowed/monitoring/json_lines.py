@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
-from windowed.model.components import Parts, error_name
+from windowed.model.components import Components, error_name
 from windowed.model.health import DAMAGED_JSON, Health, as_count, lags_from_json, lags_to_json
 from windowed.monitoring.tracker import HealthTracker, WatchesHealth
 from windowed.progress import Listener, WindowMetrics, is_failure
@@ -87,22 +87,24 @@ def local_folder(log: WindowLog) -> Path | None:
     return Path(folder) if folder and os.path.isabs(folder) else None
 
 
-def history_path(parts: Parts) -> Path | None:
+def history_path(components: Components) -> Path | None:
     """Return the file with a pipeline's recent events, or None unless its log is a local folder.
 
     It bypasses the log's storage, whose writes are durable and whose failures stop the run. The dot
     hides it from the log's listing, from its second copy and from FileInput.
     """
-    folder = local_folder(parts.log)
+    folder = local_folder(components.log)
     return None if folder is None else folder / HISTORY_FILE
 
 
-def history_listener(parts: Parts) -> Listener:
+def history_listener(components: Components) -> Listener:
     """Return the listener that keeps the history, if this pipeline can have one."""
-    path = history_path(parts)
+    path = history_path(components)
     if path is None:
         return Listener()
-    return EventLines(_LineFile(path, HISTORY_BYTES, makes_folder=False).append, parts.pipeline)
+    return EventLines(
+        _LineFile(path, HISTORY_BYTES, makes_folder=False).append, components.pipeline
+    )
 
 
 @dataclass

@@ -11,7 +11,7 @@ from contextlib import AbstractContextManager, contextmanager, suppress
 from datetime import UTC, datetime
 
 from windowed.engine.add_ons import Monitor
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.model.health import Health, JobState
 from windowed.monitoring.health_file import ReportPlace
 from windowed.monitoring.held_back import HeldBackNotices
@@ -100,15 +100,17 @@ class HealthMonitor(Monitor):
         finally:
             self.held_back.tell_at_end(self.tracker.health())
 
-    def attach(self, parts: Parts, listeners: Sequence[Listener]) -> None:
+    def attach(self, components: Components, listeners: Sequence[Listener]) -> None:
         """Take the pipeline and the listeners of a start or restart. This writes nothing."""
-        self.held_back.parts = parts
+        self.held_back.components = components
         if not self._has_loop:
             self._has_loop = True
             if self._is_reporting:
                 copy_folder = self._publisher.place.copy_folder if self._publisher else None
-                self._report_in(ReportPlace(parts.pipeline, local_folder(parts.log), copy_folder))
-            self.tracker.note_start(parts.inputs)
+                self._report_in(
+                    ReportPlace(components.pipeline, local_folder(components.log), copy_folder)
+                )
+            self.tracker.note_start(components.inputs)
         self._listen(listeners)
 
     def note_recovery(self) -> None:
@@ -129,9 +131,9 @@ class HealthMonitor(Monitor):
         """Return the tracker, and the notices of what the sources hold back."""
         return [self.tracker, self.held_back]
 
-    def history_listener(self, parts: Parts) -> Listener:
+    def history_listener(self, components: Components) -> Listener:
         """Return the listener that keeps the history, if this pipeline can have one."""
-        return history_listener(parts)
+        return history_listener(components)
 
     def note_positions(self, positions: Mapping[str, Json]) -> None:
         """Note where the inputs continue."""

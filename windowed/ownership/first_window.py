@@ -22,7 +22,7 @@ from windowed_base.retries.waiting import pause
 from windowlog.log import WindowLog
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed_base.contracts import Input
     from windowed_base.model.findings import Findings
 
@@ -47,32 +47,32 @@ class FirstWindow:
     are_minimums: frozenset[str]
 
 
-def as_first_run(parts: Parts) -> Parts:
-    """Return the parts with an open, empty log in memory."""
+def as_first_run(components: Components) -> Components:
+    """Return the components with an open, empty log in memory."""
     log = WindowLog.in_memory()
-    log.open(parts.pipeline, "")
+    log.open(components.pipeline, "")
     log.scan()
-    return replace(parts, log=log)
+    return replace(components, log=log)
 
 
 @contextmanager
-def read_first_window(parts: Parts, findings: Findings) -> Iterator[FirstWindow]:
+def read_first_window(components: Components, findings: Findings) -> Iterator[FirstWindow]:
     """Open the inputs without their history, and close them after the block. Changes nothing.
 
     Warnings are dropped, since the run that follows gives them too.
     """
-    fresh = as_first_run(parts)
+    fresh = as_first_run(components)
     try:
         with calling(warned=None, collects=True):
             lifecycle.open_inputs(fresh, None, read_only=True)
             yield _read(fresh, findings)
     finally:
-        for source in parts.inputs.values():
+        for source in components.inputs.values():
             source.close()
 
 
-def _read(parts: Parts, findings: Findings) -> FirstWindow:
-    inputs = parts.inputs
+def _read(components: Components, findings: Findings) -> FirstWindow:
+    inputs = components.inputs
     bounds = {name: source.bounds() for name, source in inputs.items()}
     ready = {
         name: _plan_when_ready(source, bounds[name], findings) for name, source in inputs.items()
@@ -82,9 +82,9 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
         planned_at=datetime.now(UTC),
         plans={name: plan or Plan((), None) for name, plan in ready.items()},
         inputs={name: source.identity() for name, source in inputs.items()},
-        sinks={name: sink.identity() for name, sink in parts.sinks.items()},
+        sinks={name: sink.identity() for name, sink in components.sinks.items()},
         run_id="",
-        log_id=parts.log.header.log_id,
+        log_id=components.log.header.log_id,
         previous="",
         digest="",
     )
@@ -94,7 +94,7 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
         if plan and knows_columns(inputs[name], plan)
     }
     for name in readable:
-        check_column_names(parts, name, None)
+        check_column_names(components, name, None)
     frames = read_all(readable, window)
     expected: dict[str, int | None] = {name: 0 if plan else None for name, plan in ready.items()}
     are_minimums = set()
@@ -110,9 +110,9 @@ def _read(parts: Parts, findings: Findings) -> FirstWindow:
         if total is None:
             are_minimums.add(name)
     outputs = {}
-    if parts.policy.passes_rows_on and readable.keys() == inputs.keys():
+    if components.policy.passes_rows_on and readable.keys() == inputs.keys():
         with suppress(BadArgument):  # A pipeline with a loop of the user's own is no copy.
-            outputs = Copy(parts).outputs(frames)
+            outputs = Copy(components).outputs(frames)
     return FirstWindow(window, outputs, expected, frozenset(are_minimums))
 
 

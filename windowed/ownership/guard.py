@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
-from windowed.model.components import Guard, Parts
+from windowed.model.components import Components, Guard
 from windowed.ownership import owners
 from windowed.ownership.sources import Sources
 from windowed_addons.ownership.abilities import KnowsOwners, ReadsTables
@@ -43,10 +43,12 @@ class OwnershipGuard(Guard):
             return ()
         return sink.read_target(table, schema) or ()
 
-    def source_finder(self, parts: Parts) -> Callable[[str, str | None], ResolvedLocation]:
+    def source_finder(
+        self, components: Components
+    ) -> Callable[[str, str | None], ResolvedLocation]:
         """Return a function that finds the source of a sink's table."""
-        return Sources(parts).find
+        return Sources(components).find
 
-    def look_for_deletions(self, parts: Parts) -> None:
+    def look_for_deletions(self, components: Components) -> None:
         """Raise RowsDeleted if another job has deleted rows since the run's start."""
-        owners.look_for_deletions(parts)
+        owners.look_for_deletions(components)

@@ -37,7 +37,7 @@ from windowed_base.model.location import ResolvedLocation
 from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.contracts import Output
     from windowed_base.contracts.targets import Target
@@ -46,24 +46,26 @@ if TYPE_CHECKING:
 Ledgers = Mapping[str, "Held | None"]
 
 
-def survey_sinks(parts: Parts) -> list[Target]:
+def survey_sinks(components: Components) -> list[Target]:
     """Describe the targets of all open sinks."""
-    sinks = with_ability(parts.sinks, KnowsOwners)
+    sinks = with_ability(components.sinks, KnowsOwners)
     return [target for sink in sinks.values() for target in sink.survey_targets()]
 
 
-def _sink_of(parts: Parts, target: Target) -> KnowsOwners:
+def _sink_of(components: Components, target: Target) -> KnowsOwners:
     """Return the sink that has described this target."""
-    return with_ability(parts.sinks, KnowsOwners)[target.sink]
+    return with_ability(components.sinks, KnowsOwners)[target.sink]
 
 
-def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries: bool) -> None:
+def refuse_own_source(
+    components: Components, targets: Sequence[Target], *, counts_queries: bool
+) -> None:
     """Raise ReadsOwnTarget if an input reads one of the tables, under any address.
 
     With `counts_queries`, so does a query or view. Only a start-over deletes before it reads.
     """
     tables = [target for target in targets if target.location.table]
-    inputs = with_ability(parts.inputs, ReadsTables).values() if tables else ()
+    inputs = with_ability(components.inputs, ReadsTables).values() if tables else ()
     locations = [location for source in inputs for location in source.locate_tables().values()]
     for target in tables:
         near = [location for location in locations if location.is_same_database(target.location)]
@@ -77,58 +79,60 @@ def refuse_own_source(parts: Parts, targets: Sequence[Target], *, counts_queries
 # Overwrites
 
 
-def judge_overwrites(parts: Parts, facts: Facts, targets: Sequence[Target]) -> list[Ruling]:
+def judge_overwrites(
+    components: Components, facts: Facts, targets: Sequence[Target]
+) -> list[Ruling]:
     """Judge each target that the run would replace whole, and at which it may have to stop."""
     rulings = [
         judge_all_rows(_with_logged_source(target, facts), request_for(target))
         for target in targets
         if target.mode.replaces_all and target.is_guarded
     ]
-    if not any(_replaces_added_rows(parts, ruling) for ruling in rulings):
+    if not any(_replaces_added_rows(components, ruling) for ruling in rulings):
         return rulings
     ledgers = {sink.name: sink.held for sink in facts.sinks}
-    with read_first_window(parts, Findings(parts.pipeline)) as first:
+    with read_first_window(components, Findings(components.pipeline)) as first:
         outputs = first.outputs
         return [
             judge_lacking_rows(
-                ruling.target, _count_lacking(parts, ruling.target, outputs, ledgers)
+                ruling.target, _count_lacking(components, ruling.target, outputs, ledgers)
             )
-            if _replaces_added_rows(parts, ruling)
+            if _replaces_added_rows(components, ruling)
             else ruling
             for ruling in rulings
         ]
 
 
-def judge_new_mirrors(parts: Parts, targets: Sequence[Target]) -> list[Ruling]:
+def judge_new_mirrors(components: Components, targets: Sequence[Target]) -> list[Ruling]:
     """Judge the tables of another job whose rows a mirror's first copy would overwrite by key."""
     return [
         judge_first_write(target, REQUESTS[target.other_rows])
         for target in targets
-        if _is_new_mirror(parts, target) and target.rivals()
+        if _is_new_mirror(components, target) and target.rivals()
     ]
 
 
-def judge_swaps(parts: Parts, facts: Facts, targets: Sequence[Target]) -> list[Ruling]:
+def judge_swaps(components: Components, facts: Facts, targets: Sequence[Target]) -> list[Ruling]:
     """Judge each target that the job has never written, and that its source was copied from.
 
     It leaves out those of `judge_overwrites` and `judge_new_mirrors`, which ask the same.
     """
-    if parts.protection is None:
+    if components.protection is None:
         return []
     older_sinks = _find_sinks_without_claims(facts, targets)
     rulings = []
     for target in targets:
         if target.claim is not None or target.sink in older_sinks or target.mode.replaces_all:
             continue
-        is_mirror = _is_new_mirror(parts, target)
+        is_mirror = _is_new_mirror(components, target)
         if target.is_original_of_source() and not (is_mirror and target.rivals()):
             request = REQUESTS[target.other_rows] if is_mirror else request_for(target)
             rulings.append(judge_first_write(target, request))
     return rulings
 
 
-def _is_new_mirror(parts: Parts, target: Target) -> bool:
-    if parts.protection is None or not any(map(feeds_mirror, parts.inputs.values())):
+def _is_new_mirror(components: Components, target: Target) -> bool:
+    if components.protection is None or not any(map(feeds_mirror, components.inputs.values())):
         return False
     return target.mode.name == "apply_changes" and target.claim is None
 
@@ -154,7 +158,7 @@ def _with_logged_source(target: Target, facts: Facts) -> Target:
     return target
 
 
-def warn_of_changed_query(parts: Parts, facts: Facts, ruling: Ruling) -> None:
+def warn_of_changed_query(components: Components, facts: Facts, ruling: Ruling) -> None:
     """Warn if the guard cannot tell whether a new query reads the same source as the old one."""
     target = ruling.target
     claim = target.claim
@@ -164,36 +168,37 @@ def warn_of_changed_query(parts: Parts, facts: Facts, ruling: Ruling) -> None:
         return
     # An identity's place ends with the table or the query's digest, after the database.
     is_changed = any(
-        earlier.place.rpartition(", ")[2] != parts.inputs[name].identity().place.rpartition(", ")[2]
+        earlier.place.rpartition(", ")[2]
+        != components.inputs[name].identity().place.rpartition(", ")[2]
         for name, earlier in facts.recorded_inputs().items()
-        if name in parts.inputs
+        if name in components.inputs
     )
     if is_changed:
         text = (
-            f"The query of {parts.pipeline} has changed, and it is not known which tables the"
+            f"The query of {components.pipeline} has changed, and it is not known which tables the"
             f" earlier one read. All rows of {target.label} are replaced. If the new query was"
             " meant for another target, run the earlier one again."
         )
         warn(QueryChanged(text))
 
 
-def _replaces_added_rows(parts: Parts, ruling: Ruling) -> bool:
+def _replaces_added_rows(components: Components, ruling: Ruling) -> bool:
     """Tell whether the job has filled a target piece by piece, and now overwrites it."""
     target = ruling.target
-    if ruling.loss.owner is not Owner.THIS_JOB or parts.protection is None:
+    if ruling.loss.owner is not Owner.THIS_JOB or components.protection is None:
         return False
     if target.claim is None or target.claim.is_emptied or target.claim.replaces == "all":
         return False
-    return not takes_only_rejects(parts, target.sink) and target.count_rows() != 0
+    return not takes_only_rejects(components, target.sink) and target.count_rows() != 0
 
 
 def _read_both_sides(
-    parts: Parts, target: Target, outputs: Mapping[str, Output]
+    components: Components, target: Target, outputs: Mapping[str, Output]
 ) -> tuple[pyarrow.Table, Iterator[pyarrow.Table]] | None:
     """Return the rows for a target and those that it has, unless either cannot be read."""
     if (rows := rows_for(target, outputs)) is None:
         return None
-    stored = _sink_of(parts, target).read_target(target.frame, rows.schema)
+    stored = _sink_of(components, target).read_target(target.frame, rows.schema)
     return None if stored is None else (rows, stored)
 
 
@@ -204,12 +209,12 @@ def rows_for(target: Target, outputs: Mapping[str, Output]) -> pyarrow.Table | N
 
 
 def _count_lacking(
-    parts: Parts, target: Target, outputs: Mapping[str, Output], ledgers: Ledgers
+    components: Components, target: Target, outputs: Mapping[str, Output], ledgers: Ledgers
 ) -> int | None:
     from windowed.ownership.lacking_rows import count_lacking_rows
     from windowed_base.rows.declared import declared_key
 
-    if (sides := _read_both_sides(parts, target, outputs)) is None:
+    if (sides := _read_both_sides(components, target, outputs)) is None:
         return None
     rows, stored = sides
     held = ledgers[target.sink]
@@ -225,16 +230,16 @@ def _count_lacking(
 # Rows that another job has deleted
 
 
-def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bool:
+def must_reload(components: Components, targets: Sequence[Target], ledgers: Ledgers) -> bool:
     """Tell whether the user wants deleted rows back. Raise RowsDeleted if that is still open."""
-    protection = parts.protection
+    protection = components.protection
     hit = [target for target in targets if _has_confirmed_deletion(target)]
     if not hit or protection is None or protection.if_deleted == IGNORE:
         return False
-    obstacle = _find_obstacle_to_reload(parts, targets, ledgers)
+    obstacle = _find_obstacle_to_reload(components, targets, ledgers)
     if protection.if_deleted == RELOAD and obstacle is None:
-        if not _are_rows_back(parts, hit):
-            _tell_of_repeated_rejects(parts, targets)
+        if not _are_rows_back(components, hit):
+            _tell_of_repeated_rejects(components, targets)
             return True
         obstacle = "the target has them again, perhaps from a backup"
     remedy = "To load them again, pass Protection(if_deleted='reload')."
@@ -245,27 +250,27 @@ def must_reload(parts: Parts, targets: Sequence[Target], ledgers: Ledgers) -> bo
     )
 
 
-def _tell_of_repeated_rejects(parts: Parts, targets: Sequence[Target]) -> None:
+def _tell_of_repeated_rejects(components: Components, targets: Sequence[Target]) -> None:
     for target in targets:
         keeps_rows = target.has_own_rows and not target.new_deletions()
         is_appended = target.mode.name not in REPEATABLE_MODES
-        if keeps_rows and is_appended and takes_only_rejects(parts, target.sink):
+        if keeps_rows and is_appended and takes_only_rejects(components, target.sink):
             tell(
                 f"The {target.label} keeps its rows, so it will list a bad record twice"
                 " if the reload meets that record again."
             )
 
 
-def _are_rows_back(parts: Parts, targets: Sequence[Target]) -> bool:
+def _are_rows_back(components: Components, targets: Sequence[Target]) -> bool:
     """Tell whether a target that is appended to has half of the reload's first rows already."""
     from windowed.mirrors.comparison import count_surplus
 
     if not (appended := [one for one in targets if one.mode.name not in REPEATABLE_MODES]):
         return False
-    with read_first_window(parts, Findings(parts.pipeline)) as first:
+    with read_first_window(components, Findings(components.pipeline)) as first:
         outputs = first.outputs
         for target in appended:
-            if (sides := _read_both_sides(parts, target, outputs)) is None:
+            if (sides := _read_both_sides(components, target, outputs)) is None:
                 continue
             rows, stored = sides
             surplus = count_surplus(rows, stored, ())
@@ -286,45 +291,47 @@ def _describe_deletion(target: Target) -> str:
 
 
 def _find_obstacle_to_reload(
-    parts: Parts, targets: Sequence[Target], ledgers: Ledgers
+    components: Components, targets: Sequence[Target], ledgers: Ledgers
 ) -> str | None:
-    for source in parts.inputs.values():
+    for source in components.inputs.values():
         is_mirror = feeds_mirror(source)
         if source.cannot_repeat() or not (source.plans_afresh or source.is_full or is_mirror):
             return "the source would not deliver them a second time"
-        if is_mirror and keeps_history(parts):
+        if is_mirror and keeps_history(components):
             return "the history would miss the changes that are still unread"
-    kept = [target.label for target in targets if _would_repeat_rows(parts, target, ledgers)]
-    kept += [f"sink {name}" for name in parts.sinks.keys() - {target.sink for target in targets}]
+    kept = [target.label for target in targets if _would_repeat_rows(components, target, ledgers)]
+    kept += [
+        f"sink {name}" for name in components.sinks.keys() - {target.sink for target in targets}
+    ]
     return f"{kept[0]} may still have rows that would then be repeated" if kept else None
 
 
-def _would_repeat_rows(parts: Parts, target: Target, ledgers: Ledgers) -> bool:
+def _would_repeat_rows(components: Components, target: Target, ledgers: Ledgers) -> bool:
     held = ledgers[target.sink]
     if held is None or target.claim is None or target.claim.is_emptied:
         return False
-    if target.mode.name in REPEATABLE_MODES or takes_only_rejects(parts, target.sink):
+    if target.mode.name in REPEATABLE_MODES or takes_only_rejects(components, target.sink):
         return False
     progress = target.claim.paused_at or progress_of(held)
     deletions = target.new_deletions().values()
     return not any(one.is_complete and one.progress == progress for one in deletions)
 
 
-def look_for_deletions(parts: Parts) -> None:
+def look_for_deletions(components: Components) -> None:
     """During a run, raise RowsDeleted if another job has deleted rows since its start."""
-    if parts.protection is None or is_full_load(parts):
+    if components.protection is None or is_full_load(components):
         return
-    ledgers = {name: sink.held() for name, sink in parts.sinks.items()}
-    if parts.protection.if_deleted == RELOAD:  # Only a start can do that.
-        parts = replace(parts, protection=replace(parts.protection, if_deleted=None))
-    targets = survey_sinks(parts)
-    must_reload(parts, targets, ledgers)
-    accept_deletions(parts, targets)
+    ledgers = {name: sink.held() for name, sink in components.sinks.items()}
+    if components.protection.if_deleted == RELOAD:  # Only a start can do that.
+        components = replace(components, protection=replace(components.protection, if_deleted=None))
+    targets = survey_sinks(components)
+    must_reload(components, targets, ledgers)
+    accept_deletions(components, targets)
 
 
-def accept_deletions(parts: Parts, targets: Sequence[Target]) -> None:
+def accept_deletions(components: Components, targets: Sequence[Target]) -> None:
     """Warn of rows that another job has deleted, and note that so as to warn only once."""
     for target in targets:
         if target.new_deletions():
             warn(RowsWereDeleted(f"{_describe_deletion(target)}. They are not loaded again."))
-            _sink_of(parts, target).store_claim(target.frame, target.accept_deletions())
+            _sink_of(components, target).store_claim(target.frame, target.accept_deletions())

@@ -17,19 +17,19 @@ from windowed_base.model.location import NO_DATABASE, ResolvedLocation
 from windowed_base.model.templates import is_template
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed_base.contracts import Input
 
 
 class Sources:
     """Finds the table from which a copy fills each target. It asks the inputs once, on demand."""
 
-    def __init__(self, parts: Parts) -> None:
-        self._parts = parts
+    def __init__(self, components: Components) -> None:
+        self._components = components
 
     @cached_property
     def _by_frame(self) -> dict[str, ResolvedLocation]:
-        inputs = self._parts.inputs if self._parts.policy.passes_rows_on else {}
+        inputs = self._components.inputs if self._components.policy.passes_rows_on else {}
         return {
             frame or name: location
             for name, source in inputs.items()
@@ -38,7 +38,7 @@ class Sources:
 
     def _locate_tables(self, source: Input) -> Mapping[str, ResolvedLocation]:
         """Only a job that the guard may keep from writing a table asks further questions."""
-        if self._parts.protection is not None and has_ability(source, TracesTables):
+        if self._components.protection is not None and has_ability(source, TracesTables):
             return {frame: _with_originals(one) for frame, one in source.trace_tables().items()}
         return source.locate_tables() if has_ability(source, ReadsTables) else {}
 
@@ -47,7 +47,7 @@ class Sources:
         locations = self._by_frame
         if (frame := frame_named(table or sink, list(locations))) is not None:
             return locations[frame]
-        if len(self._parts.inputs) > 1 or not locations:
+        if len(self._components.inputs) > 1 or not locations:
             return NO_DATABASE
         first, *others = locations.values()
         if others or self._has_lost_table(sink, table):
@@ -56,10 +56,10 @@ class Sources:
 
     def _has_lost_table(self, sink: str, table: str | None) -> bool:
         """A template remembers the targets of dropped tables, which no other table fills."""
-        [source] = self._parts.inputs.values()
+        [source] = self._components.inputs.values()
         if table is None or not (source.is_full and source.named_frames):
             return False
-        return is_template(self._parts.sinks[sink].identity().target)
+        return is_template(self._components.sinks[sink].identity().target)
 
 
 def _with_originals(trace: Trace) -> ResolvedLocation:

@@ -1,4 +1,4 @@
-"""The facts that recovery decides on: a snapshot of the log, inputs, sinks and state.
+"""The facts that recovery goes by: a snapshot of the log, inputs, sinks and state.
 
 A sink holds a window once it has committed it, and `Held` is its ledger row. In this file, "first"
 is the id of the log's first window, so first - 1 means "before any window".
@@ -87,7 +87,7 @@ class SinkFacts:
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Everything that `decide` looks at.
+    """Everything that `consult_table` looks at.
 
     Attributes:
         digests: The known digests by window id. They cover the header (at first - 1), the plans

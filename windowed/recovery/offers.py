@@ -25,7 +25,7 @@ from windowed_base.messages.remedies import Rank, Remedy
 from windowed_base.rows.stored_modes import stored_mode
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts, SinkFacts
     from windowed_base.model.sink_place import SinkPlace
 
@@ -40,7 +40,7 @@ _TABLE_PLACE = re.compile(r"(?P<rows>.+?, (?:table|query) .+?) (?:in full|by (?P
 class Problem:
     """A pipeline, its facts, and the windows, sinks or inputs that meet a refusal's condition."""
 
-    parts: Parts
+    components: Components
     facts: Facts
     names: Names
     evidence: Evidence
@@ -48,7 +48,7 @@ class Problem:
     @cached_property
     def log_nearby(self) -> str | None:
         """The folder of the log that the sinks belong to, if it is not the configured one."""
-        return find_log_nearby(self.parts, self.facts)
+        return find_log_nearby(self.components, self.facts)
 
     @property
     def sinks(self) -> list[SinkFacts]:
@@ -58,7 +58,7 @@ class Problem:
     @property
     def locations(self) -> list[SinkPlace]:
         """The locations of the affected sinks."""
-        return [sink_location(self.parts, sink.name) for sink in self.sinks]
+        return [sink_location(self.components, sink.name) for sink in self.sinks]
 
     @property
     def is_starting_over(self) -> bool:
@@ -67,14 +67,14 @@ class Problem:
 
     def adopt_command(self, *arguments: str) -> str:
         """Return an `adopt` command line for this pipeline."""
-        return command_line(self.parts, "adopt", *arguments)
+        return command_line(self.components, "adopt", *arguments)
 
 
 def rank_offers(problem: Problem, offers: Iterable[Remedy]) -> list[Remedy]:
     """Return the manual steps, and then the commands and a start-over, the safest first."""
     if problem.is_starting_over:
         explanation = "Finish the start-over, which deletes the rows of every sink"
-        return [Remedy(explanation, command_line(problem.parts, "start-over"))]
+        return [Remedy(explanation, command_line(problem.components, "start-over"))]
     offers = [*offers, *_offer_start_over(problem)]
     steps = [offer for offer in offers if not offer.command]
     commands = sorted((offer for offer in offers if offer.command), key=lambda offer: offer.rank)
@@ -89,7 +89,7 @@ def _offer_start_over(problem: Problem) -> Iterator[Remedy]:
     explanation = "Read all inputs again from their beginning"
     if start_over.deleted:
         explanation = f"Delete {start_over.deleted}, and read all inputs again"
-    command = command_line(problem.parts, "start-over")
+    command = command_line(problem.components, "start-over")
     if start_over.doubt:
         explanation += f". Some rows may not come back, because {start_over.doubt}"
         yield Remedy(explanation, command, Rank.DOUBTFUL_RELOAD)
@@ -136,7 +136,7 @@ def offer_new_log(
         "end": f"skip all data that is now in {inputs}",
         "beginning": f"read all data of {inputs} again",
     }
-    starts = ["beginning", "end"] if _takes_rows_again(problem.parts) else ["end", "beginning"]
+    starts = ["beginning", "end"] if _takes_rows_again(problem.components) else ["end", "beginning"]
     for start in starts:
         start_options = []
         for name in undecided_inputs:
@@ -145,9 +145,11 @@ def offer_new_log(
         yield Remedy(f"{explanation} and {consequences[start]}", command, Rank.LOSSY)
 
 
-def _takes_rows_again(parts: Parts, *sinks: str) -> bool:
+def _takes_rows_again(components: Components, *sinks: str) -> bool:
     """Tell whether these sinks, or else all, have modes in which a second write adds no rows."""
-    modes = [mode for name in sinks or parts.sinks for mode in modes_of(parts.sinks[name])]
+    modes = [
+        mode for name in sinks or components.sinks for mode in modes_of(components.sinks[name])
+    ]
     return all(mode.name in REPEATABLE_MODES for mode in modes)
 
 
@@ -167,9 +169,9 @@ def offer_input_starts(problem: Problem, name: str) -> Iterator[Remedy]:
     if name in problem.facts.unheld:
         return  # A replay needs its position.
     command = problem.adopt_command(name, "--from", "beginning")
-    if is_same_data and _takes_rows_again(problem.parts):
+    if is_same_data and _takes_rows_again(problem.components):
         # A table has only the newest version of each row, so no older one can replace it.
-        is_exact = has_other_cursor and _merges_rows_as_read(problem.parts)
+        is_exact = has_other_cursor and _merges_rows_as_read(problem.components)
         rank = Rank.SAFE if is_exact else Rank.UNCERTAIN
         yield Remedy(f"Read all data of input {name} again", command, rank)
     elif is_same_data is None:
@@ -195,10 +197,10 @@ def have_same_rows(place: str, other_place: str) -> bool:
     return _split_cursor(place)[0] == _split_cursor(other_place)[0]
 
 
-def _merges_rows_as_read(parts: Parts) -> bool:
+def _merges_rows_as_read(components: Components) -> bool:
     """Tell whether every sink upserts the inputs' rows, which no transform has changed."""
-    modes = [mode for sink in parts.sinks.values() for mode in modes_of(sink)]
-    return parts.policy.passes_rows_on and all(mode.name == "upsert" for mode in modes)
+    modes = [mode for sink in components.sinks.values() for mode in modes_of(sink)]
+    return components.policy.passes_rows_on and all(mode.name == "upsert" for mode in modes)
 
 
 def _offer_same_position(
@@ -229,7 +231,7 @@ def _has_same_data(problem: Problem, name: str) -> bool | None:
     configured = problem.facts.configured_inputs()
     if name not in recorded:
         removed = [recorded[other] for other in recorded.keys() - configured.keys()]
-        if not removed or problem.parts.inputs[name].is_full:
+        if not removed or problem.components.inputs[name].is_full:
             return False
         # With the identity of a removed input, only its name is new.
         return True if configured[name] in removed else None
@@ -269,12 +271,12 @@ def offer_first_windows(problem: Problem) -> Iterator[Remedy]:
 
 def _offer_after_published_windows(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
     """Yield the only choice of a sink whose published windows are in the way of a replay."""
-    parts, facts, name = problem.parts, problem.facts, sink.name
-    first_free = first_free_window(parts.sinks[name])
+    components, facts, name = problem.components, problem.facts, sink.name
+    first_free = first_free_window(components.sinks[name])
     if first_free <= facts.oldest_begin:
         return
     last_published = first_free - 1
-    target = sink_location(parts, name).target
+    target = sink_location(components, name).target
     if last_published > facts.log.newest:
         yield Remedy(
             f"Give sink {name} another location, or move the existing data away: {target} has"
@@ -284,7 +286,7 @@ def _offer_after_published_windows(problem: Problem, sink: SinkFacts) -> Iterato
     explanation = f"Continue sink {name} after window {last_published}, the newest one in {target}"
     # Without a ledger, nothing shows that those windows are this log's, or that they are whole.
     rank = Rank.SAFE_FROM_NOW if _keeps_rows(problem, sink) else Rank.UNCERTAIN
-    yield Remedy(explanation, continue_command(parts, facts, name, first_free), rank)
+    yield Remedy(explanation, continue_command(components, facts, name, first_free), rank)
 
 
 def _offer_replay(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
@@ -293,7 +295,7 @@ def _offer_replay(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
     has_rows = problem.evidence.may_have_rows(sink)
     held_window = _find_window_in_target(problem, sink)
     has_kept_windows = held_window is not None and held_window >= oldest
-    if has_rows and has_kept_windows and not _takes_rows_again(problem.parts, name):
+    if has_rows and has_kept_windows and not _takes_rows_again(problem.components, name):
         return  # It would write those windows twice.
     explanation = f"Replay from window {oldest} into sink {name}"
     rank = Rank.SAFE
@@ -312,20 +314,20 @@ def _offer_replay(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
 
 def _offer_later_windows(problem: Problem, sink: SinkFacts) -> Iterator[Remedy]:
     """Yield the commands that go on with an unfinished window, or after the newest one."""
-    parts, facts, name = problem.parts, problem.facts, sink.name
+    components, facts, name = problem.components, problem.facts, sink.name
     newest = facts.log.newest
-    if (rejects_window := unfinished_window_for_rejects(parts, facts, name)) is not None:
+    if (rejects_window := unfinished_window_for_rejects(components, facts, name)) is not None:
         explanation = f"Begin sink {name} with the unfinished window {rejects_window}"
-        yield Remedy(explanation, continue_command(parts, facts, name, rejects_window))
+        yield Remedy(explanation, continue_command(components, facts, name, rejects_window))
         return
     next_window = sink.held.window_id + 1 if sink.held else newest + 1
     has_stopped_midway = facts.oldest_begin < next_window <= newest
     condition, rank = _judge_stored_rows(problem, sink)
     if has_stopped_midway:
         explanation = f"Continue where sink {name} stopped, with the unfinished window"
-        command = continue_command(parts, facts, name, next_window)
+        command = continue_command(components, facts, name, next_window)
         yield Remedy(f"{explanation} {next_window}{condition}", command, rank)
-    if unfinished_window_for_changes(parts, facts, name) is not None:
+    if unfinished_window_for_changes(components, facts, name) is not None:
         return
     if next_window <= newest:
         condition, rank = "", Rank.LOSSY
@@ -339,7 +341,7 @@ def _judge_stored_rows(problem: Problem, sink: SinkFacts) -> tuple[str, Rank]:
         return ", which then lacks the earlier rows", Rank.LOSSY
     if sink.held is None or not _keeps_rows(problem, sink):
         return ", if it has all earlier rows", Rank.UNCERTAIN
-    connector = problem.parts.sinks[sink.name]
+    connector = problem.components.sinks[sink.name]
     condition = ", and leave its rows as they are"
     for table in connector.tables or (None,):
         old, new = stored_mode(sink.held.identity, table), connector.mode_of_table(table)
@@ -378,19 +380,19 @@ def _find_window_in_target(problem: Problem, sink: SinkFacts) -> int | None:
 
 def _find_input_loss(problem: Problem) -> str:
     """Return a clause that names data which an input is known to have lost, or ""."""
-    for name in problem.parts.inputs:
+    for name in problem.components.inputs:
         past_data = problem.evidence.find_past_data(name)
         if past_data is not None and past_data.loss:
             return f"input {name} {past_data.loss}"
     return ""
 
 
-def unfinished_window_for_changes(parts: Parts, facts: Facts, name: str) -> int | None:
+def unfinished_window_for_changes(components: Components, facts: Facts, name: str) -> int | None:
     """Return the next window of a sink that applies changes, if it is logged and can be replayed.
 
     The sink must not skip that window, because later changes would not correct its rows.
     """
-    sink = parts.sinks[name]
+    sink = components.sinks[name]
     held = next(sink_facts.held for sink_facts in facts.sinks if sink_facts.name == name)
     if held is None or not any(map(sink.applies_changes, sink.tables or (None,))):
         return None
@@ -399,11 +401,11 @@ def unfinished_window_for_changes(parts: Parts, facts: Facts, name: str) -> int 
     return next_window if can_be_replayed else None
 
 
-def unfinished_window_for_rejects(parts: Parts, facts: Facts, name: str) -> int | None:
+def unfinished_window_for_rejects(components: Components, facts: Facts, name: str) -> int | None:
     """Return the window that a new sink for rejects must not miss, as a run will still read it."""
     is_new = all(sink.held is None for sink in facts.sinks if sink.name == name)
     if not is_new:
         return None
     next_window = facts.held_min + 1
     can_be_replayed = facts.oldest_begin <= next_window <= facts.log.newest
-    return next_window if can_be_replayed and takes_only_rejects(parts, name) else None
+    return next_window if can_be_replayed and takes_only_rejects(components, name) else None

@@ -21,7 +21,7 @@ from windowed_base.messages.remedies import Rank, Remedy
 from windowed_base.model.templates import is_template
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.contracts import Input
     from windowed_base.model.location import ResolvedLocation
@@ -80,12 +80,12 @@ def describe_taking(source: Input) -> str | None:
 
 
 def find_original(
-    parts: Parts, facts: Facts, earlier: Mapping[str, ResolvedLocation] | None = None
+    components: Components, facts: Facts, earlier: Mapping[str, ResolvedLocation] | None = None
 ) -> Original | None:
     """Compare the open sinks with their `earlier` locations, by default those in the log."""
     if earlier is None:
         earlier = facts.log.window.locations if facts.log.window else {}
-    actions = {name: describe_taking(source) for name, source in parts.inputs.items()}
+    actions = {name: describe_taking(source) for name, source in components.inputs.items()}
     shared = [name for name in actions if actions[name] and not _has_own_source(facts, name)]
     if not shared or not earlier:
         return None
@@ -101,7 +101,7 @@ def find_original(
             is_local=_find_local_path(location) is not None,
             has_same_input=bool(unchanged),
         )
-        for sink, location in parts.locate_sinks().items()
+        for sink, location in components.locate_sinks().items()
         if sink in earlier and _exists_apart(earlier[sink], location)
     ]
     return max(originals, key=lambda original: original.is_local, default=None)
@@ -143,20 +143,20 @@ def _find_local_path(location: ResolvedLocation) -> str | None:
     return os.path.dirname(path) if path is not None and is_template(path) else path
 
 
-def refuse_copy(parts: Parts, facts: Facts) -> None:
+def refuse_copy(components: Components, facts: Facts) -> None:
     """Raise LooksLikeCopy if the pipeline's target is local, and the original's is still there.
 
     A changed input and a log that does not fit have refusals of their own, whose offers say it.
     """
-    original = find_original(parts, facts)
+    original = find_original(components, facts)
     if original is None or not (original.is_local and original.has_same_input):
         return
     if not facts.has_sound_log:
         return
     confirmation = "If the original will never run again, let this job take what it would read"
-    command = command_line(parts.located(), "adopt", original.input, "--from", "same")
+    command = command_line(components.located(), "adopt", original.input, "--from", "same")
     raise LooksLikeCopy(
-        pipeline=parts.pipeline,
+        pipeline=components.pipeline,
         original=original.target,
         target=original.own_target,
         input=original.input,
@@ -184,34 +184,33 @@ def mark_takeovers(remedies: Iterable[Remedy], original: Original | None) -> lis
     return marked
 
 
-def warn_of_copy(parts: Parts, facts: Facts) -> None:
+def warn_of_copy(components: Components, facts: Facts) -> None:
     """Warn where the job may as well be the successor of its original.
 
     Another server may be the former one, restored. A new log may be that of each day's new file.
     """
     if not facts.has_windows:
-        _warn_of_neighbour(parts, facts)
-    elif (original := find_original(parts, facts)) is not None:
+        _warn_of_neighbour(components, facts)
+    elif (original := find_original(components, facts)) is not None:
         text = (
-            f"{parts.pipeline} last wrote to {original.target}, and now writes to"
+            f"{components.pipeline} last wrote to {original.target}, and now writes to"
             f" {original.own_target}. Its input {original.input} {original.action}. If this job is"
             " a copy of another that still runs, stop it: the original never gets what it reads."
         )
         warn(MayBeCopy(text))
 
 
-def _warn_of_neighbour(parts: Parts, facts: Facts) -> None:
+def _warn_of_neighbour(components: Components, facts: Facts) -> None:
     """A new log has a slot of its own, but no rows or files of its own."""
     inputs = facts.configured_inputs()
-    removing = [name for name, source in parts.inputs.items() if source.cannot_repeat()]
+    removing = [name for name, source in components.inputs.items() if source.cannot_repeat()]
     if not removing:
         return
-    for window in list_windows_nearby(parts):
+    for window in list_windows_nearby(components):
         shared = [name for name in removing if inputs[name] in window.inputs.values()]
-        original = find_original(parts, facts, window.locations) if shared else None
+        original = find_original(components, facts, window.locations) if shared else None
         if original is not None:
-            text = (
-                f"{parts.pipeline} has the same source as another job. {original.describe_loss()}."
-            )
+            loss = original.describe_loss()
+            text = f"{components.pipeline} has the same source as another job. {loss}."
             warn(MayBeCopy(text))
             return

@@ -18,7 +18,7 @@ from windowlog import records
 from windowlog.log import WindowLog
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.model.window import Window
 
@@ -31,7 +31,7 @@ _LOGS_OPENED_MAX = 200
 # A job that has moved
 
 
-def shares_moved_folder(parts: Parts, facts: Facts, name: str) -> bool:
+def shares_moved_folder(components: Components, facts: Facts, name: str) -> bool:
     """Tell whether an input's files, the log and the targets are all in one folder that was moved.
 
     It may also have been copied. The copy then shares nothing that it changes with its original.
@@ -40,10 +40,12 @@ def shares_moved_folder(parts: Parts, facts: Facts, name: str) -> bool:
     new = facts.configured_inputs().get(name)
     if old is None or new is None or old.kind != new.kind:
         return False
-    if any(one.is_consumed or has_ability(one, OwnsResources) for one in parts.inputs.values()):
+    if any(
+        one.is_consumed or has_ability(one, OwnsResources) for one in components.inputs.values()
+    ):
         return False
-    locations = [parts.guard.locate_sink(sink) for sink in parts.sinks.values()]
-    places = [parts.log.describe(), *(one.address if one else "" for one in locations)]
+    locations = [components.guard.locate_sink(sink) for sink in components.sinks.values()]
+    places = [components.log.describe(), *(one.address if one else "" for one in locations)]
     if facts.state is not None:
         places.append(facts.state.where)
     folder = _find_moved_folder(old.place, new.place)
@@ -70,28 +72,28 @@ def _is_within(place: str, folder: Path) -> bool:
 # A log in another folder
 
 
-def find_log_nearby(parts: Parts, facts: Facts) -> str | None:
+def find_log_nearby(components: Components, facts: Facts) -> str | None:
     """Return a folder near the configured one whose log has the windows that the sinks hold."""
-    configured = Path(parts.log.describe())
+    configured = Path(components.log.describe())
     if not configured.is_absolute() or not facts.ledger_entries:
         return None
     for folder in islice(_list_logs_near(configured), _LOGS_OPENED_MAX):
         if folder == configured or is_deleted_by_yarn(folder):
             continue
-        if _serves_sinks(folder, parts, facts):
+        if _serves_sinks(folder, components, facts):
             is_below = folder.is_relative_to(Path.cwd())
             return os.path.relpath(folder) if is_below else str(folder)
     return None
 
 
-def list_windows_nearby(parts: Parts) -> Iterator[Window]:
+def list_windows_nearby(components: Components) -> Iterator[Window]:
     """Yield the newest window of each log of this pipeline's name that lies near its own."""
-    configured = Path(parts.log.describe())
+    configured = Path(components.log.describe())
     folders = _list_logs_near(configured) if configured.is_absolute() else ()
     for folder in islice(folders, _LOGS_OPENED_MAX):
         window = None
         with suppress(KitError, OSError), closing(WindowLog(folder)) as log:
-            log.open(parts.pipeline, "")
+            log.open(components.pipeline, "")
             window = log.scan().window
         if window is not None:
             yield window
@@ -106,17 +108,17 @@ def _list_logs_near(path: Path) -> Iterator[Path]:
             yield from (Path(headers).parent for headers in iglob(str(pattern)))
 
 
-def _serves_sinks(folder: Path, parts: Parts, facts: Facts) -> bool:
+def _serves_sinks(folder: Path, components: Components, facts: Facts) -> bool:
     """A copy of a target has the same ledger, so the log's own target must not be elsewhere."""
     with suppress(KitError, OSError), closing(WindowLog(folder)) as log:
-        header = log.open(parts.pipeline, "")
+        header = log.open(components.pipeline, "")
         if any(entry.log_id != header.log_id for entry in facts.ledger_entries):
             return False
         log.scan()
         newest_entry = max(facts.ledger_entries, key=lambda entry: entry.window_id)
         window = log.read(newest_entry.window_id)
-        for name in window.locations.keys() & parts.sinks.keys():
-            location = parts.guard.locate_sink(parts.sinks[name])
+        for name in window.locations.keys() & components.sinks.keys():
+            location = components.guard.locate_sink(components.sinks[name])
             if location is not None and not location.stands_for(window.locations[name]):
                 return False
         return window.digest == newest_entry.digest

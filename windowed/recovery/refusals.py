@@ -71,8 +71,8 @@ class Refused(KitError):
             original_loss=original.describe_loss() if original else "",
             unfinished=problem.is_starting_over,
             has_rows=any(sink.target.may_have_rows for sink in problem.facts.sinks),
-            pipeline=problem.parts.pipeline,
-            where=problem.parts.log.describe(),
+            pipeline=problem.components.pipeline,
+            where=problem.components.log.describe(),
             windows=names_text("window", problem.names),
             sinks=names_text("sink", problem.names),
             inputs=names_text("input", problem.names),
@@ -166,7 +166,7 @@ class LogMismatch(Refused):
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Say where the log ends, and where the right one is or could be kept."""
-        where = problem.parts.log.describe()
+        where = problem.components.log.describe()
         log_ends = f"there is no log in {where}"
         if problem.facts.header.exists:
             log_ends = f"the log {where} ends at window {problem.facts.log.newest}"
@@ -184,7 +184,7 @@ class LogMismatch(Refused):
             yield Remedy(f"Set {log} to {problem.log_nearby}, which has the log of these sinks")
         else:
             yield Remedy(
-                f"If the path is wrong, set {log} to the log of {problem.parts.pipeline!r}"
+                f"If the path is wrong, set {log} to the log of {problem.components.pipeline!r}"
             )
             yield Remedy("Restore the newest backup of the log")
         if server := _find_server_for_log(problem):
@@ -228,7 +228,9 @@ class TargetLost(Refused):
     @staticmethod
     def details(problem: Problem) -> dict[str, str]:
         """Name the tables of a template that are gone."""
-        template_sinks = [sink for sink in problem.sinks if problem.parts.sinks[sink.name].routes]
+        template_sinks = [
+            sink for sink in problem.sinks if problem.components.sinks[sink.name].routes
+        ]
         missing = ", ".join(table for sink in template_sinks for table in sink.target.missing)
         return {"changes": f" ({missing})" if missing else ""}
 
@@ -493,12 +495,12 @@ class MemoryLost(Refused):
         for name in problem.names:
             yield Remedy(
                 f"Read all data of input {name} again",
-                command_line(problem.parts, "reset", name, "--to", "beginning"),
+                command_line(problem.components, "reset", name, "--to", "beginning"),
                 Rank.LOSSY,
             )
             yield Remedy(
                 f"Skip all data that is now in input {name}",
-                command_line(problem.parts, "reset", name, "--to", "end"),
+                command_line(problem.components, "reset", name, "--to", "end"),
                 Rank.LOSSY,
             )
 
@@ -560,7 +562,7 @@ class StateLost(Refused):
             f"Continue with an empty state after window {facts.held_min}. The sinks keep their"
             " rows, but results of the new state may overwrite them"
         )
-        # The decision is stored beside that window's plan. Without the plan it takes a new log.
+        # The adoption is stored beside that window's plan. Without the plan it takes a new log.
         if facts.held_min >= facts.log.oldest:
             yield Remedy(explanation, problem.adopt_command("--empty-state"), Rank.LOSSY)
         else:
@@ -575,10 +577,12 @@ class StateLost(Refused):
 
 def _find_server_for_log(problem: Problem) -> str:
     """If the log's folder is gone, return the address of a sink's database that could keep it."""
-    if problem.facts.header.exists or not problem.parts.log.describe().startswith("/"):
+    if problem.facts.header.exists or not problem.components.log.describe().startswith("/"):
         return ""
-    parts = problem.parts
-    locations = [parts.guard.locate_sink(parts.sinks[sink.name]) for sink in problem.sinks]
+    components = problem.components
+    locations = [
+        components.guard.locate_sink(components.sinks[sink.name]) for sink in problem.sinks
+    ]
     addresses = [location.address for location in locations if location is not None]
     servers = [address for address in addresses if address.startswith(_LOG_SERVERS)]
     return servers[0] if servers and not problem.log_nearby else ""

@@ -1,7 +1,7 @@
 """The recovery table: whether a start refuses, replays, or plans the next window.
 
-`decide` is pure, and the first row that applies wins. Each refusal's condition, message and choices
-are in `refusals.py`; docs/reference/errors.md explains them to users.
+`consult_table` is pure, and the first row that applies wins. Each refusal's condition, message and
+choices are in `refusals.py`; docs/reference/errors.md explains them to users.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from windowed.recovery.refusals import Refused
 from windowed_base.contracts import STATE
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.evidence import Evidence
 
 
@@ -31,7 +31,7 @@ class Row:
 
 
 @dataclass(frozen=True, slots=True)
-class Decision:
+class RecoveryAnswer:
     """The row that applies, the names that it concerns, and the windows to replay, if any."""
 
     row: Row
@@ -82,13 +82,13 @@ TABLE = (
 )
 
 
-def decide(facts: Facts) -> Decision:
-    """Return the decision of the first row that applies."""
+def consult_table(facts: Facts) -> RecoveryAnswer:
+    """Return the answer of the first row that applies."""
     for row in TABLE:
         concerned = row.condition(facts)
         if concerned:
             replay = range(facts.start + 1, facts.log.newest + 1)
-            return Decision(row, concerned, replay)
+            return RecoveryAnswer(row, concerned, replay)
     raise AssertionError("the last row always applies")
 
 
@@ -102,7 +102,9 @@ def list_refusals(facts: Facts) -> list[tuple[type[Refused], str]]:
     ]
 
 
-def refusal_error(parts: Parts, facts: Facts, decision: Decision, evidence: Evidence) -> Refused:
-    """Build the error for a decision that refuses."""
-    assert decision.row.refusal is not None, "this decision lets the run start"
-    return decision.row.refusal.from_problem(Problem(parts, facts, decision.concerned, evidence))
+def refusal_error(
+    components: Components, facts: Facts, answer: RecoveryAnswer, evidence: Evidence
+) -> Refused:
+    """Build the error for an answer that refuses."""
+    assert answer.row.refusal is not None, "this answer lets the run start"
+    return answer.row.refusal.from_problem(Problem(components, facts, answer.concerned, evidence))

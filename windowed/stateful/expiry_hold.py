@@ -27,7 +27,7 @@ from windowlog.memories import LogMemory
 from windowlog.records import EXPIRY
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.model.stopping import Clock
     from windowed.recovery.facts import Facts
 
@@ -39,16 +39,16 @@ UNFINISHED_RUNS_MAX = 10
 SAVE_EVERY = timedelta(minutes=5)
 
 
-def _store_that_may_hold(parts: Parts) -> StateStore | None:
-    if parts.store is None:
+def _store_that_may_hold(components: Components) -> StateStore | None:
+    if components.store is None:
         return None
-    store = StateStore.adapt(parts.store)
+    store = StateStore.adapt(components.store)
     return None if store.expire_after_s is None or store.hold_expiry is False else store
 
 
-def stored_read_until(parts: Parts, facts: Facts) -> datetime | None:
+def stored_read_until(components: Components, facts: Facts) -> datetime | None:
     """Return the `read_until` that the log passes on, or None unless it is known to hold expiry."""
-    if (store := _store_that_may_hold(parts)) is None:
+    if (store := _store_that_may_hold(components)) is None:
         return None
     if facts.log.window is None:
         return EPOCH
@@ -56,19 +56,19 @@ def stored_read_until(parts: Parts, facts: Facts) -> datetime | None:
 
 
 def open_hold(
-    parts: Parts, facts: Facts, clock: Clock, *, had_expiry: bool, in_run: bool
+    components: Components, facts: Facts, clock: Clock, *, had_expiry: bool, in_run: bool
 ) -> ExpiryHold | None:
     """Return the hold of one run, or None if keys expire by the windows' own times or never."""
-    if (store := _store_that_may_hold(parts)) is None:
+    if (store := _store_that_may_hold(components)) is None:
         return None
     assert store.expire_after_s is not None, "only keys that expire are held"
-    read_until = stored_read_until(parts, facts)
+    read_until = stored_read_until(components, facts)
     if read_until is not None or not had_expiry:
-        return ExpiryHold(parts, clock, store.expire_after_s, read_until or EPOCH)
+        return ExpiryHold(components, clock, store.expire_after_s, read_until or EPOCH)
     if in_run:
         text = (
-            f"Pipeline {parts.pipeline!r} has an existing state whose keys also expire while the"
-            " job is down, so repeats in a backlog can be taken for new records. Pass"
+            f"Pipeline {components.pipeline!r} has an existing state whose keys also expire while"
+            " the job is down, so repeats in a backlog can be taken for new records. Pass"
             " hold_expiry=True beside expire_after_s= to keep the keys until the backlog is read,"
             " or hold_expiry=False to go on as before without this warning."
         )
@@ -117,16 +117,18 @@ class _Reading:
 class ExpiryHold:
     """Takes the bounds and plans of one run's inputs, to learn how far they have been read."""
 
-    def __init__(self, parts: Parts, clock: Clock, expire_after_s: float, logged: datetime) -> None:
-        self._parts = parts
+    def __init__(
+        self, components: Components, clock: Clock, expire_after_s: float, logged: datetime
+    ) -> None:
+        self._components = components
         self._clock = clock
         self._expire_after_s = expire_after_s
-        self._notes = LogMemory(parts.log.storage.within(EXPIRY))
+        self._notes = LogMemory(components.log.storage.within(EXPIRY))
         self._note = self._read_note()
         self._started_at = clock.now()
         self._read_at_start = max(logged, parse_time(self._note.read_until))
         self._readings = {
-            name: _Reading(self._read_at_start, self._started_at) for name in parts.inputs
+            name: _Reading(self._read_at_start, self._started_at) for name in components.inputs
         }
         self._bounds: dict[str, Bounds] = {}
         self._told_names: set[str] = set()
@@ -134,7 +136,7 @@ class ExpiryHold:
     @property
     def read_until(self) -> datetime:
         """The time before which all data is in logged windows. A dimension has no backlog."""
-        dimensions = dimensions_of(self._parts.inputs)
+        dimensions = dimensions_of(self._components.inputs)
         return min(
             (one.read_until for name, one in self._readings.items() if name not in dimensions),
             default=self._clock.now(),
@@ -154,7 +156,7 @@ class ExpiryHold:
     def _renew_bounds(self, name: str) -> None:
         reading = self._readings[name]
         asked_at = self._clock.now()
-        self._bounds[name] = self._parts.inputs[name].bounds()
+        self._bounds[name] = self._components.inputs[name].bounds()
         reading.bounds_at = asked_at
         reading.is_renewal_due = False
         reading.lag = None
@@ -162,7 +164,7 @@ class ExpiryHold:
     def plan(self, name: str, after: Json) -> Plan:
         """Plan an input's next window, from newer bounds if it has finished its backlog."""
         reading = self._readings[name]
-        plan = self._parts.inputs[name].plan(after, self._bounds[name])
+        plan = self._components.inputs[name].plan(after, self._bounds[name])
         reading.has_backlog = not plan.empty
         if plan.empty:
             self._note_empty_plan(name, after)
@@ -174,7 +176,7 @@ class ExpiryHold:
     def _note_empty_plan(self, name: str, after: Json) -> None:
         """A busy source may always have data that is not ready, so that gets one expiry period."""
         reading = self._readings[name]
-        source = self._parts.inputs[name]
+        source = self._components.inputs[name]
         lag = source.lag_behind(after, self._bounds[name]) or Lag()
         names = frozenset(source.waiting(self._bounds[name]) or filter(None, [lag.held_back]))
         if not (names or lag.records):
@@ -232,9 +234,9 @@ class ExpiryHold:
 
     def _tell_of_expiry(self, cause: str) -> None:
         text = (
-            f"{self._parts.pipeline}: the state's old keys expire now, although {cause}. Repeats in"
-            " the unread data can be taken for new records. Let the job catch up, or raise"
-            " expire_after_s."
+            f"{self._components.pipeline}: the state's old keys expire now, although {cause}."
+            " Repeats in the unread data can be taken for new records. Let the job catch up, or"
+            " raise expire_after_s."
         )
         tell(text, logger, logging.WARNING)
 
@@ -246,7 +248,7 @@ class ExpiryHold:
         return _Note() if newest is None else _Note(**json.loads(newest[1]))
 
     def _save(self, note: _Note) -> None:
-        if note == self._note or not self._parts.log.begun:
+        if note == self._note or not self._components.log.begun:
             return
         # With a mere counter, the two sides of a mirrored log could use one number for two notes.
         version = max(as_microseconds(self._clock.now()), (self._notes.version() or 0) + 1)

@@ -24,7 +24,7 @@ from windowed_base.state.layers import Layer, Layers
 if TYPE_CHECKING:
     from pyspark.sql import SparkSession
 
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed.recovery.facts import Facts
     from windowed_base.contracts import Frame
     from windowed_base.model.window import Window
@@ -47,7 +47,7 @@ class Keeper:
 
     def __init__(
         self,
-        parts: Parts,
+        components: Components,
         store: StateStore,
         facts: Facts,
         waiting: Callable[[list[str]], None] | None = None,
@@ -55,10 +55,10 @@ class Keeper:
         assert facts.state is not None, "a store was looked at"
         self._store = StateStore.adapt(store)
         self._layering = Layering(self._store)
-        self._log = parts.log
-        self._every = parts.checkpoint_every
-        self._keep = parts.keep
-        self._pipeline = parts.pipeline
+        self._log = components.log
+        self._every = components.checkpoint_every
+        self._keep = components.keep
+        self._pipeline = components.pipeline
         self._emptied = set(facts.state.emptied)
         self._points = list(facts.restarts())
         self._at = self._points[-1].window_id
@@ -72,7 +72,7 @@ class Keeper:
         if waiting is not None and self._layering.keeps_changes and self._now.shape.suits_layers:
             self._index = Index(self._pipeline, facts.state.where, waiting)
             self._index.keep_only(self._now.layers)
-        self._caches_keys = waiting is not None and not parts.deterministic
+        self._caches_keys = waiting is not None and not components.deterministic
         self._caches = ExitStack()
         # The next window is probably like the last one.
         self._was_small = False

@@ -12,32 +12,34 @@ from windowed_base.model.table_names import is_pattern
 from windowed_base.rows.column_choice import ColumnChoice, is_excluded_by
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
     from windowed_base.model.values import Json
 
 
-def check_column_names(parts: Parts, name: str, after: Json) -> None:
+def check_column_names(components: Components, name: str, after: Json) -> None:
     """Warn of entries that do nothing, once input `name` has planned from position `after`.
 
     Raises:
         BadArgument: Before the first rows, `exclude_columns` has an unknown name. A column that a
             misspelt name has let through cannot be taken back from the sinks.
     """
-    source = parts.inputs[name]
+    source = components.inputs[name]
     if not (choice := source.column_choice):
         return
     if choice.rename and not source.is_full:
-        _warn_of_old_names(parts, name, choice, after)
+        _warn_of_old_names(components, name, choice, after)
     # A later plan of Debezium's topics sees only the columns of those that have new events.
     has_seen_all = all(choice.table_of(frame) in choice.seen for frame in source.named_frames)
-    if not choice.seen or not (has_seen_all or after is None or parts.guard.reads_tables(source)):
+    if not choice.seen or not (
+        has_seen_all or after is None or components.guard.reads_tables(source)
+    ):
         return
     columns = [(table, column) for table, names in choice.seen.items() for column in names]
     for pattern in choice.excluded:
         if any(is_excluded_by(pattern, table, column) for table, column in columns):
             continue
         is_plain = not is_pattern(pattern.rpartition(".")[2])
-        if is_plain and after is None and not _has_filled_target(parts, name):
+        if is_plain and after is None and not _has_filled_target(components, name):
             raise _build_unknown_column_error(choice, pattern, columns)
         text = f"Input {name}: no column is excluded by {pattern!r}. If one should be, correct it."
         warn(NothingExcluded(text))
@@ -48,10 +50,10 @@ def check_column_names(parts: Parts, name: str, after: Json) -> None:
             warn(NothingRenamed(text))
 
 
-def _has_filled_target(parts: Parts, name: str) -> bool:
+def _has_filled_target(components: Components, name: str) -> bool:
     """A full load begins a new log whenever its tables change, so the log cannot tell."""
-    frames = parts.inputs[name].named_frames or [""]
-    return any(target_columns(parts, name, frame or None).filled for frame in frames)
+    frames = components.inputs[name].named_frames or [""]
+    return any(target_columns(components, name, frame or None).filled for frame in frames)
 
 
 def _build_unknown_column_error(
@@ -72,11 +74,13 @@ def _build_unknown_column_error(
     return BadArgument(argument="exclude_columns", value=pattern, allowed=allowed).fixed_by(*fixes)
 
 
-def _warn_of_old_names(parts: Parts, name: str, choice: ColumnChoice, after: Json) -> None:
-    source = parts.inputs[name]
-    for frame in source.named_frames or parts.mirrors.mirrored_frames(source, after) or [""]:
+def _warn_of_old_names(
+    components: Components, name: str, choice: ColumnChoice, after: Json
+) -> None:
+    source = components.inputs[name]
+    for frame in source.named_frames or components.mirrors.mirrored_frames(source, after) or [""]:
         renames = choice.renames_in(choice.table_of(frame))
-        for stored in target_columns(parts, name, frame or None).filled:
+        for stored in target_columns(components, name, frame or None).filled:
             for old in sorted(renames.keys() & set(stored) - set(renames.values())):
                 text = (
                     f"Input {name}: the target of {frame or name} still has the column {old}, and"

@@ -21,7 +21,7 @@ from windowed_base.rows.stored_modes import modes_by_table
 if TYPE_CHECKING:
     import pyarrow
 
-    from windowed.model.components import Guard, Parts
+    from windowed.model.components import Components, Guard
     from windowed_base.contracts import Frame, Output, Sink
     from windowed_base.model.wiring import SinkIdentity
 
@@ -39,22 +39,24 @@ class Copy:
         RepeatsRows: A sink would repeat the rows of an input that `is_full`.
     """
 
-    def __init__(self, parts: Parts) -> None:
-        if parts.store is not None:
+    def __init__(self, components: Components) -> None:
+        if components.store is not None:
             allowed = "A copy has no state. Pass transform= to the Pipeline, or remove state="
             raise BadArgument(argument="transform", value=None, allowed=allowed)
-        for name, source in dimensions_of(parts.inputs).items():
+        for name, source in dimensions_of(components.inputs).items():
             allowed = f"Only a transform needs it. Remove it from input {name}, or pass transform="
             raise BadArgument(argument="dimension", value=source.dimension, allowed=allowed)
-        self._inputs, self._sinks = parts.inputs, parts.sinks
-        self._frames = frame_names(parts.inputs)
+        self._inputs, self._sinks = components.inputs, components.sinks
+        self._frames = frame_names(components.inputs)
         self._row_frames = [
-            frame for name, each in parts.inputs.items() for frame in each.named_frames or [name]
+            frame
+            for name, each in components.inputs.items()
+            for frame in each.named_frames or [name]
         ]
         self._routed = {
             name: each
-            for name, each in parts.inputs.items()
-            if (each.named_frames or each.frames_vary) and _any_routes(parts)
+            for name, each in components.inputs.items()
+            if (each.named_frames or each.frames_vary) and _any_routes(components)
         }
         self._refuse_unrouted()
         names = [one for name, sink in self._sinks.items() for one in _takers(name, sink)]
@@ -187,40 +189,44 @@ def frame_named(name: str, frames: Sequence[str]) -> str | None:
     return alike[0] if len(alike) == 1 else None
 
 
-def _any_routes(parts: Parts) -> bool:
-    return any(sink.routes for sink in parts.sinks.values())
+def _any_routes(components: Components) -> bool:
+    return any(sink.routes for sink in components.sinks.values())
 
 
-def takes_only_rejects(parts: Parts, name: str) -> bool:
+def takes_only_rejects(components: Components, name: str) -> bool:
     """Tell whether sink `name`, or each of its tables, is named after an input's rejects."""
-    takers = _takers(name, parts.sinks[name])
-    return bool(takers) and all(bare(one) in _rejects(parts) for one in takers)
+    takers = _takers(name, components.sinks[name])
+    return bool(takers) and all(bare(one) in _rejects(components) for one in takers)
 
 
-def adds_only_rejects(parts: Parts, before: SinkIdentity, after: SinkIdentity) -> bool:
+def adds_only_rejects(components: Components, before: SinkIdentity, after: SinkIdentity) -> bool:
     """Tell whether a sink has all of its earlier tables and modes, and new ones for rejects."""
     old, new = modes_by_table(before), modes_by_table(after)
     added = {bare(table) for table in new.keys() - old.keys()}
-    return bool(added) and old.items() <= new.items() and added <= _rejects(parts)
+    return bool(added) and old.items() <= new.items() and added <= _rejects(components)
 
 
-def _rejects(parts: Parts) -> set[str]:
-    return {rejects_of(name) for name, source in parts.inputs.items() if source.sets_aside}
+def _rejects(components: Components) -> set[str]:
+    return {rejects_of(name) for name, source in components.inputs.items() if source.sets_aside}
 
 
-def needs_idle_frames(parts: Parts) -> bool:
+def needs_idle_frames(components: Components) -> bool:
     """Tell whether a transform or a sink needs a frame in every window."""
-    others = (sink for name, sink in parts.sinks.items() if not takes_only_rejects(parts, name))
-    return not (parts.policy.routes_by_name and all(sink.routes for sink in others))
+    others = (
+        sink for name, sink in components.sinks.items() if not takes_only_rejects(components, name)
+    )
+    return not (components.policy.routes_by_name and all(sink.routes for sink in others))
 
 
-def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list[str | None]:
+def tables_of_frame(
+    components: Components, name: str, frame: str, sink_name: str
+) -> list[str | None]:
     """Return a sink's tables to which a copy writes this frame of input `name`."""
-    source, sink = parts.inputs[name], parts.sinks[sink_name]
+    source, sink = components.inputs[name], components.sinks[sink_name]
     if sink.routes:
         return [frame] if source.named_frames or source.frames_vary else []
-    own, frames = source.named_frames or [name], [*frame_names(parts.inputs), rejects_of(name)]
-    sole = own[0] if len(parts.inputs) == len(own) == 1 else None
+    own, frames = source.named_frames or [name], [*frame_names(components.inputs), rejects_of(name)]
+    sole = own[0] if len(components.inputs) == len(own) == 1 else None
     spellings = {frame, plain_name(frame)}
     return [
         table
@@ -231,16 +237,18 @@ def tables_of_frame(parts: Parts, name: str, frame: str, sink_name: str) -> list
     ]
 
 
-def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetColumns:
+def target_columns(components: Components, name: str, frame: str | None = None) -> TargetColumns:
     """Return what the open sinks that get input `name`, or one of its frames, agree on."""
-    source = parts.inputs[name]
+    source = components.inputs[name]
     own = source.named_frames or [name]
-    if not parts.policy.infers_columns or (frame is None and (len(own) > 1 or source.frames_vary)):
+    if not components.policy.infers_columns or (
+        frame is None and (len(own) > 1 or source.frames_vary)
+    ):
         return TargetColumns()
     targets = [
         (sink, table)
-        for sink_name, sink in parts.sinks.items()
-        for table in tables_of_frame(parts, name, frame or own[0], sink_name)
+        for sink_name, sink in components.sinks.items()
+        for table in tables_of_frame(components, name, frame or own[0], sink_name)
     ]
     found = [columns_of_target(sink, table) for sink, table in targets]
     if not found:
@@ -260,7 +268,7 @@ def target_columns(parts: Parts, name: str, frame: str | None = None) -> TargetC
         is_typed=all(each.is_typed for each in found),
         merges_types=all(each.merges_types for each in found),
         dialect=_common_dialect({each.dialect for each in found}),
-        read_column=partial(_read_column, parts.guard, targets),
+        read_column=partial(_read_column, components.guard, targets),
         members=tuple(found),
         key=frozenset(column.lower() for mode in modes for column in (*mode.key, *mode.by)),
         appends=any(
@@ -284,10 +292,12 @@ def _read_column(
         yield from guard.read_target(sink, table, pyarrow.schema([field]))
 
 
-def is_full_load(parts: Parts) -> bool:
+def is_full_load(components: Components) -> bool:
     """Tell whether each window with rows makes every target equal to its source."""
-    is_whole = parts.policy.may_reload and all(source.is_full for source in parts.inputs.values())
-    return is_whole and all(map(overwrites_all, parts.sinks.values()))
+    is_whole = components.policy.may_reload and all(
+        source.is_full for source in components.inputs.values()
+    )
+    return is_whole and all(map(overwrites_all, components.sinks.values()))
 
 
 def overwrites_all(sink: Sink) -> bool:

@@ -7,33 +7,37 @@ from typing import TYPE_CHECKING
 from windowed_base.contracts.sink import modes_of
 
 if TYPE_CHECKING:
-    from windowed.model.components import Parts
+    from windowed.model.components import Components
 
 _UPSERTS = {"upsert", "apply_changes"}
 
 
-def keeps_history(parts: Parts) -> bool:
+def keeps_history(components: Components) -> bool:
     """Tell whether some sink keeps every version of its rows."""
-    return any(mode.name == "history" for sink in parts.sinks.values() for mode in modes_of(sink))
+    return any(
+        mode.name == "history" for sink in components.sinks.values() for mode in modes_of(sink)
+    )
 
 
-def only_appends(parts: Parts) -> bool:
+def only_appends(components: Components) -> bool:
     """Tell whether no sink ever replaces a row."""
-    return {mode.name for sink in parts.sinks.values() for mode in modes_of(sink)} == {"append"}
+    return {mode.name for sink in components.sinks.values() for mode in modes_of(sink)} == {
+        "append"
+    }
 
 
-def last_window_wins(parts: Parts) -> bool:
+def last_window_wins(components: Components) -> bool:
     """Tell whether some sink may replace a key's row with an older one that is read later."""
     return any(
         # A deleted key has no version left to compare with.
         (mode.name in _UPSERTS or "last" in dict(mode.combine).values())
         and (mode.order_by is None or mode.delete is not None)
-        for sink in parts.sinks.values()
+        for sink in components.sinks.values()
         for mode in modes_of(sink)
     )
 
 
-def only_upserts(parts: Parts) -> bool:
+def only_upserts(components: Components) -> bool:
     """Tell whether no row counts twice if it is read again."""
-    names = {mode.name for sink in parts.sinks.values() for mode in modes_of(sink)}
-    return parts.store is None and names <= _UPSERTS
+    names = {mode.name for sink in components.sinks.values() for mode in modes_of(sink)}
+    return components.store is None and names <= _UPSERTS

@@ -129,7 +129,7 @@ class Input(ReleasedInput, Interface):
 
     @inheritable
     def open(self, context: InputContext) -> None:
-        """Begin a run, after recovery was decided. Creates nothing. May follow `close`."""
+        """Begin a run, after recovery has let it start. Creates nothing. May follow `close`."""
 
     @inheritable
     def bounds(self) -> Bounds:
@@ -335,5 +335,5 @@ class InputContext:
 
     @property
     def policy(self) -> RunPolicy:
-        """The decisions that follow from `is_copy`. The kit's connectors ask for these."""
+        """What the run may do, given `is_copy`. The kit's connectors ask for this."""
         return choose_policy(is_copy=self.is_copy)

@@ -242,7 +242,7 @@ class SinkContext:
 
     @property
     def policy(self) -> RunPolicy:
-        """The decisions that follow from `is_copy`. The kit's connectors ask for these."""
+        """What the run may do, given `is_copy`. The kit's connectors ask for this."""
         return choose_policy(is_copy=self.is_copy)
 
 

@@ -17,7 +17,7 @@ from windowed_base.contracts import Storage
 from windowed_base.messages.errors import BadArgument, RecordNotFound, StorageFailed
 from windowlog import records
 from windowlog.records import check_name, create_exclusively
-from windowlog.storage.mirror_sides import (
+from windowlog.storage.log_copies import (
     FIXED,
     FolderPairs,
     MonitoredStorage,

@@ -10,7 +10,7 @@ from tests.windowed.made import HeardInput, HeardSink, pipeline, rows
 from tests.windowlog.drafts import begun, records
 from windowed.engine import lifecycle
 from windowed.errors import LedgerLost, LogMismatch
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.recovery.memories import ReadOnlyMemory
 from windowed.testing.fakes import ListSink, ListStore
 from windowed.testing.faults import STORAGE_VERBS, Crash, Fuse, Seam
@@ -38,8 +38,8 @@ class _Meanwhile(ListSink):
         return super().held()
 
 
-def _parts(log: WindowLog, sink: ListSink) -> Parts:
-    return Parts(PIPELINE, {"lines": rows()}, {"counts": sink}, log, "MODULE:PIPELINE")
+def _components(log: WindowLog, sink: ListSink) -> Components:
+    return Components(PIPELINE, {"lines": rows()}, {"counts": sink}, log, "MODULE:PIPELINE")
 
 
 def test_a_refusal_is_raised_when_both_readings_agree() -> None:
@@ -48,7 +48,7 @@ def test_a_refusal_is_raised_when_both_readings_agree() -> None:
     begun(storage, 2)
     before = records(storage)
     with pytest.raises(LedgerLost):
-        lifecycle.decide_start(_parts(WindowLog(storage), ListSink()), "run-b")
+        lifecycle.choose_start(_components(WindowLog(storage), ListSink()), "run-b")
     assert records(storage) == before
 
 
@@ -58,7 +58,7 @@ def test_a_refusal_is_a_fence_when_the_log_has_moved_between_the_readings() -> N
     begun(storage, 2)
     sink = _Meanwhile(2, lambda: begun(storage, 3))
     with pytest.raises(Fenced, match="changed while this run was reading"):
-        lifecycle.decide_start(_parts(WindowLog(storage), sink), "run-b")
+        lifecycle.choose_start(_components(WindowLog(storage), sink), "run-b")
 
 
 def test_a_refusal_is_a_fence_when_another_driver_has_begun_the_log() -> None:
@@ -72,10 +72,10 @@ def test_a_refusal_is_a_fence_when_another_driver_has_begun_the_log() -> None:
 
     sink = _Meanwhile(1, begin)
     with pytest.raises(Fenced):
-        lifecycle.decide_start(_parts(WindowLog(storage), sink), "run-b")
+        lifecycle.choose_start(_components(WindowLog(storage), sink), "run-b")
     log = WindowLog(MemoryStorage())
     with pytest.raises(LogMismatch):
-        lifecycle.decide_start(_parts(log, ListSink(sink.store)), "run-c")
+        lifecycle.choose_start(_components(log, ListSink(sink.store)), "run-c")
 
 
 def test_the_header_is_created_before_any_ledger_row() -> None:

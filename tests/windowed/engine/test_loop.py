@@ -162,7 +162,7 @@ def test_an_input_that_joins_reads_nothing_in_older_windows() -> None:
     with made.open(None) as run:
         window = run.next()
         assert window is not None
-        run._loop.parts.inputs["joined"] = Input.adapt(joined)
+        run._loop.components.inputs["joined"] = Input.adapt(joined)
         frames = run._loop.read(window.window)
         run.hold(window, window.frames["lines"])
     assert frames["joined"].num_rows == 0

@@ -23,7 +23,7 @@ from tests.windowed.conditions import (
     facts_of,
     sample,
 )
-from windowed.recovery.table import TABLE, Decision, decide
+from windowed.recovery.table import TABLE, RecoveryAnswer, consult_table
 
 
 def oracle(log: ALog, sinks: list[ASink], inputs: list[AnInput]) -> str:
@@ -145,8 +145,8 @@ def _inputs() -> Iterator[list[AnInput]]:
         yield [one, other]
 
 
-def _decided(log: ALog, sinks: list[ASink], inputs: list[AnInput]) -> Decision:
-    return decide(facts_of(log, sinks, inputs))
+def _answer(log: ALog, sinks: list[ASink], inputs: list[AnInput]) -> RecoveryAnswer:
+    return consult_table(facts_of(log, sinks, inputs))
 
 
 @pytest.mark.parametrize("share", SHARES)
@@ -157,7 +157,7 @@ def test_every_condition_of_log_and_sinks_is_decided_as_the_table_says(share) ->
     memories = [AnInput(), AnInput(remembers=True), AnInput(remembers=True, memory=4)]
     for log, sinks, source in sample(share, LOGS, _sinks(), memories):
         inputs = [source]
-        found = _decided(log, sinks, inputs).row.letter
+        found = _answer(log, sinks, inputs).row.letter
         assert found == oracle(log, sinks, inputs), (log, sinks, inputs)
         seen.add(found)
     # Without a state, that cannot be lost: test_recovery_state.py.
@@ -173,7 +173,7 @@ def test_every_condition_of_inputs_is_decided_as_the_table_says(share) -> None:
     for log, inputs in sample(share, logs, _inputs()):
         for window in (log.newest, log.newest - 1):
             sinks = [ASink(max(window, FIRST - 1))]
-            found = _decided(log, sinks, inputs).row.letter
+            found = _answer(log, sinks, inputs).row.letter
             assert found == oracle(log, sinks, inputs), (log, sinks, inputs)
             seen.add(found)
     assert seen == {"X", "Y", "E", "F"}
@@ -193,12 +193,12 @@ def test_the_last_row_answers_when_no_other_does() -> None:
 )
 def test_what_any_sink_lacks_is_replayed(windows: tuple[int, ...], replay: list[int]) -> None:
     """From the window after the least that a sink holds, up to the newest."""
-    decision = _decided(ALog(3, 5), [ASink(window) for window in windows], [AnInput()])
-    assert list(decision.replay) == replay
-    assert not decision.refused
+    answer = _answer(ALog(3, 5), [ASink(window) for window in windows], [AnInput()])
+    assert list(answer.replay) == replay
+    assert not answer.refused
 
 
 def test_a_refusal_names_those_whom_it_concerns() -> None:
     """Only the sink whose table is gone, not the one beside it."""
-    decision = _decided(ALog(3, 5), [ASink(5), ASink(5, exists=False)], [AnInput()])
-    assert (decision.row.letter, decision.concerned) == ("T", ("sink1",))
+    answer = _answer(ALog(3, 5), [ASink(5), ASink(5, exists=False)], [AnInput()])
+    assert (answer.row.letter, answer.concerned) == ("T", ("sink1",))

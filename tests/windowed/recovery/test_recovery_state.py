@@ -23,7 +23,7 @@ from tests.windowed.conditions import (
     facts_of,
     sample,
 )
-from windowed.recovery.table import TABLE, decide
+from windowed.recovery.table import TABLE, consult_table
 
 LOGS = [
     ALog(oldest, newest, damaged=damaged)
@@ -123,13 +123,13 @@ def test_every_condition_of_a_state_is_decided_as_the_table_says(share) -> None:
     for state, log, sinks, source in sample(share, _states(), LOGS, SINKS, INPUTS):
         if any(not log.oldest <= window <= log.newest for window in state.emptied):
             continue  # what is said of a window stands beside its plan
-        decision = decide(facts_of(log, sinks, [source], state))
-        letter = decision.row.letter
+        answer = consult_table(facts_of(log, sinks, [source], state))
+        letter = answer.row.letter
         assert letter == oracle(log, sinks, [source], state), (log, sinks, source, state)
-        if not decision.refused:
+        if not answer.refused:
             known = known_after(log, sinks, state)
             assert known is not None
-            assert decision.replay == range(known + 1, log.newest + 1)
+            assert answer.replay == range(known + 1, log.newest + 1)
         seen.add(letter)
     # B, U, S and X are of no concern to a state; a memory at window 4 is never too old here.
     assert seen == {row.letter for row in TABLE} - {"B", "U", "S", "X", "Y"}
@@ -138,7 +138,7 @@ def test_every_condition_of_a_state_is_decided_as_the_table_says(share) -> None:
 @pytest.mark.parametrize("state", [None, AState()], ids=["without", "with"])
 def test_a_refusal_for_the_state_comes_only_with_a_state(state: AState | None) -> None:
     """Plans that are purged are missed by nobody else."""
-    found = decide(facts_of(ALog(5, 5), [ASink(5)], [AnInput()], state))
+    found = consult_table(facts_of(ALog(5, 5), [ASink(5)], [AnInput()], state))
     assert (found.row.letter, found.concerned) == (
         ("F", ("5",)) if state is None else ("Z", ("state",))
     )
@@ -147,7 +147,7 @@ def test_a_refusal_for_the_state_comes_only_with_a_state(state: AState | None) -
 def test_what_is_behind_is_named() -> None:
     """The sinks that lack windows, and the state where it is to be rebuilt."""
     state = AState((ACheckpoint(3),))
-    found = decide(facts_of(ALog(3, 5), [ASink(5), ASink(4)], [AnInput()], state))
+    found = consult_table(facts_of(ALog(3, 5), [ASink(5), ASink(4)], [AnInput()], state))
     assert (found.row.letter, found.concerned) == ("E", ("sink1", "state"))
-    found = decide(facts_of(ALog(3, 5), [ASink(5)], [AnInput()], state))
+    found = consult_table(facts_of(ALog(3, 5), [ASink(5)], [AnInput()], state))
     assert (found.row.letter, found.concerned) == ("E", ("state",))

@@ -11,7 +11,7 @@ from tests.windowed.search.seams import LedgerSeam, Perform, SeamStorage
 from windowed.copies import starting_over
 from windowed.copies.starter import RenewingStarter
 from windowed.engine.loop import Loop, opened_loop
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import ListSink, ListStore, ManualClock
@@ -120,7 +120,9 @@ class TableSeam(LedgerSeam):
 
 def run(job: Job, run_id: str, perform: Perform) -> None:
     """Run until nothing is new. Like `Pipeline.run`, try once to begin anew after a failure."""
-    loop = Loop(_parts(job, perform), None, run_id, ManualClock(), Listener(), RenewingStarter())
+    loop = Loop(
+        _components(job, perform), None, run_id, ManualClock(), Listener(), RenewingStarter()
+    )
     with identified(run_id), opened_loop(loop):
         try:
             _drain(loop)
@@ -133,7 +135,7 @@ def run(job: Job, run_id: str, perform: Perform) -> None:
 def start_over(job: Job, run_id: str, perform: Perform) -> None:
     """Start over on request."""
     with identified(run_id):
-        starting_over.start_over(_parts(job, perform), run_id, None, apply=True)
+        starting_over.start_over(_components(job, perform), run_id, None, apply=True)
 
 
 def start_over_and_run(job: Job, run_id: str, perform: Perform) -> None:
@@ -142,19 +144,19 @@ def start_over_and_run(job: Job, run_id: str, perform: Perform) -> None:
     run(job, f"run after {run_id}", perform)
 
 
-def _parts(job: Job, perform: Perform) -> Parts:
+def _components(job: Job, perform: Perform) -> Components:
     source = Numbers(job.count, job.take, folds_every=job.folds_every)
     if job.is_full_load:
         source = AllNumbers(job.count, job.count)
     source.plans_afresh = job.plans_afresh
     sinks = {name: TableSeam(perform, name, job) for name in job.sinks}
     log = WindowLog(SeamStorage(perform, "log"))
-    return Parts(PIPELINE, {INPUT: source}, sinks, log, "job.py", policy=WITHOUT_TRANSFORM)
+    return Components(PIPELINE, {INPUT: source}, sinks, log, "job.py", policy=WITHOUT_TRANSFORM)
 
 
 def _drain(loop: Loop) -> None:
     def copy(window):
-        return Made(dict.fromkeys(loop.parts.sinks, loop.read(window)[INPUT]))
+        return Made(dict.fromkeys(loop.components.sinks, loop.read(window)[INPUT]))
 
     while window := loop.next(loop.planner.bounds):
         loop.work(window, partial(copy, window))

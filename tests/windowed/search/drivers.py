@@ -22,7 +22,7 @@ from windowed.copies.starter import RenewingStarter
 from windowed.engine import loop as loop_module
 from windowed.engine.loop import Loop, opened_loop
 from windowed.model import components
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.progress import Listener
 from windowed.state import Made
 from windowed.testing.fakes import START, ListSink, ManualClock, StorageState
@@ -77,17 +77,17 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
     if setting.forgets:
         source = RecordedNumbers(setting.count, take, run_id)
     log = setting.log(setting.log_storage(perform, "log"))
-    parts = Parts(PIPELINE, {INPUT: source}, sinks, log, "MODULE:PIPELINE")
-    parts = replace(parts, deterministic=setting.deterministic, keep=setting.keep)
+    components = Components(PIPELINE, {INPUT: source}, sinks, log, "MODULE:PIPELINE")
+    components = replace(components, deterministic=setting.deterministic, keep=setting.keep)
     if setting.checkpoint_every is not None:
         store = setting.state(
             STAMPS if setting.random else SEEN, storage=SeamStorage(perform, STATE)
         )
         if setting.layered:
             store = setting.state(f"k long, {SEEN}", key="k", storage=store.storage)
-        parts = replace(parts, store=store, checkpoint_every=setting.checkpoint_every)
+        components = replace(components, store=store, checkpoint_every=setting.checkpoint_every)
     listener = Told(perform) if setting.listens else Listener()
-    made = setting.loop(parts, None, run_id, ManualClock(), listener, RenewingStarter())
+    made = setting.loop(components, None, run_id, ManualClock(), listener, RenewingStarter())
     with identified(run_id), opened_loop(made) as loop:
         bounds = loop.planner.bounds()
         while window := loop.next(lambda: bounds):
@@ -97,14 +97,14 @@ def drive(setting: Setting, run_id: str, take: int, perform: Perform) -> None:
 def _outputs(loop: Loop, window: Window) -> Made:
     frame, state = loop.read(window)[INPUT], loop.state
     if state is None:
-        return Made(dict.fromkeys(loop.parts.sinks, frame))
+        return Made(dict.fromkeys(loop.components.sinks, frame))
     assert isinstance(frame, pyarrow.Table), "without Spark"
     if state.key:
         return _changed(loop, frame)
     seen = sum(state.frame["seen"].to_pylist())
     after = pyarrow.table({"seen": [seen + frame.num_rows]}, schema=state.frame.schema)
     told = frame.append_column("seen", pyarrow.array([seen] * frame.num_rows, pyarrow.int64()))
-    return Made(dict.fromkeys(loop.parts.sinks, told), state.replace(after))
+    return Made(dict.fromkeys(loop.components.sinks, told), state.replace(after))
 
 
 def _changed(loop: Loop, frame: pyarrow.Table) -> Made:
@@ -114,7 +114,7 @@ def _changed(loop: Loop, frame: pyarrow.Table) -> Made:
     counts = dict.fromkeys(range(0 if state.window_id else 20), 0) | {state.window_id: len(frame)}
     put = pyarrow.table({"k": list(counts), "seen": list(counts.values())})
     told = frame.append_column("seen", pyarrow.repeat(seen, len(frame)))
-    return Made(dict.fromkeys(loop.parts.sinks, told), state.change(put=put))
+    return Made(dict.fromkeys(loop.components.sinks, told), state.change(put=put))
 
 
 def _stamped(loop: Loop, window: Window) -> Made:
@@ -122,11 +122,11 @@ def _stamped(loop: Loop, window: Window) -> Made:
     frame, state = loop.read(window)[INPUT], loop.state
     stamped = frame.append_column("stamp", pyarrow.repeat(loop.run_id, len(frame)))
     if state is None:
-        return Made(dict.fromkeys(loop.parts.sinks, stamped))
+        return Made(dict.fromkeys(loop.components.sinks, stamped))
     before = "".join(state.frame["stamp"].to_pylist())
     told = stamped.append_column("before", pyarrow.repeat(before, len(frame)))
     after = pyarrow.table({"stamp": [loop.run_id]}, schema=state.frame.schema)
-    return Made(dict.fromkeys(loop.parts.sinks, told), state.replace(after))
+    return Made(dict.fromkeys(loop.components.sinks, told), state.replace(after))
 
 
 def program(setting: Setting, run_id: str, take: int) -> Callable[[Perform], None]:

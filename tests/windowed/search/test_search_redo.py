@@ -22,7 +22,7 @@ from tests.windowed.search.seams import LedgerSeam, SeamStorage
 from tests.windowed.search.world import World, cut_power
 from windowed.engine.redo import Redoer
 from windowed.errors import RedoInterrupted, RedoRefused
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.state import Made
 from windowed.testing.fakes import ListSink
 from windowed_base.messages.errors import Fenced
@@ -75,8 +75,10 @@ def redo(setting, run_id, wanted, perform):
 
     sinks = {name: RedoSeam(perform, name) for name in setting.sinks}
     log, inputs = WindowLog(WithRedos(perform, "log")), {INPUT: Numbers(setting.count, 1)}
-    parts = Parts(PIPELINE, inputs, sinks, log, "job.py", deterministic=setting.deterministic)
-    redoer = Redoer(parts, None, run_id, make, wanted)
+    components = Components(
+        PIPELINE, inputs, sinks, log, "job.py", deterministic=setting.deterministic
+    )
+    redoer = Redoer(components, None, run_id, make, wanted)
     try:
         with identified(run_id), suppress(RedoRefused):
             redoer.open()

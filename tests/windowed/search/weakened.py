@@ -14,7 +14,7 @@ from tests.windowed.search.seams import SeamStorage
 from tests.windowed.search.world import Action
 from windowed.engine import lifecycle
 from windowed.engine.loop import Loop
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.recovery.facts import Facts
 from windowed.testing.fakes import ListSink
 from windowed_base.contracts import Storage
@@ -213,21 +213,21 @@ class ToldTooEarly(Loop):
 def rows_before_header(patch: pytest.MonkeyPatch) -> None:
     """Ledger rows under a log id that no header names yet."""
 
-    def enrol(parts: Parts, facts: Facts, run_id: str) -> None:
-        header = parts.log.header
+    def enrol(components: Components, facts: Facts, run_id: str) -> None:
+        header = components.log.header
         new = [sink for sink in facts.sinks if sink.held is None]
         for sink in new:
             row = Held(header.log_id, header.first - 1, header.digest, run_id, sink.identity)
-            parts.sinks[sink.name].adopt(None, row)
+            components.sinks[sink.name].adopt(None, row)
         if new:
-            parts.log.create()
+            components.log.create()
 
     patch.setattr(lifecycle, "create_ledgers", enrol)
 
 
 def read_once(patch: pytest.MonkeyPatch) -> None:
     """A refusal after one reading."""
-    patch.setattr(lifecycle, "check_unchanged", lambda parts, facts: None)
+    patch.setattr(lifecycle, "check_unchanged", lambda components, facts: None)
 
 
 def any_header(patch: pytest.MonkeyPatch) -> None:

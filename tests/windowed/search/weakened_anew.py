@@ -8,15 +8,17 @@ from windowlog.log import WindowLog
 
 
 def no_fence(patch):
-    patch.setattr(starting_over, "_fence", lambda parts, held, *args, **kwargs: dict(held))
+    patch.setattr(starting_over, "_fence", lambda components, held, *args, **kwargs: dict(held))
 
 
 def fence_from_any_entry(patch):
-    """The compare-and-set expects the present entry, not the one that the decision was based on."""
+    """The compare-and-set expects the present entry, not the one that the start was based on."""
     fence = starting_over._fence
 
-    def weakened(parts, held, *args, **kwargs):
-        return fence(parts, {name: parts.sinks[name].held() for name in held}, *args, **kwargs)
+    def weakened(components, held, *args, **kwargs):
+        return fence(
+            components, {name: components.sinks[name].held() for name in held}, *args, **kwargs
+        )
 
     patch.setattr(starting_over, "_fence", weakened)
 
@@ -24,9 +26,9 @@ def fence_from_any_entry(patch):
 def fence_last_sink_first(patch):
     fence = starting_over._fence
 
-    def weakened(parts, held, *args, **kwargs):
+    def weakened(components, held, *args, **kwargs):
         return {
-            name: fence(parts, {name: held[name]}, *args, **kwargs)[name]
+            name: fence(components, {name: held[name]}, *args, **kwargs)[name]
             for name in sorted(held, reverse=True)
         }
 
@@ -70,10 +72,10 @@ def no_check_before_clearing(patch):
 
 
 def no_check_after_clearing(patch):
-    def weakened(parts, fences, entries, *args, **kwargs):
-        for name, sink in parts.sinks.items():
+    def weakened(components, fences, entries, *args, **kwargs):
+        for name, sink in components.sinks.items():
             if sink.held() != fences[name]:
-                raise Fenced(pipeline=parts.pipeline, evidence="it has moved the ledger")
+                raise Fenced(pipeline=components.pipeline, evidence="it has moved the ledger")
             _, clear = sink.clearing(keeps_rows=False)
             clear()
             sink.adopt(sink.held(), entries[name])
@@ -88,10 +90,10 @@ def no_second_fence(patch):
 def adopt_before_clearing(patch):
     finish = starting_over._finish
 
-    def weakened(parts, fences, entries, *args, **kwargs):
-        for name, sink in parts.sinks.items():
+    def weakened(components, fences, entries, *args, **kwargs):
+        for name, sink in components.sinks.items():
             sink.adopt(fences[name], entries[name])
-        return finish(parts, entries, entries, *args, **kwargs)
+        return finish(components, entries, entries, *args, **kwargs)
 
     patch.setattr(starting_over, "_finish", weakened)
 
@@ -108,11 +110,13 @@ def drop_without_second_look(patch):
 def full_load_clears(patch):
     finish = starting_over._finish
 
-    def weakened(parts, fences, entries, purpose, *args, **kwargs):
-        return finish(parts, fences, entries, STARTS_OVER, *args, **kwargs)
+    def weakened(components, fences, entries, purpose, *args, **kwargs):
+        return finish(components, fences, entries, STARTS_OVER, *args, **kwargs)
 
     patch.setattr(starting_over, "_finish", weakened)
 
 
 def no_check_for_committed_rows(patch):
-    patch.setattr(anew, "find_unbound_log", lambda parts, facts: anew.Unbound(may_drop_plans=True))
+    patch.setattr(
+        anew, "find_unbound_log", lambda components, facts: anew.Unbound(may_drop_plans=True)
+    )

@@ -9,7 +9,7 @@ from dataclasses import replace
 import pytest
 
 from windowed.engine import loop as loop_module
-from windowed.model.components import Parts
+from windowed.model.components import Components
 from windowed.recovery.facts import Facts, Restart
 from windowed.stateful.keeper import Keeper
 from windowed.testing import fakes
@@ -55,7 +55,9 @@ def errors_as_they_are(patch: pytest.MonkeyPatch) -> None:
     """Nobody asks whether another driver has caused an error."""
 
     @contextmanager
-    def fencing(parts: Parts, held: Mapping[str, int], keeper: object = None) -> Iterator[None]:
+    def fencing(
+        components: Components, held: Mapping[str, int], keeper: object = None
+    ) -> Iterator[None]:
         yield
 
     patch.setattr(loop_module, "fencing", fencing)
