@@ -17,7 +17,7 @@ from typing import Any
 import pytest
 
 from file_sink.filesystems import local as local_tree
-from file_sink.filesystems.local import exchange_folders, rename_exclusively
+from file_sink.filesystems.renaming import exchange_folders, rename_exclusively
 from tests.windowlog.storage.watched_os import Choose, WatchedOs
 from windowlog.storage import local
 

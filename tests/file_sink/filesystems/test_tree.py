@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from file_sink.filesystems import local
-from file_sink.filesystems.local import rename_exclusively
+from file_sink.filesystems import renaming
+from file_sink.filesystems.renaming import rename_exclusively
 
 
 def unknown(*arguments: Any) -> int:
@@ -25,7 +25,7 @@ def rename(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> C
     """The ways there are."""
     if request.param != "system call":
         call = unknown if request.param == "no such flag" else None
-        monkeypatch.setattr(local, "_RENAMEAT2", call)
+        monkeypatch.setattr(renaming, "_RENAMEAT2", call)
     return rename_exclusively
 
 

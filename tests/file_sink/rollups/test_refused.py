@@ -12,7 +12,7 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.errors import RollUpRefused
-from file_sink.filesystems import local
+from file_sink.filesystems import renaming
 from file_sink.filesystems.local import LocalTree
 from tests.file_sink.bench import Bench, words
 from tests.file_sink.readers import rows_by_pyarrow
@@ -70,7 +70,7 @@ def test_a_file_system_without_exchange_is_refused(
     """Before anything is read or written; with `rollup=` before the first window."""
     bench = filled(tmp_path / "out", 3)
     before = bench.published()
-    monkeypatch.setattr(local, "_RENAMEAT2", None)
+    monkeypatch.setattr(renaming, "_RENAMEAT2", None)
     with pytest.raises(RollUpRefused, match="exchang"):
         roll_up(bench)
     assert bench.published() == before

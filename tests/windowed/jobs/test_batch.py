@@ -13,7 +13,7 @@ import pytest
 
 from file_sink import FileSink
 from file_sink.errors import FolderTaken, FolderUnsuitable
-from file_sink.filesystems import local
+from file_sink.filesystems import local, renaming
 from jdbc_sink import JdbcSink, accumulate, append, call
 from jdbc_sink.errors import TargetUnsuitable
 from tests.docs.blocks import module_of
@@ -264,7 +264,7 @@ def test_other_sinks_refuse_a_redo_before_anything_is_written(tmp_path):
 
 @on("files")
 def test_a_redo_needs_an_atomic_exchange(place, monkeypatch):
-    monkeypatch.setattr(local, "_RENAMEAT2", None)
+    monkeypatch.setattr(renaming, "_RENAMEAT2", None)
     write(place, "day", [1])
     with pytest.raises(FolderUnsuitable, match="redo=True"):
         write(place, "day", [2], redo=True)
