@@ -1,89 +1,95 @@
-"""Try a random sample of the protocol's mutants against the quick tests, and list the survivors.
+"""Try every mutant of the protocol, and fail unless each is caught or explained in survivors/.
 
-Each result is kept in .run/mutate, so a second call continues the first.
+Each result is kept in .run/mutate, so a second call on the same code continues the first.
 """
 
 import argparse
-import json
 import random
 import sys
-from concurrent.futures import ThreadPoolExecutor, as_completed
+from itertools import groupby
 
 from tests.architecture.source import ROOT
+from tests.mutate.forks import with_forks
 from tests.mutate.mutants import mutants_of
-from tests.mutate.protocol import PROTOCOL
-from tests.mutate.trials import record_lines, try_mutant
-
-FOLDER = ROOT / ".run" / "mutate"
-RESULTS = FOLDER / "results.jsonl"
+from tests.mutate.protocol import NEAREST_TESTS, READING_LIST
+from tests.mutate.run import Run
+from tests.mutate.survivors import find_problem, read_entries, stale_names
 
 
 def parse_options():
     parser = argparse.ArgumentParser(prog="make mutate MUTANTS=…", description=__doc__)
-    parser.add_argument("names", nargs="*", help="try these mutants again, instead of a sample")
-    parser.add_argument("--count", type=int, default=150, help="the sample's size; default: 150")
-    parser.add_argument("--skip", type=int, default=0, help="leave out the first so many mutants")
-    parser.add_argument("--seed", default="1", help="decides the order of mutants; default: 1")
-    parser.add_argument("--again", action="store_true", help="try the sample's survivors again")
-    parser.add_argument("--workers", type=int, default=2, help="default: 2")
+    add = parser.add_argument
+    add("names", nargs="*", help="try only these mutants, or those of these files or folders")
+    add("--tests", nargs="+", default=[], metavar="FILE", help="use only these files of tests")
+    add("--count", type=int, default=60, help="mutants from outside the reading list; default: 60")
+    add("--seed", default="1", help="decides which these are; default: 1")
+    add("--workers", type=int, default=2, help="default: 2")
     return parser.parse_args()
 
 
-def draw(mutants, options):
-    if unknown := set(options.names) - {mutant.name for mutant in mutants}:
-        sys.exit(
-            f"There is no mutant {min(unknown)}. Its line may have changed since it was tried."
-        )
+def is_named(mutant, name):
+    return name == mutant.name or mutant.path.startswith(name)
+
+
+def choose(mutants, options):
+    for name in options.names:
+        if not any(is_named(mutant, name) for mutant in mutants):
+            sys.exit(f"There is no mutant {name}. Its line may have changed since it was tried.")
     if options.names:
-        return [mutant for mutant in mutants if mutant.name in options.names]
+        return [one for one in mutants if any(is_named(one, name) for name in options.names)]
+    listed = [mutant for mutant in mutants if mutant.path in READING_LIST]
+    others = [mutant for mutant in mutants if mutant.path not in READING_LIST]
     # A mutant keeps its place in this order when others come or go.
-    order = sorted(mutants, key=lambda mutant: random.Random(options.seed + mutant.name).random())
-    return order[options.skip :][: options.count]
+    others.sort(key=lambda mutant: random.Random(options.seed + mutant.name).random())
+    return listed + others[: options.count]
 
 
-def stored_results():
-    lines = RESULTS.read_text().splitlines() if RESULTS.exists() else []
-    return {result["name"]: result for result in map(json.loads, lines)}
+def print_by_file(notes):
+    in_order = sorted(notes, key=lambda note: (note[0].path, note[0].line))
+    for path, of_file in groupby(in_order, key=lambda note: note[0].path):
+        sys.stdout.write(f"\n{path}\n")
+        for mutant, note in of_file:
+            sys.stdout.write(f"{mutant.heading}\n    Line {mutant.line} {note}.\n")
 
 
-def is_due(mutant, results, options):
-    if options.names or mutant.name not in results:
-        return True
-    return options.again and not results[mutant.name]["caught_by"]
-
-
-def try_all(mutants, workers):
-    tests = record_lines(FOLDER / "lines.json", workers)
-    pool = ThreadPoolExecutor(workers)
-    trials = {pool.submit(try_mutant, mutant, tests): mutant for mutant in mutants}
-    try:
-        for number, trial in enumerate(as_completed(trials), 1):
-            mutant = trials[trial]
-            catcher, note = trial.result()
-            with RESULTS.open("a") as file:
-                result = {"name": mutant.name, "caught_by": catcher, "note": note}
-                file.write(json.dumps(result) + "\n")
-            outcome = f"caught by {catcher}" if catcher else "SURVIVED"
-            sys.stderr.write(f"{number}/{len(mutants)} {mutant.path}:{mutant.lines[0]} {outcome}\n")
-    finally:
-        pool.shutdown(cancel_futures=True)
+def report(mutants, catchers, entries):
+    """Print what needs attention and the counts. Return whether the results agree with the list."""
+    listed = [mutant for mutant in mutants if mutant.path in READING_LIST]
+    others = [mutant for mutant in mutants if mutant.path not in READING_LIST]
+    problems = [
+        (mutant, problem)
+        for mutant in listed
+        if (problem := find_problem(mutant, catchers[mutant.name], entries.get(mutant.name)))
+    ]
+    other_survivors = [(mutant, "survived") for mutant in others if not catchers[mutant.name]]
+    print_by_file(other_survivors + problems)
+    survivors = [mutant for mutant in listed if not catchers[mutant.name]]
+    explained = [mutant for mutant in survivors if mutant.name in entries]
+    sys.stdout.write(
+        f"\nOf {len(listed)} mutants of the reading list, {len(listed) - len(survivors)} were"
+        f" caught, {len(explained)} are explained, and {len(problems)} need attention.\n"
+        f"Of {len(others)} mutants of the other files, {len(other_survivors)} survived.\n"
+    )
+    return not problems
 
 
 def main():
     options = parse_options()
-    FOLDER.mkdir(parents=True, exist_ok=True)
-    mutants = [one for path in PROTOCOL for one in mutants_of(path, (ROOT / path).read_text())]
-    sample = draw(mutants, options)
-    results = stored_results()
-    if due := [mutant for mutant in sample if is_due(mutant, results, options)]:
-        try_all(due, options.workers)
-        results = stored_results()
-    survivors = [mutant for mutant in sample if not results[mutant.name]["caught_by"]]
-    for mutant in sorted(survivors, key=lambda mutant: (mutant.path, mutant.lines[0])):
-        sys.stdout.write(f"\n{mutant.describe()}\n    {results[mutant.name]['note']}\n")
-    caught = len(sample) - len(survivors)
-    sys.stdout.write(f"\nCaught {caught} of {len(sample)}, drawn from {len(mutants)} mutants.\n")
+    mutants = [one for path in NEAREST_TESTS for one in mutants_of(path, (ROOT / path).read_text())]
+    chosen = choose(mutants, options)
+    entries = read_entries()
+
+    def try_chosen(forks):
+        run = Run(forks, options.workers, is_whole=not options.tests)
+        return run.catchers_of(chosen, entries)
+
+    catchers = with_forks(["--sample", "-m", "not soak", *options.tests], NEAREST_TESTS, try_chosen)
+    agrees = report(chosen, catchers, entries)
+    stale = [entries[name] for name in stale_names(entries, mutants)]
+    for entry in stale:
+        sys.stdout.write(f"There is no such mutant. Delete it from {entry.file}: {entry.heading}\n")
+    return 0 if agrees and not stale else 1
 
 
 if __name__ == "__main__":
-    main()
+    sys.exit(main())

@@ -2,8 +2,10 @@
 
 import difflib
 import hashlib
+import re
 from collections import Counter
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import cached_property
 
 from cosmic_ray.ast import ast_nodes, get_ast
 from cosmic_ray.mutating import mutate_code
@@ -12,12 +14,12 @@ from cosmic_ray.plugins import get_operator
 from parso.python.tree import Keyword
 
 
-class RemoveCall(Operator):
-    """Removes a statement that only calls something, such as a sync or a fence."""
+class RemoveStatement(Operator):
+    """Removes a `raise`, or a statement that only calls something, such as a sync or a fence."""
 
     def mutation_positions(self, node):
-        is_statement = node.type == "atom_expr" and node.parent.type == "simple_stmt"
-        if is_statement and not node.get_code(include_prefix=False).startswith("logger.debug"):
+        is_statement = node.parent is not None and node.parent.type == "simple_stmt"
+        if is_statement and (node.type in ("atom_expr", "raise_stmt") or node == "raise"):
             yield node.start_pos, node.end_pos
 
     def mutate(self, node, index):
@@ -48,7 +50,7 @@ class RemoveCondition(Operator):
 
 
 # Cosmic Ray has up to eleven replacements for one operator, such as `<<` for `+`. Almost any test
-# catches those, and they would fill the sample. These are the slips that a person makes.
+# catches those. These are the slips that a person makes.
 _BINARY = "Add_Sub Sub_Add Mul_Div BitOr_BitAnd BitAnd_BitOr"
 _COMPARISONS = "Lt_LtE LtE_Lt Gt_GtE GtE_Gt Eq_NotEq NotEq_Eq Is_IsNot IsNot_Is"
 _OTHERS = """
@@ -61,7 +63,21 @@ _NAMES = [
     *(f"ReplaceComparisonOperator_{name}" for name in _COMPARISONS.split()),
     *_OTHERS.split(),
 ]
-_OPERATORS = [*(get_operator(f"core/{name}")() for name in _NAMES), RemoveCall(), RemoveCondition()]
+_OPERATORS = [
+    *(get_operator(f"core/{name}")() for name in _NAMES),
+    RemoveStatement(),
+    RemoveCondition(),
+]
+
+
+# A statement that begins like this only logs, or reports to the monitor.
+_LOGGING = re.compile(r"(\w+\.)*(logger|report)\.")
+# The arguments of these calls are the words and values of a message.
+_MESSAGES = re.compile(r"(\w+\.)*(warn|tell|Remedy|add_note)\(")
+# Functions with these names only word a message, or list the choices that it prints.
+_WORDING = re.compile(
+    r"_?(describe|explain)(_\w+)?|\w+_text|details|remedies|from_problem|__repr__|__str__"
+)
 
 
 @dataclass(frozen=True)
@@ -70,47 +86,65 @@ class Mutant:
 
     Attributes:
         name: Stays the same when other lines of the file change.
-        lines: The changed line, and then the earlier lines of its statement.
-        function_lines: The body of its function. Empty for code that runs during the import.
+        function: The function or method that it is in, such as `Loop.purge`.
+        line: The changed line.
+        statement: The first line of the changed statement.
+        function_lines: The body of its function.
     """
 
     name: str
     path: str
-    source: str
-    operator: Operator
-    occurrence: int
-    lines: range
+    function: str
+    line: int
+    statement: int
     function_lines: range
+    source: str = field(repr=False)
+    operator: Operator = field(repr=False)
+    occurrence: int
 
+    @cached_property
     def mutated(self):
+        """The text of the whole file with this fault."""
         return mutate_code(self.source, self.operator, self.occurrence)
 
-    def describe(self):
-        changes = difflib.unified_diff(self.source.splitlines(), self.mutated().splitlines(), n=0)
-        lines = [f"    {line[0]} {line[1:].strip()}" for line in changes if line[0] != "@"]
-        # The first two lines of a diff name the files.
-        return "\n".join([f"{self.path}:{self.lines[0]} ({self.name})", *lines[2:]])
+    @cached_property
+    def heading(self):
+        """One line with the name, the function and the change."""
+        changes = difflib.unified_diff(self.source.splitlines(), self.mutated.splitlines(), n=0)
+        changed_lines = list(changes)[2:]  # The first two lines of a diff name the files.
+        before = _one_line(line[1:] for line in changed_lines if line[0] == "-")
+        after = _one_line(line[1:] for line in changed_lines if line[0] == "+")
+        return f"{self.name} {self.function}: `{before}` -> `{after}`"
+
+
+def _one_line(lines):
+    return " ".join(line.partition("  # ")[0].strip() for line in lines)
 
 
 def mutants_of(path, source):
+    """Yield the mutants of a file, apart from declarations, logging and the wording of messages."""
     nodes = list(ast_nodes(get_ast(source)))
     source_lines = source.splitlines()
     repeats = Counter()
     for operator in _OPERATORS:
         places = [(node, at[0]) for node in nodes for at, _ in operator.mutation_positions(node)]
         for occurrence, (node, line) in enumerate(places):
-            if _only_declares(node):
+            if _only_declares(node) or _only_logs(node) or _only_words(node):
                 continue
-            key = path, type(operator).__name__, source_lines[line - 1]
+            body = _bodies_around(node)[-1]
+            function = _qualified_name(body.parent)
+            key = path, function, type(operator).__name__, _one_line([source_lines[line - 1]])
             repeats[key] += 1
             yield Mutant(
                 name=hashlib.sha256(repr((key, repeats[key])).encode()).hexdigest()[:8],
                 path=path,
+                function=function,
+                line=line,
+                statement=_statement_of(node).start_pos[0],
+                function_lines=range(body.start_pos[0] + 1, body.end_pos[0]),
                 source=source,
                 operator=operator,
                 occurrence=occurrence,
-                lines=range(line, _statement_of(node).start_pos[0] - 1, -1),
-                function_lines=_function_lines(node),
             )
 
 
@@ -121,21 +155,44 @@ def _lineage(node):
 
 
 def _statement_of(node):
-    return next(part for part in _lineage(node) if part.parent.type in ("suite", "file_input"))
+    return next(part for part in _lineage(node) if part.parent.type == "suite")
 
 
-def _function_lines(node):
-    for part in _lineage(node):
-        if part.type == "suite" and part.parent.type == "funcdef":
-            return range(part.start_pos[0] + 1, part.end_pos[0])
-    return range(0)
+def _bodies_around(node):
+    """Return the bodies of the functions that contain the node, the innermost first."""
+    suites = (part for part in _lineage(node) if part.type == "suite")
+    return [suite for suite in suites if suite.parent.type == "funcdef"]
+
+
+def _qualified_name(function):
+    definitions = [part for part in _lineage(function) if part.type in ("funcdef", "classdef")]
+    return ".".join(part.name.value for part in reversed(definitions))
 
 
 def _only_declares(node):
-    """Tell whether the node is in a type annotation, or in a decorator such as `dataclass(…)`."""
+    """Tell whether the node is outside of functions, or in a type, a decorator or an `assert`."""
     for part in _lineage(node):
         before = part.get_previous_sibling()
         is_type = before == "->" or (before == ":" and part.parent.type in ("annassign", "tfpdef"))
-        if is_type or part.type == "decorator":
+        if is_type or part.type in ("decorator", "assert_stmt"):
+            return True
+    return not _bodies_around(node)
+
+
+def _only_logs(node):
+    return bool(_LOGGING.match(_statement_of(node).get_code(include_prefix=False)))
+
+
+def _only_words(node):
+    """Tell whether the node can change what a message says, but not whether there is one."""
+    if any(_WORDING.fullmatch(body.parent.name.value) for body in _bodies_around(node)):
+        return True
+    for part in _lineage(node):
+        is_argument = part.type == "trailer" and part.children[0] == "("
+        if is_argument and _is_message(part.parent):
             return True
     return False
+
+
+def _is_message(call):
+    return call.parent.type == "raise_stmt" or _MESSAGES.match(call.get_code(include_prefix=False))

@@ -1,123 +1,138 @@
-"""Finds the quick tests that execute a mutant's line, and runs them against the mutant."""
+"""Finds a test that catches each mutant: first alone and briefly, and then in groups."""
 
-import hashlib
-import json
-import re
-import subprocess
-import sys
-import tempfile
-from collections import Counter
-from pathlib import Path
+from collections import Counter, defaultdict
+from functools import cache
+from typing import NamedTuple
 
-from tests.architecture.source import ROOT
-from tests.mutate.protocol import PROTOCOL
-
-_PYTEST = (sys.executable, "-m", "pytest", "-q", "--in-memory", "-p", "tests.mutate.plugin")
-# Child processes and Spark's tasks would not get the mutant.
-_QUICK = ("--sample", "-m", "not (soak or server or slow or spark or kill)")
-# Thousands of tests execute some lines. A mutant meets this many seconds of its nearest tests, and
-# then as many of the others.
-_ROUND_S = 20
-# A test that takes this long is caught in a loop.
-_HANG_S = 60
-_TESTS_FAILED = 1
+# Most mutants fail within this time, if they meet the right tests first.
+_FIRST_ROUND_S = 2
+# The usual time of a test that has not been timed. It may have to start a server or Spark.
+UNTIMED_S = 30
+# Survivors of the first round are planted together, because hardly any of them fails a test.
+_GROUP_SIZE = 50
 
 
-def record_lines(file, workers):
-    """Return the seconds and the executed lines of each quick test, which `file` keeps.
+class Record(NamedTuple):
+    """How long a test takes without a fault, and the statements that it executes in each file."""
 
-    Only changed files of tests are run again, unless the protocol itself has changed.
-    """
-    protocol = _digest(*PROTOCOL)
-    paths = [str(path.relative_to(ROOT)) for path in sorted(ROOT.glob("tests/**/test_*.py"))]
-    digests = {path: protocol + _digest(path) for path in paths}
-    stored = json.loads(file.read_text()) if file.exists() else {"digests": {}, "tests": {}}
-    current = {path for path in paths if stored["digests"].get(path) == digests[path]}
-    tests = {test: facts for test, facts in stored["tests"].items() if _file_of(test) in current}
-    if outdated := [path for path in paths if path not in current]:
-        sys.stderr.write(f"Recording the lines that {len(outdated)} files of tests execute.\n")
-        tests |= _record_all_but(current, workers)
-        file.write_text(json.dumps({"digests": digests, "tests": tests}))
-    return tests
+    seconds: float
+    statements: dict[str, frozenset[int]]
+
+    def executes(self, mutant):
+        return mutant.statement in self.statements.get(mutant.path, ())
 
 
-def _digest(*paths):
-    return hashlib.sha256(b"".join((ROOT / path).read_bytes() for path in paths)).hexdigest()
+def record_of(outcome):
+    statements = outcome.statements.items()
+    return Record(outcome.seconds, {path: _shared_set(*lines) for path, lines in statements})
 
 
-def _file_of(test):
-    return test.partition("::")[0]
+@cache
+def _shared_set(*lines):
+    """Thousands of tests execute the same lines of a file, and a small process forks sooner."""
+    return frozenset(lines)
 
 
-def _record_all_but(paths, workers):
-    # Naming the other files instead would also run those that a conftest.py leaves out.
-    ignored = [f"--ignore={path}" for path in sorted(paths)]
-    with tempfile.TemporaryDirectory() as folder:
-        parallel = [f"--numprocesses={workers}", "--dist=loadfile"]
-        command = [*_PYTEST, *_QUICK, *parallel, f"--record-lines={folder}", *ignored]
-        # With status 5, none of the files has a quick test.
-        if (status := subprocess.call(command, cwd=ROOT)) not in (0, _TESTS_FAILED, 5):
-            sys.exit(f"pytest ended with status {status}. Its message is above.")
-        records = [json.loads(file.read_text()) for file in Path(folder).iterdir()]
-    return {test: facts for record in records for test, facts in record.items()}
+class Trials:
+    """Tries mutants on the tests of `records`. `nearest` has each file's nearest tests."""
+
+    def __init__(self, forks, records, nearest):
+        self._forks = forks
+        self._records = dict(sorted(records.items(), key=lambda pair: (pair[1].seconds, pair[0])))
+        self._nearest = nearest
+
+    def try_alone(self, mutant, likely=None):
+        """Return the test that catches the mutant in the first round, or None.
+
+        The test `likely` comes first. If it has no record, it must pass without the mutant.
+        """
+        has_failed = likely and self._first_failure([mutant], [likely])
+        if has_failed and (likely in self._records or not self._first_failure([], [likely])):
+            return likely
+        chosen = []
+        total_s = 0
+        for test in self._most_different_first(mutant):
+            if total_s < _FIRST_ROUND_S:
+                chosen.append(test)
+                total_s += self._records[test].seconds
+        return self._first_failure([mutant], chosen)
+
+    def try_together(self, group):
+        """Run every test that executes one of these mutants, and return each mutant's catcher.
+
+        A survivor has None. A mutant that fails a test only together with others, such as the
+        second of two safeguards, is left out of the result, and must be tried in another group.
+        """
+        planted = list(group)
+        catchers = {}
+        # The tests of one file share fixtures and caches.
+        tests = sorted(self._records, key=lambda test: test.partition("::")[0])
+        tests.sort(key=lambda test: not test.startswith(self._nearest[group[0].path]))
+        while tests := self._executing(planted, tests):
+            failed = self._first_failure(planted, tests)
+            if failed is None:
+                break
+            tests = tests[tests.index(failed) :]
+            culprit = self._last_needed(planted, failed)
+            if culprit is None:
+                tests.remove(failed)
+                continue
+            planted.remove(culprit)
+            if self._first_failure([culprit], [failed]):
+                catchers[culprit.name] = failed
+        return catchers | {mutant.name: None for mutant in planted}
+
+    def _last_needed(self, planted, test):
+        """Bisect for a mutant without which the test passes. None if the mutants are not why."""
+        if not self._first_failure(planted, [test]) or self._first_failure([], [test]):
+            return None
+        passing, failing = 0, len(planted)
+        while failing - passing > 1:
+            middle = (passing + failing) // 2
+            if self._first_failure(planted[:middle], [test]):
+                failing = middle
+            else:
+                passing = middle
+        return planted[passing]
+
+    def _executing(self, mutants, tests):
+        return [test for test in tests if any(map(self._records[test].executes, mutants))]
+
+    def _most_different_first(self, mutant):
+        """Order the tests that execute the mutant's statement.
+
+        The quickest test of each path through the mutant's function comes first, then that of each
+        path through its file, then the second quickest of each, and so on. In each of these
+        classes, the nearest tests come first.
+        """
+        nearest = self._nearest[mutant.path]
+        tests = self._executing([mutant], self._records)
+        paths_in_function = set()
+        paths_in_file = Counter()
+        ranks = {}
+        for test in sorted(tests, key=lambda test: not test.startswith(nearest)):
+            in_file = self._records[test].statements[mutant.path]
+            in_function = in_file.intersection(mutant.function_lines)
+            paths_in_file[in_file] += 1
+            ranks[test] = paths_in_file[in_file] if in_function in paths_in_function else 0
+            paths_in_function.add(in_function)
+        return sorted(ranks, key=ranks.get)
+
+    def _first_failure(self, mutants, tests):
+        untimed = Record(UNTIMED_S, {})
+        usual_s = {test: self._records.get(test, untimed).seconds for test in tests}
+        return self._forks.first_failure(mutants, usual_s)
 
 
-def try_mutant(mutant, tests):
-    """Return the test that catches the mutant, or None, and a sentence on the tests that ran."""
-    covering = _covering(mutant, tests)
-    nearest = {test for test in covering if test.startswith(PROTOCOL[mutant.path])}
-    rounds = [_choose(mutant, group, tests) for group in (nearest, covering - nearest)]
-    for chosen in filter(None, rounds):
-        if catcher := _first_failure(mutant, chosen):
-            return catcher, ""
-    count = sum(map(len, rounds))
-    return None, f"It passed {count} of the {len(covering)} quick tests that execute this line."
-
-
-def _covering(mutant, tests):
-    lines = {test: facts["lines"].get(mutant.path, ()) for test, facts in tests.items()}
-    # Python reports no line that has only a constant, so look up to the statement's first line.
-    for line in mutant.lines:
-        if found := {test for test in lines if line in lines[test]}:
-            return found
-    return set() if mutant.function_lines else {test for test in lines if lines[test]}
-
-
-def _choose(mutant, group, tests):
-    """Return the tests of one round, the most different ones first.
-
-    The quickest test of each path through the mutant's function comes first, then that of each
-    path through its file, then the second quickest of each, and so on.
-    """
-    paths_in_function = set()
-    paths_in_file = Counter()
-    ranks = {}
-    for test in sorted(group, key=lambda test: (tests[test]["seconds"], test)):
-        in_file = frozenset(tests[test]["lines"][mutant.path])
-        in_function = in_file.intersection(mutant.function_lines)
-        paths_in_file[in_file] += 1
-        ranks[test] = paths_in_file[in_file] if in_function in paths_in_function else 0
-        paths_in_function.add(in_function)
-    chosen = []
-    total_s = 0
-    for test in sorted(ranks, key=ranks.get):
-        if total_s < _ROUND_S:
-            chosen.append(test)
-            total_s += tests[test]["seconds"]
-    return chosen
-
-
-def _first_failure(mutant, chosen):
-    with tempfile.NamedTemporaryFile("w", suffix=".json") as file:
-        json.dump({"path": mutant.path, "source": mutant.mutated(), "tests": chosen}, file)
-        file.flush()
-        options = ["--exitfirst", "--tb=no", f"--timeout={_HANG_S}", f"--mutant={file.name}"]
-        command = [*_PYTEST, *options, *sorted(set(map(_file_of, chosen)))]
-        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
-    if done.returncode == 0:
-        return None
-    if failure := re.search(r"^(?:FAILED|ERROR) (\S+)", done.stdout, re.MULTILINE):
-        return failure[1]
-    if "while loading conftest" in done.stderr and mutant.path in done.stderr:
-        return "the import"
-    raise RuntimeError(f"pytest could not try {mutant.describe()}\n{done.stdout}{done.stderr}")
+def groups_of(mutants):
+    """Group mutants of neighbouring files. A function has one in a group, or they could cancel."""
+    numbers = Counter()
+    layers = defaultdict(list)
+    for mutant in sorted(mutants, key=lambda mutant: (mutant.path, mutant.line)):
+        numbers[mutant.path, mutant.function] += 1
+        layers[numbers[mutant.path, mutant.function]].append(mutant)
+    return [
+        layer[start : start + _GROUP_SIZE]
+        for layer in layers.values()
+        for start in range(0, len(layer), _GROUP_SIZE)
+    ]

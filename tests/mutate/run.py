@@ -1,0 +1,120 @@
+"""One run of `make mutate`: records the tests, and takes the mutants through both rounds."""
+
+import multiprocessing
+import sys
+from collections import defaultdict
+from concurrent.futures import ProcessPoolExecutor, as_completed
+from itertools import chain
+
+from tests.mutate.protocol import NEAREST_TESTS
+from tests.mutate.records import Results, StoredOutcomes, code_version
+from tests.mutate.trials import UNTIMED_S, Trials, groups_of, record_of
+
+# These take seconds to start in each fork, or do their work in processes that have no mutant.
+_COSTLY = {"server", "spark", "kill"}
+_ALL_NEAREST = tuple(start for starts in NEAREST_TESTS.values() for start in starts)
+
+# What the workers inherit when they are forked, since it cannot be pickled.
+_job = None
+
+
+def _do_job(number):
+    work, tasks = _job
+    return work(tasks[number])
+
+
+def _in_parallel(work, tasks, workers):
+    """Yield each task with its result, in the order in which they end."""
+    global _job
+    _job = work, tasks
+    pool = ProcessPoolExecutor(workers, multiprocessing.get_context("fork"))
+    try:
+        futures = {pool.submit(_do_job, number): task for number, task in enumerate(tasks)}
+        for future in as_completed(futures):
+            yield futures[future], future.result()
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def _say(text):
+    sys.stderr.write(text + "\n")
+
+
+class Run:
+    """Tries mutants on the collected tests.
+
+    A whole run keeps its results, and a later one on the same code continues it. If only some files
+    of tests were collected, a survivor proves nothing, and only the catchers are kept.
+    """
+
+    def __init__(self, forks, workers, is_whole):
+        self._forks = forks
+        self._workers = workers
+        self._is_whole = is_whole
+        self._markers = forks.markers()
+        self._version = code_version()
+        self._results = Results()
+
+    def catchers_of(self, mutants, entries):
+        """Return the test that catches each mutant, or None, by the mutant's name."""
+        costly_tests = {name: entry.costly_test for name, entry in entries.items()}
+        catchers = {}
+        for mutant in mutants:
+            result = self._results.latest(mutant.name)
+            is_settled = result.catcher or not costly_tests.get(mutant.name)
+            if self._is_whole and is_settled and result.version == self._version:
+                catchers[mutant.name] = result.catcher
+        if due := [mutant for mutant in mutants if mutant.name not in catchers]:
+            for name, catcher in self._try(due, costly_tests):
+                catchers[name] = catcher
+                if catcher or self._is_whole:
+                    self._results.add(name, catcher, self._version if self._is_whole else None)
+        return catchers
+
+    def _try(self, mutants, costly_tests):
+        trials = Trials(self._forks, self._record_tests(), NEAREST_TESTS)
+
+        def try_alone(mutant):
+            likely = costly_tests.get(mutant.name) or self._results.latest(mutant.name).catcher
+            return trials.try_alone(mutant, likely if likely in self._markers else None)
+
+        left = []
+        first_round = _in_parallel(try_alone, mutants, self._workers)
+        for number, (mutant, catcher) in enumerate(first_round, 1):
+            outcome = f"caught by {catcher}" if catcher else "is left for the second round"
+            _say(f"{number}/{len(mutants)} {mutant.name} {mutant.path}:{mutant.line} {outcome}")
+            if catcher:
+                yield mutant.name, catcher
+            else:
+                left.append(mutant)
+        while left:
+            groups = groups_of(left)
+            _say(f"Trying {len(left)} mutants in {len(groups)} groups on all their tests.")
+            for _, catchers in _in_parallel(trials.try_together, groups, self._workers):
+                yield from catchers.items()
+                left = [mutant for mutant in left if mutant.name not in catchers]
+                _say(f"{len(left)} mutants are left.")
+
+    def _record_tests(self):
+        """Return the records of the tests that pass. A file is run again only after a change."""
+        by_file = defaultdict(dict)
+        for test, markers in self._markers.items():
+            is_too_slow = "slow" in markers and not test.startswith(_ALL_NEAREST)
+            if not markers & _COSTLY and not is_too_slow:
+                by_file[test.partition("::")[0]][test] = UNTIMED_S
+        stored = {file: StoredOutcomes(file) for file in by_file}
+        outcomes = {file: stored[file].read() if self._is_whole else None for file in by_file}
+        if outdated := [file for file in by_file if outcomes[file] is None]:
+            _say(f"Recording the statements that {len(outdated)} files of tests execute.")
+        watch = self._forks.watch
+        for file, found in _in_parallel(lambda file: watch(by_file[file]), outdated, self._workers):
+            outcomes[file] = found
+            if self._is_whole:
+                stored[file].write(found)
+        records = {}
+        for outcome in chain.from_iterable(outcomes.values()):
+            if outcome.has_passed:
+                records[outcome.test] = record_of(outcome)
+            else:
+                _say(f"{outcome.test} fails without a mutant, and is left out.")
+        return records
