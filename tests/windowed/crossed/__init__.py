@@ -1,0 +1,1 @@
+"""Features of a pipeline, tested together against a model."""
