@@ -45,7 +45,7 @@ help:
 	@echo "make test-changed          run only the quick tests whose code has changed since they last passed"
 	@echo "make test-all              also run the slow tests, and those on real servers, which it installs"
 	@echo "make test-rest             run only what test-all adds to test"
-	@echo "make mutate                plant faults in the protocol, and list those that no quick test catches: MUTANTS=--help"
+	@echo "make mutate                plant faults in the protocol, and fail unless each is caught or explained: MUTANTS=--help"
 	@echo "make cover                 check that tests cover every branch of the log, recovery and the ledger"
 	@echo "make check                 check formatting, lint, types and imports"
 	@echo "make docs                  build the manual into .run/site, and fail on a broken link"
