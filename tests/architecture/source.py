@@ -113,16 +113,6 @@ def _read(path: Path) -> Source:
     return Source(path, text)
 
 
-def docstring_lines(node: ast.AST) -> int:
-    """How many lines its docstring takes."""
-    body = node.body if isinstance(node, ast.Module | ast.ClassDef | Function) else []
-    if body and isinstance(body[0], ast.Expr) and isinstance(body[0].value, ast.Constant):
-        constant = body[0].value
-        if isinstance(constant.value, str):
-            return (constant.end_lineno or constant.lineno) - constant.lineno + 1
-    return 0
-
-
 def none_of(found: list[str]) -> None:
     """Fail with one line for each place that breaks a rule."""
     assert not found, "\n" + "\n".join(found)

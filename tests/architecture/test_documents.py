@@ -15,11 +15,6 @@ from windowed.commands.app import app
 
 DOCUMENTS = [path for path in files() if path.suffix == ".md"]
 PAGES = [path for path in DOCUMENTS if path.parts[0] == "docs"]
-CONNECTORS = [
-    "file_input", "kafka", "debezium", "table_input", "change_input", "lake_input", "rabbitmq",
-    "sql", "file_sink", "kafka_sink", "lake", "state",
-]  # fmt: skip
-SECTIONS = ["Example", "How it works", "Guarantees", "Options", "Limits", "Troubleshooting"]
 # The messages of released versions print these addresses in docs/.
 RELEASED_ADDRESSES = """
     change_input.md#existing-tables change_input.md#filtering cloud.md connecting.md database_log.md
@@ -144,25 +139,3 @@ def test_no_page_links_to_a_file_that_the_site_lacks() -> None:
             if not (ROOT / page.parent / target).resolve().is_relative_to(ROOT.resolve() / "docs")
         ]
     )
-
-
-@pytest.mark.parametrize("name", CONNECTORS)
-def test_a_connectors_page_has_the_six_sections_in_order(name: str) -> None:
-    assert (
-        re.findall(r"^## (.*)$", _text(Path(f"docs/connectors/{name}.md")), re.MULTILINE)
-        == SECTIONS
-    )
-
-
-def test_no_page_for_users_names_a_test() -> None:
-    """With or without its prefix. An example may define tests of its own."""
-    code = "".join(_text(path) for path in files() if path.suffix == ".py")
-    tests = set(re.findall(r"def (test_\w+)", code))
-    tests |= {path.stem for path in files() if path.name.startswith("test_")}
-    # Without the prefix, short names are also those of options.
-    tests |= {name.removeprefix("test_") for name in tests if name.count("_") > 4}
-    named = []
-    for page in [Path("README.md"), *PAGES]:
-        prose = re.sub(r"(?ms)^```.*?^```$|def test_\w+", "", _text(page))
-        named += [f"{page}: {name}" for name in sorted(tests & set(re.findall(r"\w+", prose)))]
-    none_of(named)

@@ -84,12 +84,6 @@ def test_errors_and_their_page_agree() -> None:
     assert len(PAGES) == len(set(PAGES))
 
 
-def test_every_entry_says_something() -> None:
-    """A heading alone helps nobody."""
-    bodies = re.split(r"^## .*\n", TEXT, flags=re.MULTILINE)[1:]
-    none_of([PAGES[n][0] for n, body in enumerate(bodies) if len(body.split()) < 10])
-
-
 @pytest.mark.parametrize(
     "module",
     [

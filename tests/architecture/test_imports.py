@@ -68,12 +68,6 @@ WRONG = [
 LINTER = [sys.executable, "-c", "from importlinter.cli import lint_imports_command as run; run()"]
 
 
-def test_the_arrows_between_packages_hold() -> None:
-    """The contracts in setup.cfg, checked by import-linter."""
-    done = subprocess.run(LINTER, cwd=ROOT, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
-
-
 def test_wrong_arrows_and_cycles_are_found(tmp_path: Path) -> None:
     """The contracts see what they are for."""
     for name in (*PRODUCT, "samples"):

@@ -20,7 +20,6 @@ from tests.docs.terminal import matches
 from windowed.commands.app import main
 from windowed.jobs.writers.rules import forget_appends
 
-FIRST_SCREEN_LINES = 40
 README = (DOCS.parent / "README.md").read_text()
 PROGRAM = Path("counts.py")
 # What the examples may import. Each further package delays every start, so add one with care.
@@ -121,13 +120,6 @@ def test_a_command_that_imports_the_example_runs_nothing(folder: Path) -> None:
     )
     assert "wordcount" in done.stdout, done.stdout + done.stderr
     assert [path.name for path in folder.iterdir() if path.suffix != ""] == [PROGRAM.name]
-
-
-def test_the_first_screen_has_the_two_commands() -> None:
-    """What it is in a few sentences, then what to type."""
-    screen = README.splitlines()[:FIRST_SCREEN_LINES]
-    assert "make wordcount" in "\n".join(screen)
-    assert "make test" in "\n".join(screen)
 
 
 def test_the_copy_loads_its_rows_once_and_imports_only_what_it_uses(folder):

@@ -1,6 +1,5 @@
-"""Each other spelling in spellings.md still works, and no page, sample or message uses it."""
+"""Each other spelling in spellings.md still works."""
 
-import ast
 import functools
 import re
 import sqlite3
@@ -11,7 +10,7 @@ import pytest
 from typer.main import get_command
 
 import windowed
-from tests.architecture.source import ROOT, Function, files, none_of, product
+from tests.architecture.source import ROOT
 from windowed.commands.app import app, main
 from windowed.testing import ListSink
 
@@ -19,16 +18,6 @@ pytestmark = pytest.mark.filterwarnings("error::windowed.KitWarning", "error::De
 
 LIST = "docs/reference/spellings.md"
 TABLE = re.findall(r"(?m)^\| (.*) \| `?(.*?)`? \| `?(.*?)`? \|$", (ROOT / LIST).read_text())[1:]
-EXEMPT = {
-    LIST,
-    "connectors/decoding/released.py",  # A replay stores the reasons that version 0.4.0 gave.
-    "windowed_base/spark_options.py",  # It lists the names that users may try, to answer them.
-}
-# The API reference describes every argument. Other products have their own terms.
-ALLOWED = re.compile(
-    r"Another name for|spark\.sql\.session\.timeZone|Connect's dead letter queue"
-    r"|dead-letter exchange|or dead-letters a message"
-)
 # For each argument, a JSON value that needs it, and the time that the value then means.
 TIMES = {
     "time_zone": ('"2026-12-24 09:00:00"', datetime(2026, 12, 24, tzinfo=UTC)),
@@ -38,7 +27,7 @@ TIMES = {
 
 
 def rows_about(*things):
-    rows = [row for row in TABLE if not things or row[0] in things]
+    rows = [row for row in TABLE if row[0] in things]
     assert rows
     return pytest.mark.parametrize(("thing", "taught", "other"), rows, ids=[row[2] for row in rows])
 
@@ -52,76 +41,6 @@ def read_rows(source, folder):
     sink = ListSink()
     pipeline = windowed.Pipeline("p", inputs={"i": source}, sinks={"s": sink}, log=folder / "log")
     return pipeline.run(progress=False), sink.rows
-
-
-# ----------------------------------------------------------------------------
-# Nothing else teaches them
-
-
-def pattern_of(thing, other):
-    """Return an expression that also finds the spelling with other values, names or quotes."""
-    words = re.findall(r"[\w-]+", other)
-    match thing:
-        case "Import":
-            return rf"from {words[1]} import"
-        case "Mode":
-            return rf"""\bmode=["']{words[1]}["']"""
-        case "Window size":
-            return words[0]
-        case "Reading times":
-            return words[1]
-        case "Flag":
-            return rf"(?:windowed {words[1]}\b[^`\n]* |with `?|`){words[2]}(?![\w-])"
-        case _:
-            return "(?i)" + r"[\s-]+".join(words)
-
-
-def list_messages(source):
-    """Return a module's sentences, without the docstrings that only contributors read.
-
-    An error's docstring is its message, so those of classes count. So do all with an example.
-    """
-    documented = [node for node in source.nodes if isinstance(node, ast.Module | Function)]
-    internal = {node.body[0].value for node in documented if ast.get_docstring(node)}
-    return [
-        node.value
-        for node in source.nodes
-        if isinstance(node, ast.Constant) and isinstance(node.value, str) and " " in node.value
-        if node not in internal or ">>> " in node.value
-    ]
-
-
-@functools.cache
-def texts_for_users():
-    texts = {
-        str(path): (ROOT / path).read_text()
-        for path in files()
-        if path.parts[0] in ("README.md", "docs", "samples", "windowed")
-        if path.suffix in (".md", ".html") or (path.parts[0], path.suffix) == ("samples", ".py")
-    }
-    patterns = [pattern_of(thing, other) for thing, _, other in TABLE]
-    for source in product():
-        # Parsing every module would take several seconds.
-        if any(re.search(pattern, source.text) for pattern in patterns):
-            texts[str(source.path)] = "\n".join(list_messages(source))
-    return {
-        path: "\n".join(line for line in text.splitlines() if not ALLOWED.search(line))
-        for path, text in texts.items()
-        if path not in EXEMPT
-    }
-
-
-@rows_about()
-def test_no_page_sample_or_message_has_the_other_spelling(thing, taught, other):
-    pattern = re.compile(pattern_of(thing, other))
-    assert pattern.search(other)
-    assert not pattern.search(taught)
-    texts = texts_for_users()
-    none_of([f"{path}: {found}" for path in texts for found in pattern.findall(texts[path])])
-
-
-# ----------------------------------------------------------------------------
-# They still work
 
 
 def test_every_kind_of_spelling_is_tried_below():

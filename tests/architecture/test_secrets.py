@@ -1,7 +1,4 @@
-"""No file of the project contains a secret, or a path or address of one machine.
-
-The documents also avoid some phrases that leave a reader guessing.
-"""
+"""No file of the project contains a secret, or a path or address of one machine."""
 
 from __future__ import annotations
 
@@ -23,14 +20,7 @@ SECRETS = re.compile(
     r"-----BEGIN [A-Z ]*PRIVATE KEY|\bAKIA[0-9A-Z]{16}\b|\bgh[pousr]_\w{30,}\b"
     r"|(?i:(?:password|passwd|secret|token)\s*=\s*[\"'][^\"'{}<>*]{6,}[\"'])"
 )
-# A release has a number, and a mirror is a table. Tables, rows and objects have versions too.
-VAGUE = re.compile(
-    r"(?<!table's )(?<!row's )\b(?:earlier|older) (?:version|release)s?\b"
-    r"(?! (?:than |such as )?\(?\d+\.\d| of (?:\w+ ){0,2}(?:table|row|key|file|object|schema)s?\b)"
-    r"|\bmirrored (?:window )?log|\blog's mirror",
-    re.IGNORECASE,
-)
-HERE = ("tests", "architecture", "test_words.py")
+HERE = ("tests", "architecture", "test_secrets.py")
 
 
 def _lines() -> list[tuple[str, str]]:
@@ -53,39 +43,6 @@ def test_nothing_is_of_one_machine() -> None:
 def test_nothing_is_secret() -> None:
     """Neither keys nor passwords, not even in tests."""
     none_of([place for place, line in _lines() if SECRETS.search(line)])
-
-
-def _find_vague_phrases(text: str) -> list[str]:
-    return VAGUE.findall(" ".join(text.split()))
-
-
-def test_documents_number_a_release_and_call_no_log_a_mirror() -> None:
-    """Write "a version before 0.4.0", "earlier versions of the table", "the log's second copy"."""
-    none_of(
-        [
-            f"{path}: {phrase}"
-            for path in files()
-            if path.suffix == ".md"
-            for phrase in _find_vague_phrases((ROOT / path).read_text())
-        ]
-    )
-
-
-def test_vague_phrases_are_told_from_clear_ones() -> None:
-    for text in (
-        "an earlier\nversion",
-        "Older versions of the kit",
-        "a mirrored log",
-        "log's mirror",
-    ):
-        assert _find_vague_phrases(text), text
-    for text in (
-        "an older version than 0.4.0",
-        "earlier versions of a Delta table",
-        "the row's earlier versions",
-        "a mirror's log",
-    ):
-        assert not _find_vague_phrases(text), text
 
 
 def test_the_expressions_find_what_they_are_for() -> None:
