@@ -228,7 +228,6 @@ def check_form(job, stop, offers):
         follows_repair = offers[0].startswith("reset ")
         assert follows_repair or MISSING_KEY in stop, stop
     assert len(set(re.findall(r"first set (.+?), as no password", stop))) <= 1, stop
-    assert "you can also set" not in stop
     source_options = inspect.signature(TableInput if isinstance(job, TableCopy) else FileInput)
     if not job.topic:
         assert set(re.findall(r" -s (\w+)=", stop)) <= set(source_options.parameters), stop

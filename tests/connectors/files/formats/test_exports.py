@@ -11,6 +11,7 @@ from windowed.testing import ListSink
 from windowlog.log import WindowLog
 
 STATEMENT = b"balance;unit;amount;unit\n10;EUR;2;USD\n"
+ODD_ROW = "in a.csv looks like"
 
 
 def read(folder, data, **arguments):
@@ -91,29 +92,29 @@ def test_prices_with_a_dash_for_cents_are_not_inferred_as_negative(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "data",
+    ("data", "rows"),
     [
-        b"a,b\nAl,\nBo,1\nCy,\n",
-        b"a,b\n1,x\n2,\n",
-        b"a,b\n1,n/a\n2,3\n",
-        b"a,b\nAl,x\n",
-        b"a\nx\ny\n",
+        (b"a,b\nAl,\nBo,1\nCy,\n", [("Al", None), ("Bo", 1), ("Cy", None)]),
+        (b"a,b\n1,x\n2,\n", [(1, "x"), (2, None)]),
+        (b"a,b\n1,n/a\n2,3\n", [(1, "n/a"), (2, "3")]),
+        (b"a,b\nAl,x\n", [("Al", "x")]),
+        (b"a\nx\ny\n", [("x",), ("y",)]),
     ],
 )
-def test_ordinary_rows_are_not_taken_for_footers_or_units(tmp_path, capsys, data):
-    read(tmp_path, data)
-    assert "read as a record" not in capsys.readouterr().err
+def test_ordinary_rows_are_not_taken_for_footers_or_units(tmp_path, capsys, data, rows):
+    assert [tuple(row.values()) for row in read(tmp_path, data)] == rows
+    assert ODD_ROW not in capsys.readouterr().err
 
 
 def test_total_as_a_value_among_numbers_is_kept_and_pointed_out(tmp_path, capsys):
     rows = read(tmp_path, b"age,people\nTotal,90\n1,10\n2,11\nTotal,93\n")
     assert [row["age"] for row in rows] == ["Total", "1", "2", "Total"]
-    assert "'Total' in a.csv looks like a row of sums" in capsys.readouterr().err
+    assert f"'Total' {ODD_ROW} a row of sums" in capsys.readouterr().err
 
 
 def test_a_year_as_a_name_is_read_and_pointed_out(tmp_path, capsys):
     assert read(tmp_path, b"state,2022\nAL,5\n") == [{"state": "AL", "2022": 5}]
-    assert "'2022' in a.csv looks like a value" in capsys.readouterr().err
+    assert f"'2022' {ODD_ROW} a value" in capsys.readouterr().err
 
 
 def test_numbers_without_a_header_are_all_records(tmp_path):
